@@ -142,8 +142,13 @@ class Load:
         self.clients = [Client(self.rotation, table) for table in ("split", "small-1", "small-2")]
         self.clients += [Client(self.rotation, mode, mode) for mode in ("siblings", "strong")]
         self._stopping = threading.Event()
-        self._threads = ThreadPoolExecutor(len(self.clients))
+        self._threads = ThreadPoolExecutor(2 * len(self.clients))
         self._runs = [self._threads.submit(client.run, self._stopping) for client in self.clients]
+
+    def add(self, client: Client) -> None:
+        """Starts a further client."""
+        self.clients.append(client)
+        self._runs.append(self._threads.submit(client.run, self._stopping))
 
     def wait_for_writes(self, count: int) -> None:
         goals = {client: client.writes + count for client in self.clients}

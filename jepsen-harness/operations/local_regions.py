@@ -2,6 +2,7 @@
 
 import json
 import secrets
+import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -10,15 +11,19 @@ from local_nodes import Cluster, Node, program, wait_for
 
 
 @contextmanager
-def regions(directory: Path, names: list[str], nodes: int, settings: str = "") -> Iterator[dict[str, Cluster]]:
+def regions(
+    directory: Path, names: list[str], nodes: int, settings: str = "", variable: str = "RINGLEADER"
+) -> Iterator[dict[str, Cluster]]:
+    """In `settings`, `{region}` stands for the name of each region. `variable` names the binary."""
     secret = directory / "regions.secret"
     secret.write_text(secrets.token_hex(32))
     with ExitStack() as stack:
-        clusters = {name: stack.enter_context(closing(Cluster(directory / name, program(), ""))) for name in names}
+        binary = program(variable)
+        clusters = {name: stack.enter_context(closing(Cluster(directory / name, binary, ""))) for name in names}
         urls = [f"{name}=http://{it.add().address}" for name, it in clusters.items() for _ in range(nodes)]
         shared = f'regions = {json.dumps(urls)}\nreplication_secret_file = "{secret}"\n{settings}'
         for name, cluster in clusters.items():
-            cluster.settings = f'region = "{name}"\n{shared}'
+            cluster.settings = f'region = "{name}"\n' + shared.replace("{region}", name)
             cluster.bootstrap(nodes)
         yield clusters
 
@@ -39,3 +44,10 @@ def add_replica(node: Node, table: str, region: str) -> None:
 
 def switch(region: Cluster, action: str) -> None:
     region.running()[0].wait_for_200(f"/ringleader/regions?action={action}", "POST")
+
+
+def check(region: Cluster) -> tuple[int, str]:
+    """Runs `ringleader check`, and returns its exit code and its output."""
+    command = [str(program()), "check", f"--endpoint=http://{region.running()[0].address}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr

@@ -5,14 +5,17 @@ import random
 import signal
 import subprocess
 import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 from local_nodes import program, wait_for
-from local_regions import add_replica, regions, switch
+from local_regions import add_replica, check, regions, switch
 from regional_load import TABLE, RegionalLoad
 
 CUT_SECONDS = 60
+CHECKED_SECONDS = 600
 BACKLOG_BYTES = 4096
 DEFINITION = {
     "BillingMode": "PAY_PER_REQUEST",
@@ -147,3 +150,44 @@ def test_three_regions_converge(tmp_path, seeds):
     assert judge(load.everything, "convergence") == 0
     assert judge(load.single_writer, "linearizable") == 0
     assert judge(with_a_stale_final_read(load.everything, tmp_path / "falsified.jsonl"), "convergence") == 1
+
+
+def test_checks_under_load_and_faults_raise_no_false_alarm(tmp_path):
+    with (
+        regions(tmp_path, ["east", "west"], 3, "split_bytes = 262144\nreplication_tombstone_seconds = 20") as clusters,
+        closing(RegionalLoad(tmp_path, clusters, renews=False)) as load,
+        ThreadPoolExecutor() as threads,
+    ):
+        east, west = everywhere = list(clusters.values())
+        east.nodes[0].create_table(TABLE, **DEFINITION)
+        expiry = {"Enabled": True, "AttributeName": "until"}
+        assert east.nodes[0].dynamodb("UpdateTimeToLive", TableName=TABLE, TimeToLiveSpecification=expiry)[0] == 200
+        add_replica(east.nodes[0], TABLE, "west")
+        for name in clusters:
+            load.start(name)
+        end = time.monotonic() + CHECKED_SECONDS
+
+        def keep_checking(region):
+            results = []
+            while time.monotonic() < end:
+                results.append(check(region) if region.running() else (3, "all nodes are down"))
+                time.sleep(1)
+            return results
+
+        def cut(_nodes, seconds):
+            switch(west, "cut")
+            time.sleep(seconds)
+            switch(west, "restore")
+
+        checking = [threads.submit(keep_checking, it) for it in everywhere]
+        while time.monotonic() < end:
+            nodes = random.choice(everywhere).nodes
+            random.choice([kill, pause, cut])(random.sample(nodes, random.choice([1, 1, 1, 3])), 2.5)
+            time.sleep(8)
+        results = [it for future in checking for it in future.result()]
+        load.close()
+        print(f"\nchecks by exit code: {Counter(code for code, _ in results)}; writes: {load.writes}")
+        assert [said for code, said in results if code not in (0, 3)] == []
+        assert sum(code == 0 for code, _ in results) >= 10
+        wait_for("a check compares everything", lambda: check(east), lambda it: it[0] == 0)
+    assert not [log for log in tmp_path.glob("*/*/node.log") if "found differences" in log.read_text()]

@@ -1,4 +1,4 @@
-"""A rolling upgrade from the build in RINGLEADER_PREVIOUS fails no request.
+"""A rolling upgrade from the builds in RINGLEADER_PREVIOUS and RINGLEADER_LAST fails no request.
 
 The client acts as a load balancer with connection draining. Before a node gets SIGTERM, the client stops sending to
 it and waits for its open requests. The other nodes keep getting requests, also for partitions that the stopping node
@@ -9,10 +9,12 @@ import signal
 import subprocess
 import time
 from contextlib import closing
+from functools import partial
 
 import pytest
-from checked_load import SPLIT_SETTING, Load
+from checked_load import SPLIT_SETTING, Client, Load, Rotation
 from local_nodes import Cluster, Node, program, wait_for
+from local_regions import add_replica, check, regions
 
 
 @pytest.mark.parametrize("order", [(0, 1, 2, 3), (3, 2, 1, 0)], ids=["founders-first", "joined-first"])
@@ -39,13 +41,72 @@ def test_a_rolling_upgrade_fails_no_request(tmp_path, order):
                 print(f"upgraded {node.directory.name}; {len(load.failures())} failed requests so far")
                 # Every mix of releases must serve every table.
                 load.wait_for_writes(20)
-            wait_for("the level rises", lambda: levels(cluster.nodes) == {5})
+            wait_for("the level rises", lambda: levels(cluster.nodes) == {6})
             load.wait_for_writes(20)
             assert load.finish() == []
             assert load.failures() == []
         assert node_ids(cluster) == ids, "a node discarded its data"
         for node in cluster.nodes:
             node.wait_for_200("/ringleader/safe-to-stop")
+
+
+def test_a_rolling_upgrade_of_two_regions_with_archives_loses_nothing(tmp_path):
+    settings = f'{SPLIT_SETTING}\narchive = "{tmp_path}/archive-{{region}}"'
+    with regions(tmp_path, ["east", "west"], 3, settings, "RINGLEADER_LAST") as clusters:
+        east, west = clusters.values()
+        with closing(Load(east.running())) as load:
+            # A table that only the west writes, so that writes flow both ways.
+            westward = Rotation(west.running())
+            load.add(Client(westward, "western"))
+            tables = {"split": (east, "west"), "small-1": (east, "west"), "western": (west, "east")}
+            for table, (region, other) in tables.items():
+                add_replica(region.nodes[0], table, other)
+                for it in (east, west):
+                    recovery = {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
+                    assert it.nodes[0].dynamodb("UpdateContinuousBackups", TableName=table, **recovery)[0] == 200
+            load.wait_for_splits()
+            before = {table: window(east, table)["EarliestRestorableDateTime"] for table in tables}
+            # The east finishes first, so the regions run at different levels for a while.
+            for region, number in ((east, 0), (west, 0), (east, 1), (east, 2), (west, 1), (west, 2)):
+                node, rotation = region.nodes[number], load.rotation if region is east else westward
+                assert levels(region.nodes) == {5}
+                rotation.remove(node)
+                assert node.stop(signal.SIGTERM) == 0
+                node.binary = program()
+                node.start()
+                node.wait_for_200("/readyz")
+                rotation.add(node)
+                load.wait_for_writes(40)
+            wait_for("the level rises", lambda: levels(east.nodes + west.nodes) == {6})
+            load.wait_for_writes(40)
+            assert load.finish() == []
+            assert load.failures() == []
+        for region in (east, west):
+            wait_for("a check compares everything", partial(check, region), lambda it: it[0] == 0)
+            assert node_ids(region) == [0, 1, 2]
+        for table in tables:
+            items = scan(east, table)
+            assert items and scan(west, table) == items
+            assert window(east, table)["EarliestRestorableDateTime"] == before[table], "the archive has a gap"
+            for region in (east, west):
+                assert "GapMessage" not in window(region, table)
+                restore = [f"--archive={tmp_path}/archive-{region.directory.name}", f"--table={table}"]
+                restore += [f"--as={table}-copy", f"--endpoint=http://{region.nodes[0].address}"]
+                subprocess.run([program(), "backup", "restore", *restore], check=True)
+                assert scan(region, f"{table}-copy") == items
+    logs = "".join(log.read_text() for log in tmp_path.glob("*/*/node.log"))
+    assert "has gone back" not in logs and "found differences" not in logs
+
+
+def window(region, table):
+    described = region.nodes[0].dynamodb("DescribeContinuousBackups", TableName=table)[1]
+    return described["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
+
+
+def scan(region, table):
+    status, page = region.nodes[0].dynamodb("Scan", TableName=table, ConsistentRead=True)
+    assert status == 200 and "LastEvaluatedKey" not in page
+    return {it["id"]["S"]: it["value"]["N"] for it in page["Items"]}
 
 
 def test_an_older_router_holds_the_level_back_and_a_newer_one_learns_it(tmp_path):

@@ -1,12 +1,12 @@
 //! Makes one of the empty nodes that wait for a cluster found it.
 //!
 //! The initiator locks every seed, and every seed of those seeds. A lock is an open connection to the peer
-//! port, after the usual handshake, and a waiting node grants one at a time. Only an initiator that holds all
-//! locks orders a node to found, and that node grants no lock afterwards. So among nodes whose seeds lead to
-//! each other at most one founds, and none does while one of them is silent or has a store.
+//! port, after the usual handshake, and a waiting node grants one at a time. The initiator then follows
+//! [`ringleader_core::history::founding`], and the node that it orders to found grants no lock afterwards. So among
+//! nodes whose seeds lead to each other at most one founds, and none does while one of them is silent or has a store.
 //!
-//! A waiting node sends its seeds to grant the lock. The initiator's order and the node's confirmation are
-//! one byte each.
+//! A waiting node sends its seeds to grant the lock. The initiator's further requests and the node's answers are one
+//! byte each.
 //!
 //! This module is no part of the stable interface.
 
@@ -15,6 +15,7 @@ use crate::peer::{
     Cluster, Connection, FIRST_CLIENT, HandshakeError, PeerTls, Peers, Target, identify,
 };
 use crate::system::{Listener, Stream};
+use ringleader_core::history::founding::{Attempt, Next};
 use ringleader_core::host::NodeId;
 use ringleader_wire::cluster::{ClusterId, Purpose, Rejection};
 use ringleader_wire::frame::Incarnation;
@@ -32,6 +33,7 @@ const WAITING: NodeId = NodeId(FIRST_CLIENT.0 - 1);
 const INITIATOR: NodeId = NodeId(FIRST_CLIENT.0 - 2);
 
 const ASK_LOCK: u8 = b'L';
+const CONFIRM: u8 = b'C';
 const FOUND: u8 = b'F';
 
 /// A node drops the lock of an initiator that stays silent for this long.
@@ -114,7 +116,12 @@ impl Waiting {
         let lock = (!self.is_locked.replace(true)).then(|| Granted(&self.is_locked))?;
         let length = u16::try_from(self.seeds.len()).ok()?.to_be_bytes();
         send(&mut stream, &[&length, self.seeds.as_bytes()].concat()).await.ok()?;
-        expect(&mut stream, FOUND, LOCK_TIMEOUT).await.ok()?;
+        let mut order = timeout(LOCK_TIMEOUT, stream.read_u8()).await.ok()?.ok()?;
+        if order == CONFIRM {
+            send(&mut stream, &[CONFIRM]).await.ok()?;
+            order = timeout(LOCK_TIMEOUT, stream.read_u8()).await.ok()?.ok()?;
+        }
+        (order == FOUND).then_some(())?;
         send(&mut stream, &[FOUND]).await.ok()?;
         // The founder stays locked for good.
         std::mem::forget(lock);
@@ -152,18 +159,30 @@ pub async fn initiate(
     if let Some(obstacle) = obstacles.into_iter().min_by_key(|it| !it.is_misconfiguration) {
         return Err(obstacle);
     }
-    // Initiators with the same nodes choose the same one, even if a lock has timed out meanwhile.
-    let Some(Lock { target, stream, .. }) =
-        initiator.locks.iter_mut().min_by_key(|it| it.process.0)
-    else {
-        return Err(Obstacle { reason: "there is no seed".to_owned(), is_misconfiguration: true });
-    };
-    let ordering = async {
-        send(stream, &[FOUND]).await?;
-        expect(stream, FOUND, HELLO_TIMEOUT).await
-    };
-    ordering.await.map_err(|error| Obstacle::at(target, &error.into()))?;
-    Ok(Progress::Founding(target.to_string()))
+    let mut attempt = Attempt::new(initiator.locks.iter().map(|it| it.process.0).collect());
+    while let Some(next) = attempt.next() {
+        let (process, byte) = match next {
+            Next::Confirm(process) => (process, CONFIRM),
+            Next::Order(process) => (process, FOUND),
+        };
+        let lock = initiator.locks.iter_mut().find(|it| it.process.0 == process);
+        let Lock { target, stream, .. } = lock.expect("the attempt names only locked processes");
+        let asking = async {
+            send(stream, &[byte]).await?;
+            expect(stream, byte, HELLO_TIMEOUT).await
+        };
+        asking.await.map_err(|error| Obstacle::at(target, &error.into()))?;
+        if byte == FOUND {
+            return Ok(Progress::Founding(target.to_string()));
+        }
+        attempt.confirm();
+    }
+    Err(Obstacle { reason: "there is no seed".to_owned(), is_misconfiguration: true })
+}
+
+/// Returns the node that answers at an address, if one of this cluster does.
+pub async fn node_at(address: &str, cluster: &Cluster, tls: Option<&PeerTls>) -> Option<NodeId> {
+    identify(cluster, tls, &Target::named(address)).await.ok().map(|it| it.node)
 }
 
 struct Initiator {

@@ -3,9 +3,7 @@
 use crate::client::{Handle, Hosted, Reader, Route};
 use crate::clock::Clock;
 use crate::input::{Asked, Input};
-use crate::limits::{
-    GREETING_TIMEOUT, HAND_OVER_MAX, RECONNECT_DELAY_MIN, STORE_PROGRESS_MAX, STORE_TICK,
-};
+use crate::limits::{GREETING_TIMEOUT, HAND_OVER_MAX, RECONNECT_DELAY_MIN, STORE_PROGRESS_MAX};
 use crate::local::Local;
 use crate::outcome::{CallError, ChangeOutcome, Outcome};
 use crate::peer::{Cluster, Network};
@@ -243,10 +241,6 @@ impl<S: ReplicatedState + 'static> Node<S> {
             }
             for peer in peers {
                 network.witness.give_up_on(peer);
-            }
-            loop {
-                network.witness.save();
-                sleep(STORE_TICK).await;
             }
         })
     }

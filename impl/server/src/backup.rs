@@ -13,6 +13,7 @@
 //! | `records`, `ledger` | what the coordinator stores, and how |
 //! | `coordinator` | starting and stopping its tasks |
 //! | `table`, `round` | beginning, ending and expiring the series of a table; one round |
+//! | `misdating` | ending a series that a wrong clock has dated |
 //! | `job`, `load` | running a job; filling a new table |
 //! | `api` | AWS's operations |
 //! | `kv` | backups and restores of `/kv` tables, which need no coordinator |
@@ -29,6 +30,7 @@ mod keys;
 mod kv;
 mod ledger;
 mod load;
+mod misdating;
 mod records;
 mod refusal;
 mod report;
@@ -40,6 +42,7 @@ pub(crate) use api::Revival;
 pub(crate) use refusal::Refusal;
 
 use crate::admission::Admission;
+use crate::archive::manifest::Writer;
 use crate::archive::{self, Archive, Objects, bucket};
 use crate::config::Config;
 use crate::config::archive::{NamedBucket, S3};
@@ -181,6 +184,17 @@ impl Backups {
         let id = self.service.node.id().0;
         let missing = || format!("node {id} has no archive: set `archive` on every node");
         self.archive.as_ref().ok_or_else(|| archive::Error::Unavailable(missing()))
+    }
+
+    /// What manifests say about this cluster.
+    fn writer(&self) -> Option<Writer> {
+        let recorded = self.service.registry.recorded();
+        Some(Writer {
+            cluster: self.service.node.cluster().identity().cluster?.to_string(),
+            era: recorded.history.era(),
+            branch: recorded.history.branch,
+            since_ms: recorded.began_ms,
+        })
     }
 
     /// The id of a job or a backup. It begins with the time.

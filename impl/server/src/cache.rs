@@ -27,6 +27,7 @@ use crate::service::Service;
 use fill::Fill;
 use ringleader_api::{Answer, ApiError, Request};
 use ringleader_core::cache::Cache as Rules;
+use ringleader_core::history::Era;
 use ringleader_core::ids::Tick;
 use ringleader_item::{TableId, TableName};
 use std::cell::{Cell, RefCell};
@@ -49,6 +50,8 @@ pub(crate) struct Cache {
     rules: RefCell<Rules<Store>>,
     hasher: Hasher,
     generations: RefCell<BTreeMap<TableName, (TableId, u64)>>,
+    /// The era of the cluster to which the generations belong.
+    era: Cell<Era>,
     /// The latest fill of each key. A request waits for each, so the requests in progress bound them.
     fills: RefCell<BTreeMap<Key, Fill>>,
     /// Numbers generations and fills.
@@ -81,6 +84,7 @@ impl Cache {
             rules: RefCell::new(Rules::new(store, stripes, Tick(settings.ttl_seconds * 1_000_000))),
             hasher: Hasher::new(),
             generations: RefCell::default(),
+            era: Cell::default(),
             fills: RefCell::default(),
             last_number: Cell::new(0),
             started: Instant::now(),
@@ -138,6 +142,10 @@ impl Cache {
     /// The generation for a request that was authorized for this table.
     fn generation(&self, name: &TableName, id: TableId) -> u64 {
         let mut all = self.generations.borrow_mut();
+        let era = self.service.registry.era();
+        if self.era.replace(era) != era {
+            all.clear();
+        }
         if let Some(&(_, generation)) = all.get(name).filter(|it| it.0 == id) {
             return generation;
         }

@@ -3,8 +3,11 @@
 mod access;
 mod advise;
 mod backup;
+mod check;
 mod config;
+mod copies;
 mod dev;
+mod discard;
 mod drain;
 mod endpoint;
 pub(crate) mod flight;
@@ -54,6 +57,8 @@ enum Command {
     Config(config::Arguments),
     /// Show the state of some nodes, and the nodes and partitions of their cluster.
     Status(status::Arguments),
+    /// Compare replicas, indexes and regions, and mend what is safe to mend.
+    Check(check::Arguments),
     /// Say whether a node may be stopped now.
     SafeToStop(safe_to_stop::Arguments),
     /// Show or change the settings that belong to the cluster.
@@ -102,6 +107,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Config(arguments) => config::run(&arguments),
         Command::Status(arguments) => return status::run(&arguments),
+        Command::Check(arguments) => return check::run(&arguments),
         Command::SafeToStop(arguments) => return safe_to_stop::run(&arguments),
         Command::Settings(arguments) => settings::run(&arguments),
         Command::Region(arguments) => return region::run(&arguments),

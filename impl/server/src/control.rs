@@ -7,6 +7,7 @@
 //! | [`census`] | the leader of the control group | sums up the health of all groups |
 //! | [`agent`] | every node | reports the local replicas and takes the planner's steps |
 //! | [`registry`] | every node and router | caches nodes, home groups and values; finds the leader |
+//! | [`history`] | every node and router | tells the era of the cluster, and what its checks have found |
 //! | [`directory`] | every node and router | looks up partitions |
 
 mod agent;
@@ -14,6 +15,7 @@ mod bootstrap;
 pub(crate) mod census;
 mod counting;
 mod directory;
+pub(crate) mod history;
 mod leader;
 pub(crate) mod messages;
 mod registry;
@@ -83,7 +85,7 @@ pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn
     let configured = config.replicas.iter().map(|it| it.id).chain(config.log_replicas.clone());
     policy.configured = configured.map(ReplicaId).collect();
     spawn_until_stopped(node, Box::pin(bootstrap::run(registry.clone())));
-    spawn_until_stopped(node, Box::pin(leader::run(node.clone(), policy)));
+    spawn_until_stopped(node, Box::pin(leader::run(registry.clone(), policy)));
     let counting = counting::Counting::new(node, config);
     let agent = agent::run(registry.clone(), info, splits, counting, interval, advisor);
     spawn_until_stopped(node, Box::pin(agent));

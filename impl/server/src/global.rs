@@ -11,12 +11,16 @@
 //! | `jobs` | starting a leader's work |
 //! | `sender`, `coordinator` | that work for any group, and for a home group |
 //! | `receiver` | answering another region |
+//! | `history` | noticing a region that has gone back or was replaced, and stamps that are ahead of the clocks |
+//! | `compare` | comparing and mending the items of two regions |
 //! | `api` | `ReplicaUpdates` |
 //! | `report`, `switch` | the lag; cutting and evacuating a region |
 
 mod api;
+mod compare;
 mod coordinator;
 mod groups;
+mod history;
 mod jobs;
 mod link;
 mod messages;

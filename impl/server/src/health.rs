@@ -23,6 +23,7 @@ pub(crate) use readiness::NEW_STORE;
 use crate::control::Registry;
 use crate::kv::Kv;
 use crate::service::Service;
+use crate::service::notices::Notices;
 use crate::system::task::spawn_until_stopped;
 use ringleader_core::host::GroupId;
 use std::cell::{Cell, RefCell};
@@ -45,6 +46,7 @@ pub(crate) struct Monitor {
     node: Node,
     registry: Registry,
     kv: Kv,
+    notices: Notices,
     homes: Vec<GroupId>,
     latest: RefCell<Option<Rc<Survey>>>,
     /// How many surveys have begun on request.
@@ -67,6 +69,7 @@ impl Monitor {
             node: service.node.clone(),
             registry: service.registry.clone(),
             kv: kv.clone(),
+            notices: service.notices.clone(),
             homes: service.router.homes().collect(),
             latest: RefCell::default(),
             begun: Cell::default(),

@@ -9,7 +9,7 @@
 //! | `frontend` | speaks HTTP and the native protocol, and dispatches each call |
 //! | `cache` | answers reads from the memory of a router |
 //! | `access` | decides whether a caller may make a request, and what is audited |
-//! | `audit`, `policy` | write the audit log; parse and evaluate policies |
+//! | `audit`, `check`, `policy` | write the audit log; compare replicas, indexes and regions; parse and evaluate policies |
 //! | `backup`, `global`, `health` | run backups, restores, exports and imports; replicate between regions; check the cluster and this node |
 //! | `admission`, `kv`, `recovery` | throttle requests; serve Dynamo mode; recover from the loss of a majority |
 //! | `service` | turns a request into commands and reads, and runs the leaders' background work |
@@ -29,6 +29,7 @@ mod audit;
 mod auth;
 mod backup;
 mod cache;
+mod check;
 mod cli;
 mod clock;
 mod config;

@@ -6,6 +6,7 @@ mod identity;
 
 use crate::admission::Admission;
 use crate::backup::Backups;
+use crate::check;
 use crate::clock;
 use crate::config::Config;
 use crate::config::agreed::Agreed;
@@ -19,6 +20,7 @@ use crate::health::Monitor;
 use crate::kv::Kv;
 use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::router::Router;
+use crate::service::notices::Notices;
 use crate::service::{Service, maintenance};
 use crate::settings::ClusterSettings;
 use crate::store::{REPAIR_ADVICE, Store, encryption, runs};
@@ -82,6 +84,7 @@ pub(crate) fn start(
     let kv = Kv::start(&service.node, &service.registry, config)?;
     let backups = Backups::start(config, &service, &settings, admission.clone())?;
     let global = Global::start(config, &service, &settings, admission.clone())?;
+    check::start(&service, &global);
     let woken = Rc::clone(&global);
     spawn(maintenance::run(service.router.clone(), schedule, move |group| woken.wake(group)));
     Ok((
@@ -122,17 +125,19 @@ fn start_service(
     node: Node<NodeState>,
     faults: Option<Arc<Injected>>,
 ) -> (Rc<Service>, Option<Rc<Admission>>) {
-    clock::start(&node);
+    clock::start(&node, &config.data_dir);
     let registry = control::registry(&node, config);
     let index_lag = Duration::from_millis(config.index_lag_ms);
     let router = Router::new(node.clone(), config.groups, index_lag);
     router.set_directory(control::Directory::new(registry.clone()));
-    crate::recovery::start(&registry, &router, &config.data_dir);
+    let notices = Notices::default();
+    crate::recovery::start(&registry, &router, config, &notices);
     let service = Rc::new(Service {
         registry,
         router,
         homes: homes(config, &node).into_iter().map(|it| it.handle).collect(),
         node,
+        notices,
         place: Place { region: config.region.clone(), ..Place::default() },
         random: Random::seeded(),
         endpoint: config.api_address.to_string(),

@@ -48,6 +48,8 @@ pub(crate) enum PeerService {
     RegionCall = 60,
     /// Returns what the groups that the node leads owe other regions, as JSON.
     RegionLag = 61,
+    /// Begins or describes a check on the control leader, or reads a replica for one.
+    Check = 70,
 }
 
 impl From<PeerService> for u8 {

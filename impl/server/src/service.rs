@@ -4,8 +4,11 @@
 
 mod batch;
 mod changes;
+pub(crate) mod comparison;
 pub(crate) mod maintenance;
+pub(crate) mod notices;
 mod pages;
+pub(crate) mod redating;
 mod streams;
 mod tables;
 mod transactions;
@@ -37,6 +40,7 @@ pub(crate) struct Service {
     pub(crate) registry: Registry,
     /// The home groups, by number. There is at least one.
     pub(crate) homes: Vec<Handle>,
+    pub(crate) notices: notices::Notices,
     pub(crate) place: Place,
     pub(crate) random: Random,
     /// Where this node says that requests should go: host and port.

@@ -4,6 +4,9 @@
 //! DATA_DIR/node.toml      which replica of which cluster this is
 //! DATA_DIR/runs.json      the latest starts of the node
 //! DATA_DIR/forgotten.toml a peer has shown that the store is outdated
+//! DATA_DIR/kept.txt         an operator has kept an outdated store, and no recovery has begun since
+//! DATA_DIR/address.txt      the peer address of the last start
+//! DATA_DIR/clock.json       the last time that the node went by
 //! DATA_DIR/log/           the write-ahead log
 //! DATA_DIR/store.lsm/     the state of all replicas; store.btree with the other engine
 //! DATA_DIR/data.key       the wrapped data key of an encrypted node, whose state is in store.encrypted
@@ -20,6 +23,7 @@
 //! it. Without it, a log in which nothing was ever written, and no tables, are what an interrupted
 //! first start leaves. It promised nothing, and `--bootstrap` goes on with it.
 
+pub(crate) mod aside;
 mod conversion;
 pub(crate) mod damage;
 pub(crate) mod encryption;
@@ -31,8 +35,9 @@ pub(crate) mod reserved_id;
 pub(crate) mod runs;
 mod space;
 
-pub(crate) use repair::{Renewal, set_aside};
+pub(crate) use repair::Renewal;
 
+use crate::config::placement::JOINED;
 use crate::config::{Config, Engine};
 use crate::exit::Failure;
 use crate::faults::Injected;
@@ -108,6 +113,13 @@ impl Store {
         if let Some(cut) = &recovered.cut {
             tracing::info!(at = cut.at.0, found = %cut.found, "cut a torn write from the log");
         }
+        if !directory.has_tables()
+            && directory.is_of_founder()
+            && !engine::can_rebuild(&recovered, 0..config.groups, true)
+        {
+            let lost = format!("the log cannot replace it; {REPAIR_ADVICE}");
+            return Err(directory.failed("the store of the tables is missing:", lost));
+        }
         let disk = with_key(directory.tree_disk(faults)?, key.as_ref());
         if key.is_none() {
             conversion::abandon(&directory)?;
@@ -135,6 +147,16 @@ pub(crate) fn exists(data_dir: &Path) -> bool {
 pub(crate) fn has_remains(data_dir: &Path) -> bool {
     let directory = Directory(data_dir);
     exists(data_dir) || directory.has_tables() || files().exists(&directory.renewal())
+}
+
+/// What `node.toml` says about the cluster, if it can be read.
+pub(crate) fn identity(data_dir: &Path) -> Option<Identity> {
+    Directory(data_dir).read_marker().ok()?.identity().ok()
+}
+
+/// The id in `node.toml`, if that can be read.
+pub(crate) fn configured_id(data_dir: &Path) -> Option<u64> {
+    Directory(data_dir).read_marker().ok().map(|it| it.id.into())
 }
 
 /// Durably replaces what `node.toml` says about the cluster.
@@ -177,6 +199,11 @@ impl Directory<'_> {
 
     fn renewal(&self) -> PathBuf {
         self.0.join("repair")
+    }
+
+    /// Whether the node has met its cluster, and has its id from its configuration or from `init`.
+    fn is_of_founder(&self) -> bool {
+        identity(self.0).is_some_and(|it| it.cluster.is_some()) && !self.has(JOINED)
     }
 
     fn has_tables(&self) -> bool {

@@ -3,15 +3,18 @@
 //! The layers above get clocks, random numbers, sockets, files and other threads only from here. All of these rest on
 //! [`ringleader_node::system`], which the simulator replaces.
 
+mod copy;
 mod master_keys;
 pub(crate) mod process;
 mod random;
 pub(crate) mod task;
 
+pub(crate) use copy::copy_directory;
 pub(crate) use master_keys::{MasterKeys, OpenError, data_key, new_secret};
 pub(crate) use random::Random;
 pub(crate) use ringleader_node::system::{
-    Call, Hint, Limit, Listener, Stream, Work, blocking, files, limit, loses, mishap, with_variable,
+    Call, Hint, Limit, Listener, Stream, Work, blocking, boot_id, files, limit, loses, mishap,
+    with_variable,
 };
 
 use ringleader_node::system::{since_boot, unix_time};

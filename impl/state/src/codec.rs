@@ -4,6 +4,7 @@
 use crate::entry::{CommandAnswer, ReadAnswer};
 use ringleader_core::session_token::Position;
 use ringleader_item::TableName;
+use ringleader_table::global::{self, Step};
 use ringleader_table::partition;
 use ringleader_table::request::{Answer, Command, Found, Operation, Read, Version};
 use ringleader_table::wire::{NeedsVersion, VersionedRead, v1, v2, v3};
@@ -70,6 +71,18 @@ pub(crate) fn no_op() -> Bytes {
     encode(&NO_OP).expect("it is a few bytes long")
 }
 
+fn needs_level_6(operation: &Operation) -> bool {
+    matches!(
+        operation,
+        Operation::Check(_)
+            | Operation::Global(global::Operation {
+                step: Step::Remember(..) | Step::Shift(_),
+                ..
+            })
+    ) || matches!(operation, Operation::Global(global::Operation { step: Step::Merge(it), .. }) if it.shift() > 0)
+        || matches!(operation, Operation::CreateTable(table) if table.1.replication.as_ref().is_some_and(|it| it.shift() > 0))
+}
+
 fn needs_level_5(operation: &Operation) -> bool {
     matches!(operation, Operation::CreateTable(table) if !table.1.security.is_unset() || table.1.replication.is_some())
         || matches!(
@@ -89,6 +102,9 @@ pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, En
     }
     if level < FeatureLevel::FIFTH && needs_level_5(&command.operation) {
         return Err(EncodeError::NeedsLevel(FeatureLevel::FIFTH));
+    }
+    if level < FeatureLevel::SIXTH && needs_level_6(&command.operation) {
+        return Err(EncodeError::NeedsLevel(FeatureLevel::SIXTH));
     }
     Ok(if level >= FeatureLevel::THIRD {
         encode(&(VERSION_3_TAG, v3::Command::from(command)))?

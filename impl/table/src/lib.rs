@@ -28,6 +28,7 @@
 //! | [`partition`] | detaching and splitting, schema changes across partitions, split advice |
 //! | `backup` | journals, copying and loading items, and the documents of the backup coordinator |
 //! | `global` | the replicas of a global table, and the records that pass between them |
+//! | `check` | comparing replicas, indexes and regions, mending them, and undoing a wrong time |
 //! | [`tables`] | the entry points: opening, executing, reading, snapshots |
 //! | `compat` | superseded interfaces |
 
@@ -38,6 +39,8 @@ mod background;
 pub mod backup;
 mod catalog;
 pub mod changes;
+#[doc(hidden)]
+pub mod check;
 mod compat;
 #[doc(hidden)]
 pub mod global;

@@ -74,8 +74,10 @@ impl FeatureLevel {
     pub const FOURTH: Self = Self(4);
     /// Adds resource policies, the encryption setting of tables, and global tables.
     pub const FIFTH: Self = Self(5);
+    /// Adds the commands that compare and mend data, and those that undo a wrong time.
+    pub const SIXTH: Self = Self(6);
     /// The highest level that this release supports.
-    pub const SUPPORTED: Self = Self::FIFTH;
+    pub const SUPPORTED: Self = Self::SIXTH;
 
     /// The level with this number, supported or not.
     #[must_use]

@@ -34,11 +34,15 @@ pub mod backup;
 #[doc(hidden)]
 pub mod cache;
 pub mod changes;
+#[doc(hidden)]
+pub mod clock;
 pub mod control;
 pub mod dynamo;
 #[doc(hidden)]
 pub mod global;
 pub mod group;
+#[doc(hidden)]
+pub mod history;
 pub mod host;
 pub mod ids;
 pub mod keyspace;

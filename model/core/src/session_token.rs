@@ -15,6 +15,7 @@
 //!
 //! Source: Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994).
 
+use crate::history::Era;
 use crate::ids::LogIndex;
 use crate::keyspace::{Descriptor, Epoch};
 use alloc::vec::Vec;
@@ -90,6 +91,16 @@ impl SessionToken {
     #[must_use]
     pub fn untracking(table: u64) -> Self {
         Self { positions: Vec::new(), untracked: bit(table) }
+    }
+
+    /// Converts between the form in which a router of this era uses the token, and the form that clients hold.
+    /// A position from another era then looks like that of an earlier table of its name, so the leader answers.
+    #[must_use]
+    pub fn in_era(mut self, era: Era) -> Self {
+        for position in &mut self.positions {
+            position.incarnation ^= era.0;
+        }
+        self
     }
 
     /// Whether no position of this table is allowed.

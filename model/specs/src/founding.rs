@@ -1,12 +1,11 @@
-//! The design of `ringleader init`. The server's code, `ringleader_node::founding`, is a dialogue on sockets and no
-//! state machine, so this model shares none of it.
+//! The model of `ringleader init`. Each initiator follows an [`Attempt`], and the model stands for the sockets.
 //!
-//! An initiator locks every waiting node, and orders the one with the least incarnation to found the cluster. A lock
-//! may time out or end with its node's process, and the initiator notices that only on the node that it orders.
+//! A lock may time out or end with its node's process, and the initiator notices that only when it asks that node.
 //!
 //! * `FOUND-1` at most one node founds a cluster.
 
-use crate::Spec;
+use crate::{Spec, Tier};
+use ringleader_core::history::founding::{Attempt, Next};
 use stateright::{Model, Property};
 
 const NODES: usize = 3;
@@ -14,34 +13,33 @@ const INITIATORS: usize = 2;
 
 pub(crate) fn specs() -> Vec<Spec> {
     let spec = |name, question, model: Founding| {
-        let locks = if model.has_timeouts { "any lock may time out" } else { "no lock times out" };
         let bounds = format!(
-            "{NODES} nodes, {INITIATORS} initiators, restarts: {}, {locks}",
+            "{NODES} nodes, {INITIATORS} initiators, restarts: {}, any lock may time out",
             model.restarts
         );
-        Spec::new(name, question, model).subject("partitions").bounds(bounds).unserved()
+        Spec::new(name, question, model).subject("partitions").bounds(bounds)
     };
     vec![
         spec(
             "founding",
             "whether racing initiators found one cluster although locks time out",
-            Founding { restarts: 0, has_timeouts: true },
+            Founding { restarts: 0 },
         )
-        .states(704)
+        .states(1_699)
         .build(),
         spec(
             "founding-restart",
-            "racing initiators found two clusters if a node restarts between their visits",
-            Founding { restarts: 1, has_timeouts: false },
+            "whether they do so although a node restarts between their visits",
+            Founding { restarts: 1 },
         )
-        .expect("FOUND-1")
+        .tier(Tier::Standard)
+        .states(45_487)
         .build(),
     ]
 }
 
 struct Founding {
     restarts: u8,
-    has_timeouts: bool,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -57,6 +55,8 @@ struct State {
     nodes: [Node; NODES],
     /// For each initiator, the incarnation that it has locked on each node in its current attempt.
     seen: [[Option<usize>; NODES]; INITIATORS],
+    /// The attempts that have locked every node.
+    attempts: [Option<Attempt<usize>>; INITIATORS],
     restarts: u8,
 }
 
@@ -66,8 +66,8 @@ enum Action {
         initiator: usize,
         node: usize,
     },
-    /// The attempt ends, with or without an order. The initiator may begin another.
-    Order {
+    /// The next confirmation, or the order. An attempt that ends may be followed by another.
+    Ask {
         initiator: usize,
     },
     GiveUp {
@@ -84,7 +84,7 @@ enum Action {
 
 impl State {
     fn end_attempt(&mut self, initiator: usize) {
-        self.seen[initiator] = [None; NODES];
+        (self.seen[initiator], self.attempts[initiator]) = ([None; NODES], None);
         for node in &mut self.nodes {
             node.locked_by.take_if(|holder| *holder == initiator);
         }
@@ -98,7 +98,12 @@ impl Model for Founding {
     fn init_states(&self) -> Vec<State> {
         // The even numbers are left for a process that restarts.
         let node = |at| Node { incarnation: 2 * at + 1, locked_by: None, has_founded: false };
-        vec![State { nodes: std::array::from_fn(node), seen: Default::default(), restarts: 0 }]
+        vec![State {
+            nodes: std::array::from_fn(node),
+            seen: Default::default(),
+            attempts: Default::default(),
+            restarts: 0,
+        }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -107,11 +112,11 @@ impl Model for Founding {
                 |&at: &usize| state.nodes[at].locked_by.is_none() && !state.nodes[at].has_founded;
             let unvisited = (0..NODES).filter(|&node| seen[node].is_none());
             actions.extend(unvisited.filter(is_free).map(|node| Action::Lock { initiator, node }));
-            actions.extend((!seen.contains(&None)).then_some(Action::Order { initiator }));
+            actions.extend((!seen.contains(&None)).then_some(Action::Ask { initiator }));
             actions.push(Action::GiveUp { initiator });
         }
         for node in (0..NODES).filter(|&at| !state.nodes[at].has_founded) {
-            actions.extend(self.has_timeouts.then_some(Action::TimeOut { node }));
+            actions.push(Action::TimeOut { node });
             if state.restarts < self.restarts {
                 actions.extend(
                     (0..=NODES).map(|rank| Action::Restart { node, incarnation: 2 * rank }),
@@ -126,12 +131,22 @@ impl Model for Founding {
             Action::Lock { initiator, node } => {
                 next.nodes[node].locked_by = Some(initiator);
                 next.seen[initiator][node] = Some(state.nodes[node].incarnation);
+                let all: Option<Vec<_>> = next.seen[initiator].into_iter().collect();
+                next.attempts[initiator] = all.map(Attempt::new);
             }
-            Action::Order { initiator } => {
-                let chosen =
-                    &mut next.nodes[(0..NODES).min_by_key(|&node| state.seen[initiator][node])?];
-                chosen.has_founded |= chosen.locked_by == Some(initiator);
-                next.end_attempt(initiator);
+            Action::Ask { initiator } => {
+                let attempt = next.attempts[initiator].as_mut()?;
+                let step = attempt.next()?;
+                let (Next::Confirm(process) | Next::Order(process)) = step;
+                let asked = &mut next.nodes
+                    [state.seen[initiator].iter().position(|&it| it == Some(process))?];
+                let grants = asked.locked_by == Some(initiator);
+                if grants && step == Next::Confirm(process) {
+                    attempt.confirm();
+                } else {
+                    asked.has_founded |= grants;
+                    next.end_attempt(initiator);
+                }
             }
             Action::GiveUp { initiator } => next.end_attempt(initiator),
             Action::TimeOut { node } => next.nodes[node].locked_by = None,

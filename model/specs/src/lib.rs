@@ -11,12 +11,14 @@ pub mod admission;
 mod backup;
 mod cache;
 mod changes;
+mod clock;
 mod cluster;
 mod control;
 mod dynamo;
 mod forgetting;
 mod founding;
 mod global;
+mod history;
 mod partition;
 mod production;
 mod rebuild;
@@ -47,6 +49,8 @@ pub fn all() -> Vec<Spec> {
         rebuild::specs,
         founding::specs,
         forgetting::specs,
+        history::specs,
+        clock::specs,
         backup::specs,
         global::specs,
         partition::specs,

@@ -39,9 +39,30 @@ pub enum Setting {
     Index(IndexName, Option<Box<(GlobalIndex, IndexOptions)>>),
     /// Its provisioned throughput, and its on-demand maximum.
     IndexThroughput(IndexName, Option<Throughput>, Rates),
+    /// Stamps are ahead of the clocks by the time of this setting's own stamp. It needs feature level 6.
+    Shift,
 }
 
+/// The name of [`Setting::Shift`].
+const SHIFT: &str = "shift";
+
 impl Replication {
+    /// By how many microseconds the stamps of new writes are ahead of the clocks. Stamps never fall, so after a wrong
+    /// clock has put them ahead, all regions go on from there at the usual rate.
+    #[must_use]
+    pub fn shift(&self) -> u64 {
+        self.settings.get(SHIFT).map_or(0, |it| it.0.time)
+    }
+
+    /// Raises the shift. Where two regions do so at once, the larger one wins.
+    pub fn raise_shift(&mut self, shift: u64) {
+        if shift > self.shift() {
+            let mut stamp = Stamp::default();
+            stamp.time = shift;
+            self.settings.insert(SHIFT.into(), (stamp, Setting::Shift));
+        }
+    }
+
     /// A view without settings.
     #[must_use]
     pub fn new(view: View) -> Self {

@@ -284,6 +284,7 @@ impl<S: ReplicatedState> Driver<S> {
         if let Some(peers) = self.network.take_changed_peers() {
             self.local.change_host(|host| host.set_peers(peers));
         }
+        self.network.witness.save_risen();
         let start = Instant::now();
         self.instant = start;
         let has_work = self.step(|host, now| host.work(now, || start.elapsed() < APPLY_SLICE))?;

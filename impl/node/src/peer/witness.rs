@@ -27,6 +27,8 @@ pub(crate) struct SharedWitness {
     /// Just beyond the start of the last record that this run has made durable.
     position: Cell<u64>,
     changed: Notify,
+    /// Whether a mark has risen since the marks were last saved.
+    is_unsaved: Cell<bool>,
     /// The nodes that a recovery has given up. What they remember does not count: it may have gone on from an old copy.
     pub(super) fenced: RefCell<std::collections::BTreeSet<NodeId>>,
 }
@@ -92,6 +94,15 @@ impl SharedWitness {
         }
     }
 
+    /// Saves the marks if they have risen. Call it before entries are applied, so that no flush holds an entry
+    /// without the marks of the peers that committed it. Those peers could otherwise go back to old disks together,
+    /// and contradict the entry unnoticed.
+    pub(crate) fn save_risen(&self) {
+        if self.is_unsaved.take() {
+            self.save();
+        }
+    }
+
     /// Waits until the saved marks are durable. Only a node that is stopping calls it.
     pub(crate) fn flush(&self) {
         if let Some(Err(error)) = self.store.borrow().as_ref().map(Store::flush) {
@@ -137,6 +148,7 @@ impl SharedWitness {
                     (greeted, position.0[..].try_into())
                 {
                     self.with(|it| it.on_position(from, run, u64::from_le_bytes(position)));
+                    self.is_unsaved.set(true);
                 }
             }
             // This node needs the address to tell the peer what it has forgotten.

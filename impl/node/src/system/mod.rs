@@ -38,6 +38,11 @@ pub trait System {
     /// See [`unix_time`].
     fn unix_time(&self) -> Duration;
 
+    /// See [`boot_id`].
+    fn boot_id(&self) -> Option<String> {
+        None
+    }
+
     /// See [`fill_random`].
     fn fill_random(&self, bytes: &mut [u8]);
 
@@ -159,6 +164,13 @@ pub fn simulated() -> Option<Rc<dyn System>> {
 pub fn since_boot() -> Duration {
     let real = || clock_gettime(ClockId::Boottime).try_into().unwrap_or_default();
     simulated().map_or_else(real, |it| it.since_boot())
+}
+
+/// Names the boot from which [`since_boot`] counts, if the system tells it.
+#[must_use]
+pub fn boot_id() -> Option<String> {
+    let real = || std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
+    simulated().map_or_else(real, |it| it.boot_id()).map(|it| it.trim().to_owned())
 }
 
 /// The time since 1970. An earlier time counts as 1970.

@@ -127,10 +127,16 @@ impl Archive {
         Self { peers, ..self }
     }
 
-    /// Makes the location an archive, which also shows that it takes files.
-    pub(crate) async fn prepare(&self) -> Result<(), Error> {
+    /// Makes the location an archive, which also shows that it takes files. `cluster` is about to write to it.
+    pub(crate) async fn prepare(&self, cluster: Option<&str>) -> Result<(), Error> {
         self.objects.create().await?;
-        self.put(MARKER, wrap(MARKER, &compress(b"null").map_err(Error::Unavailable)?, None)).await
+        let content = serde_json::to_vec(&cluster).expect("a text is JSON");
+        self.put(MARKER, wrap(MARKER, &compress(&content).map_err(Error::Unavailable)?, None)).await
+    }
+
+    /// The cluster that has prepared the archive last, if that is known.
+    pub(crate) async fn last_cluster(&self) -> Option<String> {
+        self.read_json(MARKER).await.ok()?
     }
 
     /// Fails unless the location is an archive.
@@ -303,7 +309,7 @@ mod tests {
         let archive =
             Archive::open(&Location::Folder(folder.path().into()), &S3::default()).unwrap();
         assert!(matches!(archive.write_data("a", vec![1_u8]).await, Err(Error::Unavailable(_))));
-        archive.prepare().await.unwrap();
+        archive.prepare(None).await.unwrap();
         assert_eq!(archive.write_data("a", vec![1_u8]).await, Ok(()));
     }
 

@@ -1,5 +1,7 @@
 //! What an archive holds, according to its folders and manifests. A cluster may be changing it meanwhile.
 
+use super::kv::{self, Attributed};
+use super::manifest::Writer;
 use super::manifest::{Window, is_id, round_of, series_of};
 use super::{Archive, Error};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -34,6 +36,9 @@ pub(crate) struct Source {
     pub(crate) table: Option<String>,
     pub(crate) table_id: Option<TableId>,
     pub(crate) table_created_ms: u64,
+    /// Whether a restore has made the table.
+    pub(crate) is_restored: bool,
+    pub(crate) writer: Option<Writer>,
     /// The first and the last time that it can restore. It has none while it is unfinished.
     pub(crate) times: Option<(u64, u64)>,
     /// What is wrong with its manifest. A series is then described by its last intact round.
@@ -60,7 +65,8 @@ impl Source {
         self.id.split_once('-').filter(|_| self.kind != Kind::Series)?.0.parse().ok()
     }
 
-    fn set_table(&mut self, Schema { description, .. }: &Schema) {
+    fn set_table(&mut self, Schema { description, options, .. }: &Schema) {
+        self.is_restored = options.origin.is_some();
         self.table = Some(description.definition.name.to_string());
         (self.table_id, self.table_created_ms) =
             (Some(description.id), description.created_unix_ms);
@@ -102,11 +108,15 @@ impl Archive {
             Kind::Backup => {
                 let Some(it) = source.accept(self.backup(id).await)? else { return Ok(source) };
                 source.set_table(&it.schema);
-                source.is_system = it.expiry_unix_ms.is_some();
+                (source.is_system, source.writer) = (it.expiry_unix_ms.is_some(), it.writer);
                 (it.name, it.unix_ms, it.files, it.items, it.bytes)
             }
             Kind::Kv => {
-                let Some(it) = source.accept(self.kv_backup(id).await)? else { return Ok(source) };
+                let read = self.read_json::<Attributed<kv::Backup>>(&kv::manifest(id)).await;
+                let Some(Attributed { backup: it, writer }) = source.accept(read)? else {
+                    return Ok(source);
+                };
+                source.writer = writer;
                 (source.table, source.is_degraded) = (Some(it.table.name), it.is_degraded);
                 (it.name, it.unix_ms, it.files, it.items, it.bytes)
             }
@@ -122,6 +132,7 @@ impl Archive {
         for number in files.iter().rev().filter_map(|it| round_of(it.0.strip_prefix(&folder)?)) {
             if let Some(round) = source.accept(self.round(series, number).await)? {
                 source.set_table(&round.schema);
+                source.writer = round.writer;
                 (source.window, source.recovery_days) = (round.window, round.recovery_days);
                 source.times =
                     round.window.map(|it| (it.from_ms, it.to_ms)).filter(|it| it.0 <= it.1);

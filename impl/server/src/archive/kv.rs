@@ -5,6 +5,7 @@
 //! | `kv/ID/manifest` | a [`Backup`]; it is written last |
 //! | `kv/ID/data/NUMBER` | its [`Row`]s |
 
+use super::manifest::Writer;
 use super::{Archive, Error};
 use ringleader_core::dynamo::{Blob, Table};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,15 @@ pub(crate) struct Backup {
     pub(crate) files: u64,
     pub(crate) items: u64,
     pub(crate) bytes: u64,
+}
+
+/// A manifest with its writer. A [`Backup`] is also part of a cursor, whose form cannot grow.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Attributed<B> {
+    #[serde(flatten)]
+    pub(crate) backup: B,
+    #[serde(default)]
+    pub(crate) writer: Option<Writer>,
 }
 
 pub(crate) fn size((key, values): &Row) -> usize {

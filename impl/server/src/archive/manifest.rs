@@ -9,6 +9,7 @@
 
 use super::{Archive, Error};
 use ringleader_core::backup::{Base, Timeline};
+use ringleader_core::history::Era;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{PackedItem, TableId};
 use ringleader_table::backup::SeriesId;
@@ -17,6 +18,17 @@ use serde::{Deserialize, Serialize};
 
 /// An item and its key.
 pub(crate) type Entry = (Vec<u8>, PackedItem);
+
+/// The history of the cluster that has written a manifest. Earlier releases wrote none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Writer {
+    pub(crate) cluster: String,
+    pub(crate) era: Era,
+    /// Tells apart copies of the cluster. It is 0 below feature level 6.
+    pub(crate) branch: u64,
+    /// When that branch began.
+    pub(crate) since_ms: u64,
+}
 
 /// A table at one time. It needs no file outside its folder.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,6 +42,8 @@ pub(crate) struct Backup {
     pub(crate) files: u64,
     pub(crate) items: u64,
     pub(crate) bytes: u64,
+    #[serde(default)]
+    pub(crate) writer: Option<Writer>,
 }
 
 /// What one round has added to a series.
@@ -47,6 +61,8 @@ pub(crate) struct Round {
     /// The copy to which `items` belong.
     pub(crate) copy: Option<Base>,
     pub(crate) items: Vec<File>,
+    #[serde(default)]
+    pub(crate) writer: Option<Writer>,
 }
 
 /// A data file of a series.

@@ -2,9 +2,14 @@
 
 use super::inventory::{Kind, Source};
 use super::time_text;
+use ringleader_table::check::AHEAD_MAX_MS;
 
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct Wanted<'a> {
+    /// The id of the cluster that gets the table.
+    pub(crate) cluster: Option<&'a str>,
+    /// The present time.
+    pub(crate) now_ms: u64,
     /// Without a time it is the newest state.
     pub(crate) unix_ms: Option<u64>,
     pub(crate) allows_older: bool,
@@ -34,6 +39,37 @@ impl Source {
         self.kind == Kind::Series && all.iter().any(is_its_backup)
     }
 
+    /// Says why this source and the chosen one may belong to different tables that only share their name.
+    fn rivals(&self, chosen: &Source, target: Option<&str>) -> Option<String> {
+        let (own_ms, chosen_ms) = (self.times?.1, chosen.times?.1);
+        let overlap = |begins: [u64; 2]| {
+            own_ms.min(chosen_ms) > begins[0].max(begins[1]).saturating_add(AHEAD_MAX_MS)
+        };
+        let both = format!("{} or {}", chosen.id, self.id);
+        match (&self.writer, &chosen.writer) {
+            (Some(own), Some(other)) if own.cluster != other.cluster => {
+                let is_successor = chosen.is_restored && chosen.table_created_ms >= own_ms;
+                (!is_successor && target != Some(&other.cluster)).then(|| {
+                    format!(
+                        "the clusters {} and {} both have this table; choose one with --cluster",
+                        other.cluster, own.cluster
+                    )
+                })
+            }
+            (Some(own), Some(other)) => {
+                let has_forked = own.branch != other.branch && own.branch.min(other.branch) > 0;
+                (has_forked && overlap([own.since_ms, other.since_ms])).then(|| {
+                    format!("two copies of one cluster have both written this table; choose {both} with --backup")
+                })
+            }
+            _ => (self.table_id != chosen.table_id
+                && overlap([self.table_created_ms, chosen.table_created_ms]))
+            .then(|| {
+                format!("two tables had this name at the same time; choose {both} with --backup")
+            }),
+        }
+    }
+
     /// Whether a manifest that cannot be read may describe a later state than the chosen one.
     fn may_be_newer(&self, chosen: &Source, unix_ms: u64) -> bool {
         let ended_before = chosen.kind == Kind::Series
@@ -47,7 +83,7 @@ impl Source {
 pub(crate) fn select<'a>(
     all: &'a [Source],
     (is_kv, table): (bool, &str),
-    wanted: Wanted,
+    wanted: Wanted<'_>,
 ) -> Selection<'a> {
     let own = || all.iter().filter(|it| it.is_kv() == is_kv && it.table.as_deref() == Some(table));
     let limit_ms = wanted.unix_ms.unwrap_or(u64::MAX);
@@ -55,7 +91,7 @@ pub(crate) fn select<'a>(
         it.times.filter(|times| times.0 <= limit_ms).map(|times| (it, times.1.min(limit_ms)))
     });
     let Some((source, unix_ms)) =
-        candidates.max_by_key(|(it, unix_ms)| (*unix_ms, it.is_system, it.kind))
+        candidates.clone().max_by_key(|(it, unix_ms)| (*unix_ms, it.is_system, it.kind))
     else {
         if !wanted.is_named && own().all(|it| it.table_created_ms > limit_ms) {
             return Selection::Skipped("it was created later".to_owned());
@@ -67,6 +103,17 @@ pub(crate) fn select<'a>(
         ));
     };
     let time = time_text(unix_ms);
+    let mut others = own().filter(|it| it.id != source.id);
+    if let Some(rivalry) = others.find_map(|it| it.rivals(source, wanted.cluster)) {
+        return Selection::Refused(rivalry);
+    }
+    if unix_ms > wanted.now_ms + AHEAD_MAX_MS && candidates.count() > 1 {
+        return Selection::Refused(format!(
+            "{} is dated {time}, so a clock was ahead or this machine's is behind, and another source may be \
+             newer; choose one with --backup or --time",
+            source.id
+        ));
+    }
     if !wanted.allows_older && unix_ms != limit_ms {
         let mut doubtful = all.iter().filter(|it| it.may_be_newer(source, unix_ms));
         let cause = match doubtful.find_map(|it| it.damage.first()) {

@@ -5,9 +5,12 @@ use super::ledger::Ledger;
 use super::records::{Job, Kind, Progress, Source, Stage};
 use super::table::Task;
 use super::{Backups, Error, LEDGER_GROUP};
+use crate::clock::has_expired;
 use crate::clock::unix_ms;
 use crate::router::Consistency;
+use crate::service::notices::{Condition, Notice};
 use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::history::Era;
 use ringleader_item::TableId;
 use ringleader_node::LocalBoxFuture;
 use ringleader_table::partition::Schema;
@@ -42,6 +45,7 @@ pub(super) struct Coordinator {
     pub(super) copying: Semaphore,
     /// Restores do not wait for paced jobs.
     pub(super) restoring: Semaphore,
+    shared_archive: RefCell<Option<Notice>>,
 }
 
 /// Coordinates whenever this node leads, for ever.
@@ -72,6 +76,7 @@ pub(super) async fn run(backups: Rc<Backups>) {
             jobs: RefCell::default(),
             copying: Semaphore::new(COPYING_JOBS_MAX),
             restoring: Semaphore::new(COPYING_JOBS_MAX),
+            shared_archive: RefCell::default(),
         });
         backups.coordinator.replace(Rc::downgrade(&coordinator));
         // Dropping the set ends the tasks.
@@ -89,7 +94,7 @@ pub(super) async fn run(backups: Rc<Backups>) {
 
 impl Coordinator {
     fn start_tasks(self: &Rc<Self>, tasks: &mut JoinSet<()>) {
-        let (documents, now_ms) = (self.ledger.documents(), unix_ms());
+        let documents = self.ledger.documents();
         let mut spawn = |task: LocalBoxFuture<()>| drop(tasks.spawn_local(task));
         for &id in documents.tables.keys() {
             self.tables.borrow_mut().entry(id).or_insert_with(|| {
@@ -99,7 +104,7 @@ impl Coordinator {
             });
         }
         for (id, job) in &documents.jobs {
-            let is_due = job.stage < Stage::Ended || job.expiry_ms().is_some_and(|it| it <= now_ms);
+            let is_due = job.stage < Stage::Ended || job.expiry_ms().is_some_and(has_expired);
             if (is_due || job.owes_settings())
                 && !job.awaits(job.table.description.id)
                 && !self.jobs.borrow().contains_key(id)
@@ -146,7 +151,20 @@ impl Coordinator {
         if self.ledger.documents().refers_to_files() {
             archive.check().await?;
         }
-        archive.prepare().await
+        let own = self.backups.writer().map(|it| it.cluster);
+        if let Some(other) = archive.last_cluster().await.filter(|it| Some(it) != own.as_ref()) {
+            let message = format!(
+                "cluster {other:?} has written to the same archive; if it still runs, give each cluster its own"
+            );
+            tracing::warn!("{message}");
+            let notice = self.backups.service.notices.post(Condition::ArchiveShared, message);
+            self.shared_archive.replace(Some(notice));
+        }
+        archive.prepare(own.as_deref()).await
+    }
+
+    pub(super) fn era(&self) -> Era {
+        self.backups.service.registry.era()
     }
 
     pub(super) fn task(&self, table: TableId) -> Option<Rc<Task>> {

@@ -6,6 +6,7 @@ use super::{DAMAGED, Error};
 use crate::archive::manifest::{Backup, backup_data, backup_folder, backup_manifest};
 use crate::archive::snapshot::{Point, Reader, Row};
 use crate::archive::{self, Objects};
+use crate::clock::has_expired;
 use crate::clock::unix_ms;
 use futures_util::future::join;
 use ringleader_item::PackedItem;
@@ -32,8 +33,7 @@ impl Coordinator {
     pub(super) async fn run_job(self: Rc<Self>, id: String) {
         let mut attempts = 0;
         while let Some(job) = self.ledger.job(&id) {
-            let is_over =
-                job.stage == Stage::Ended && job.expiry_ms().is_none_or(|it| it > unix_ms());
+            let is_over = job.stage == Stage::Ended && !job.expiry_ms().is_some_and(has_expired);
             if is_over || job.awaits(job.table.description.id) {
                 break;
             }
@@ -277,6 +277,7 @@ impl Coordinator {
                     schema: job.table.clone(),
                     unix_ms,
                     expiry_unix_ms: job.expiry_ms(),
+                    writer: self.backups.writer(),
                     files,
                     items,
                     bytes,

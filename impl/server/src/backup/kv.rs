@@ -2,6 +2,7 @@
 
 use super::coordinator::RETRY_DELAY;
 use super::{Backups, Refusal};
+use crate::archive::kv::Attributed;
 use crate::archive::kv::{Backup, Row, data, manifest, size};
 use crate::archive::manifest::is_id;
 use crate::archive::{self, time_text};
@@ -80,7 +81,8 @@ impl Backups {
             backup.bytes.saturating_add(page.rows.iter().map(size).sum::<usize>() as u64);
         backup.is_degraded |= page.is_degraded;
         if page.next.is_none() {
-            persist(async || archive.write_json(&manifest(&id), &backup).await).await?;
+            let attributed = Attributed { backup: &backup, writer: self.writer() };
+            persist(async || archive.write_json(&manifest(&id), &attributed).await).await?;
         }
         let cursor = Cursor { id, backup, next: page.next };
         Ok(json!({

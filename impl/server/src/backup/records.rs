@@ -6,6 +6,7 @@ use crate::archive::import::Format;
 use crate::archive::manifest::{Round, Window};
 use crate::archive::snapshot::{Cursor, Point};
 use ringleader_core::backup::Timeline;
+use ringleader_core::history::Era;
 use ringleader_item::{TableDetails, TableId, TableName, TableStatus};
 use ringleader_table::backup::{SeriesId, Span};
 use ringleader_table::partition::Schema;
@@ -39,6 +40,10 @@ pub(super) struct Archived {
     pub(super) gap: Option<(u64, String)>,
     /// The last series in which a job has met damage, and what it was.
     pub(super) damage: Option<(SeriesId, String)>,
+    /// The series that may hold writes which the cluster has lost, and until when each is kept although no client
+    /// can restore from it.
+    #[serde(default)]
+    pub(super) spared: Vec<(SeriesId, u64)>,
 }
 
 impl Archived {
@@ -53,7 +58,14 @@ impl Archived {
             guard: None,
             gap: None,
             damage: None,
+            spared: Vec::new(),
         }
+    }
+
+    /// Keeps the files of a series for the longest recovery period from a time on.
+    pub(super) fn spare(&mut self, series: SeriesId, from_ms: u64) {
+        self.spared.retain(|it| it.0 != series);
+        self.spared.push((series, from_ms + RECOVERY_DAYS_MAX * DAY_MS));
     }
 
     /// The earliest time that the recovery period allows.
@@ -90,12 +102,16 @@ pub(super) struct Series {
     pub(super) swept: u64,
     /// Whether it has had its last round.
     pub(super) is_closing: bool,
+    /// The era in which the series was last seen to hold nothing that the table lacks.
+    #[serde(default)]
+    pub(super) era: Era,
 }
 
 impl Series {
-    pub(super) fn new(id: SeriesId) -> Self {
+    pub(super) fn new(id: SeriesId, era: Era) -> Self {
         Self {
             id,
+            era,
             timeline: Timeline::default(),
             unpublished: None,
             window: None,

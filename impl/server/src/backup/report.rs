@@ -4,7 +4,7 @@ use super::Backups;
 use super::coordinator::Coordinator;
 use super::records::{Archived, Job, Stage};
 use crate::archive::time_text;
-use crate::clock::unix_ms;
+use crate::clock::{expiry_ms, unix_ms};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
@@ -32,7 +32,7 @@ impl Archived {
 
 impl Coordinator {
     pub(super) fn report(&self) -> Value {
-        let (documents, now_ms) = (self.ledger.documents(), unix_ms());
+        let (documents, now_ms) = (self.ledger.documents(), expiry_ms());
         let tables = documents.tables.values().map(|table| {
             let task = self.task(table.id).unwrap_or_default();
             let windows = table
@@ -81,7 +81,7 @@ impl Coordinator {
     /// The values of [`TABLE_METRICS`].
     fn measure(&self, table: &Archived, now_ms: u64) -> [u64; 4] {
         let task = self.task(table.id).unwrap_or_default();
-        let restorable_ms = table.windows(now_ms).last().map_or(table.since_ms, |it| it.to_ms);
+        let restorable_ms = table.windows(expiry_ms()).last().map_or(table.since_ms, |it| it.to_ms);
         let lag_ms = table
             .recovery_days
             .map_or(0, |_| now_ms.saturating_sub(restorable_ms.max(task.idle_ms.get())));

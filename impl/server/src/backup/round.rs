@@ -7,12 +7,13 @@ use super::Error;
 use super::coordinator::Coordinator;
 use super::groups::{Visited, Walk};
 use super::records::{Archived, RECOVERY_DAYS_MAX, Series, Source};
-use super::table::{Task, cause_of_gap};
+use super::table::Gap;
+use super::table::{Task, find_gap};
 use super::upload::{Part, Upload};
 use crate::archive::manifest::{File, Round, Window, round_manifest};
 use crate::archive::snapshot::Point;
 use crate::archive::{self, file_bytes};
-use crate::clock::unix_ms;
+use crate::clock::{expiry_ms, unix_ms};
 use crate::router::{Consistency, Retries};
 use futures_util::{StreamExt, stream};
 use ringleader_core::backup::is_settled;
@@ -41,6 +42,8 @@ const ROUND_BYTES: u64 = 16 << 10;
 
 /// How far the recovery period moves on before files are deleted.
 const EXPIRY_STEP_MS: u64 = 3_600_000;
+
+const LATER_ROUND: &str = "the archive has a later round than this cluster";
 
 impl Series {
     fn archived(&self, group: GroupId) -> u64 {
@@ -86,7 +89,7 @@ impl Coordinator {
         mut series: Series,
         task: &Task,
     ) -> Result<(), Error> {
-        let timeline = series.timeline;
+        let (timeline, era) = (series.timeline, self.era());
         let waiting: Vec<_> = self
             .ledger
             .documents()
@@ -95,8 +98,8 @@ impl Coordinator {
             .filter(|job| job.awaits(table.id))
             .map(|job| job.id.clone())
             .collect();
-        if let Some(cause) = self.check_archive(&series).await? {
-            return self.break_off(table, &cause).await;
+        if let Some(gap) = self.check_archive(&series).await? {
+            return self.break_off(table, &gap).await;
         }
         let (schema, now_ms) = (self.schema(table).await?, unix_ms());
         let mut walk = self.seal_all(table, &series, timeline.target(now_ms)).await;
@@ -105,23 +108,22 @@ impl Coordinator {
             .values()
             .any(|it| (it.journal.series, it.journal.phase) != (series.id.number, Phase::Open))
         {
-            let cause = cause_of_gap(&walk, series.id);
+            let forgotten =
+                || Gap::Rollback("group 0 was recovered to an earlier state".to_owned());
             return self
-                .break_off(
-                    table,
-                    cause.as_deref().unwrap_or("group 0 was recovered to an earlier state"),
-                )
+                .break_off(table, &find_gap(&walk, series.id).unwrap_or_else(forgotten))
                 .await;
         }
         let journals = self.upload_journals(&mut series, &mut walk).await;
         let is_complete = walk.failure.is_none();
         let items = self.upload_items(&mut series, &mut walk).await;
         if is_complete {
+            series.era = era;
             let clock_ms = walk.groups.values().map(|it| it.clock_ms).max().unwrap_or(0);
             if series.timeline.end_round(
                 timeline.target(now_ms),
                 clock_ms,
-                series.wants_copy(table, now_ms) && timeline.next_base.is_none(),
+                series.wants_copy(table, expiry_ms()) && timeline.next_base.is_none(),
             ) {
                 series.uncopied = vec![Span::of(Token(0), Token(u128::MAX))];
                 (series.copy_bytes, series.journal_bytes) = (0, 0);
@@ -139,10 +141,11 @@ impl Coordinator {
             schema: schema.clone(),
             recovery_days: self.recovery_days(table),
             timeline: series.timeline,
-            window: self.next_window(table, &series, now_ms).await,
+            window: self.next_window(table, &series, expiry_ms()).await,
             journals,
             copy: timeline.next_base,
             items,
+            writer: self.backups.writer(),
         }));
         self.update_table(table.id, &|documents, changes, table| {
             changes.table(table).series = Some(series.clone());
@@ -174,17 +177,17 @@ impl Coordinator {
     }
 
     /// Why the archive is not where the ledger has left it, if it is not.
-    async fn check_archive(&self, series: &Series) -> Result<Option<String>, Error> {
+    async fn check_archive(&self, series: &Series) -> Result<Option<Gap>, Error> {
         let (archive, round) = (self.backups.archive()?, series.timeline.round);
         match archive.objects.get(&round_manifest(series.id, round), None).await {
-            Ok(_) => return Ok(Some("the archive has a later round than this cluster".to_owned())),
+            Ok(_) => return Ok(Some(Gap::Rollback(LATER_ROUND.to_owned()))),
             Err(archive::Error::Missing(_)) => {}
             Err(error) => return Err(error.into()),
         }
         let Some(previous) = round.checked_sub(1) else { return Ok(None) };
         match archive.round(series.id, previous).await {
             Err(archive::Error::Unavailable(cause)) => Err(Error::Passing(cause)),
-            read => Ok(read.err().map(|it| it.to_string())),
+            read => Ok(read.err().map(|it| Gap::Incomplete(it.to_string()))),
         }
     }
 

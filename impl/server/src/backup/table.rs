@@ -4,10 +4,15 @@ use super::Error;
 use super::coordinator::{Coordinator, RETRY_DELAY, WAIT_MAX};
 use super::groups::Walk;
 use super::ledger::{Changes, Documents};
+use super::misdating::MISDATED;
 use super::records::{Archived, Kind, Series, Source, schema_of};
 use crate::archive::manifest::{round_of, series_folder};
-use crate::clock::unix_ms;
+use crate::clock::has_expired;
+use crate::clock::{expiry_ms, unix_ms};
 use crate::router::Consistency;
+use ringleader_core::history::Era;
+use ringleader_core::history::{Ground, may_discard};
+use ringleader_core::host::GroupId;
 use ringleader_item::{TableId, TableName};
 use ringleader_table::backup::{Operation, Phase, SeriesId};
 use ringleader_table::partition::Schema;
@@ -43,29 +48,36 @@ pub(super) struct Task {
     pub(super) described: RefCell<Option<(Schema, Option<u64>)>>,
 }
 
-/// Why a series cannot go on, if a journal has broken off.
-pub(super) fn cause_of_gap(walk: &Walk, series: SeriesId) -> Option<String> {
-    walk.groups.iter().filter(|(_, it)| it.journal.series == series.number).find_map(
-        |(group, it)| {
-            let group = group.0;
-            match it.journal.phase {
-                Phase::Overflowed => Some(format!(
-                    "the archive fell behind group {group} by more than archive_backlog_bytes"
-                )),
-                Phase::RolledBack => {
-                    Some(format!("group {group} was recovered to an earlier state"))
-                }
-                Phase::Open | Phase::Closed | _ => None,
-            }
-        },
-    )
+/// Why a series cannot go on.
+pub(super) enum Gap {
+    /// The archive lacks writes, or has the wrong times for them.
+    Incomplete(String),
+    /// The archive holds writes that the cluster has lost.
+    Rollback(String),
 }
 
-/// After a recovery, groups may know higher numbers than the ledger's revision.
-fn next_series(documents: &Documents, table: TableId, walk: &Walk) -> SeriesId {
+/// Why a series cannot go on, if a journal has broken off.
+pub(super) fn find_gap(walk: &Walk, series: SeriesId) -> Option<Gap> {
+    let journals = walk.groups.iter().filter(|(_, it)| it.journal.series == series.number);
+    let gaps = journals.filter_map(|(GroupId(group), it)| match it.journal.phase {
+        Phase::Overflowed => Some(Gap::Incomplete(format!(
+            "the archive fell behind group {group} by more than archive_backlog_bytes"
+        ))),
+        Phase::Misdated => Some(Gap::Incomplete(MISDATED.to_owned())),
+        Phase::RolledBack => {
+            Some(Gap::Rollback(format!("group {group} was recovered to an earlier state")))
+        }
+        Phase::Open | Phase::Closed | _ => None,
+    });
+    gaps.min_by_key(|it| matches!(it, Gap::Incomplete(_)))
+}
+
+/// Returns an id that no lost history has used. After a recovery, groups may know higher numbers than the ledger's
+/// revision.
+fn next_series(documents: &Documents, table: TableId, walk: &Walk, era: Era) -> SeriesId {
     let last = documents.tables.get(&table).and_then(|it| it.ended.last()).map(|it| it.0.number);
     let known = walk.groups.values().map(|it| it.journal.series).chain(last);
-    SeriesId { table, number: known.fold(documents.revision, u64::max) + 1 }
+    SeriesId { table, number: known.fold(documents.revision.max(era.floor()), u64::max) + 1 }
 }
 
 fn wants_rounds(documents: &Documents, table: &Archived) -> bool {
@@ -100,7 +112,7 @@ impl Coordinator {
         task.wanted.set(wanted);
         task.wake.notify_one();
         let has_window =
-            || self.ledger.table(id).is_none_or(|it| !it.windows(unix_ms()).is_empty());
+            || self.ledger.table(id).is_none_or(|it| !it.windows(expiry_ms()).is_empty());
         self.until(WAIT_MAX, &|| task.succeeded.get() >= wanted && has_window()).await;
     }
 
@@ -163,17 +175,21 @@ impl Coordinator {
             }
             Some(_) | None => {}
         }
+        if self.undo_misdating(table, &walk).await? {
+            return Ok(true);
+        }
         let Some(series) = &table.series else {
             return self.begin_series(table.id, &walk).await.map(|()| true);
         };
-        let damage = table.damage.clone().filter(|it| it.0 == series.id).map(|it| it.1);
-        if let Some(cause) = damage.or_else(|| cause_of_gap(&walk, series.id)) {
-            return self.break_off(table, &cause).await.map(|()| true);
+        let damage = table.damage.clone().filter(|it| it.0 == series.id);
+        if let Some(gap) = find_gap(&walk, series.id).or(damage.map(|it| Gap::Incomplete(it.1))) {
+            return self.break_off(table, &gap).await.map(|()| true);
         }
         if series.unpublished.is_some() {
             return self.publish(series).await.map(|()| true);
         }
         let is_idle = walk.failure.is_none()
+            && series.era == self.era()
             && walk.groups.values().all(|it| it.journal.bytes == 0)
             && now_ms < series.timeline.sealed_ms + IDLE_INTERVAL_MS
             && !self.is_urgent(table.id, task)
@@ -261,9 +277,9 @@ impl Coordinator {
         // A new number, so that the files of the forgotten series stay in the archive.
         let update = self.ledger.update(|documents, changes| {
             if !documents.tables.contains_key(&id) {
-                let series = next_series(documents, id, &walk);
+                let series = next_series(documents, id, &walk, self.era());
                 let table = changes.table(&Archived::new(id, name.clone()));
-                table.series = Some(Series { is_closing: true, ..Series::new(series) });
+                table.series = Some(Series { is_closing: true, ..Series::new(series, self.era()) });
                 table.guard = Some(series);
             }
         });
@@ -273,15 +289,17 @@ impl Coordinator {
     async fn begin_series(&self, id: TableId, walk: &Walk) -> Result<(), Error> {
         self.prepare_archive().await?;
         self.update_table(id, &|documents, changes, table| {
-            let series = next_series(documents, id, walk);
+            let series = next_series(documents, id, walk, self.era());
             let table = changes.table(table);
-            (table.series, table.guard) = (Some(Series::new(series)), Some(series));
+            (table.series, table.guard) = (Some(Series::new(series, self.era())), Some(series));
         })
         .await
     }
 
     /// Ends a series that lacks writes. A backup whose time it cannot restore fails, unless any later time will do.
-    pub(super) async fn break_off(&self, table: &Archived, cause: &str) -> Result<(), Error> {
+    pub(super) async fn break_off(&self, table: &Archived, gap: &Gap) -> Result<(), Error> {
+        let (Gap::Incomplete(cause) | Gap::Rollback(cause)) = gap;
+        let rolled_back = table.series.as_ref().filter(|_| matches!(gap, Gap::Rollback(_)));
         self.update_table(table.id, &|documents, changes, table| {
             for job in documents.jobs.values().filter(|job| job.awaits(table.id)) {
                 if job.is_system_backup() {
@@ -291,13 +309,18 @@ impl Coordinator {
                 }
             }
             let table = changes.table(table);
-            table.gap = Some((unix_ms(), cause.to_owned()));
+            table.gap = Some((unix_ms(), cause.clone()));
+            rolled_back.inspect(|it| table.spare(it.id, unix_ms()));
             if let Some(series) = &mut table.series {
                 series.is_closing = true;
             }
         })
         .await?;
         tracing::error!(table = %table.name, cause, "the recovery window has a gap");
+        // The archive is the only witness if all nodes have gone back together.
+        if let Some(series) = rolled_back.filter(|it| it.era == self.era()) {
+            self.backups.service.registry.end_era(series.era).await;
+        }
         Ok(())
     }
 
@@ -316,7 +339,12 @@ impl Coordinator {
         }
         self.update_table(table.id, &|_, changes, table| {
             let table = changes.table(table);
-            table.ended.extend(table.series.take().map(|it| (it.id, it.window)));
+            let Some(series) = table.series.take() else { return };
+            table.ended.push((series.id, series.window));
+            let unwanted = Ground::Unwanted { matched: series.era, present: self.era() };
+            if series.window.is_some() && !may_discard(unwanted) {
+                table.spare(series.id, unix_ms());
+            }
         })
         .await
     }
@@ -328,9 +356,13 @@ impl Coordinator {
             let table = &documents.tables[&id];
             let is_free =
                 |series, round| !documents.jobs.values().any(|job| job.needs(series, round));
-            let windows = table.windows(unix_ms());
-            let is_kept =
-                |series| windows.iter().rev().take(ENDED_MAX).any(|it| it.series == series);
+            let windows = table.windows(expiry_ms());
+            let spared =
+                || table.spared.iter().rev().take(ENDED_MAX).filter(|it| !has_expired(it.1));
+            let is_kept = |series| {
+                windows.iter().rev().take(ENDED_MAX).any(|it| it.series == series)
+                    || spared().any(|it| it.0 == series)
+            };
             if let Some(at) =
                 table.ended.iter().position(|it| !is_kept(it.0) && is_free(it.0, u64::MAX))
             {
@@ -354,6 +386,7 @@ impl Coordinator {
         self.update_table(id, &|_, changes, table| {
             let table = changes.table(table);
             table.ended.retain(|it| it.0 != series);
+            table.spared.retain(|it| it.0 != series);
             if let Some(current) = table.series.as_mut().filter(|it| it.id == series) {
                 current.swept = below;
             }

@@ -163,6 +163,10 @@ async fn dev(arguments: &Arguments) -> Result<(), Failure> {
         configs[0].verifier()?;
         Backups::locations(&configs[0]).map_err(Failure::Configuration)?;
         replace_settings(&configs)?;
+        // The machine's clock is the only one here, and a test may have set it on purpose.
+        for config in &configs {
+            let _ = fs::remove_file(config.data_dir.join(crate::clock::FILE));
+        }
         clusters.push((configs, known));
     }
     let mut running = JoinSet::new();

@@ -124,7 +124,12 @@ impl Session<'_> {
                 Stage::None => return Err(unfinished("the node has restarted")),
                 Stage::Failed => return Err(unfinished(&progress.detail)),
                 Stage::Done => {
-                    self.say("The cluster has recovered. Start empty nodes with --join to restore its copies.");
+                    let advice = if self.arguments.lost.is_empty() {
+                        ""
+                    } else {
+                        " Start empty nodes with --join to restore its copies."
+                    };
+                    self.say(&format!("The cluster has recovered.{advice}"));
                     return Ok(progress);
                 }
                 Stage::Running if progress.detail != shown.detail => self.say(&progress.detail),
@@ -188,6 +193,12 @@ fn describe(plan: &Plan) -> String {
         plan.resumes
             .then(|| "An earlier recovery has not finished. This one continues it.".to_owned()),
     );
+    if !plan.outdated_nodes.is_empty() {
+        lines.push(format!(
+            "Nodes with an outdated store, whose groups will be checked: {}",
+            list(&plan.outdated_nodes)
+        ));
+    }
     if !plan.forced_groups.is_empty() {
         lines.push("\nThese groups continue from one survivor:".to_owned());
         lines.push("    group  voters left  from node  last entry      items  holds".to_owned());
@@ -234,8 +245,44 @@ fn describe(plan: &Plan) -> String {
   - keys of /kv that only the lost nodes held"
             .to_owned(),
     );
-    if !plan.indexed_tables.is_empty() {
-        lines.push(format!("  - updates of the global indexes of: {}", list(&plan.indexed_tables)));
-    }
+    lines.extend(consequences(plan));
     lines.join("\n") + "\n"
+}
+
+/// The rest of what may be lost, what else may hold it, and what is rebuilt.
+fn consequences(plan: &Plan) -> Vec<String> {
+    let mut lines = vec![
+        "  - the latest changes of users, keys, policies, auditing and settings: review those afterwards".to_owned(),
+        "  - stream records that consumers have already read".to_owned(),
+    ];
+    let indexed = Some(list(&plan.indexed_tables)).filter(|_| !plan.indexed_tables.is_empty());
+    let (lost, rebuilt) = if plan.rebuilds_itself { (None, indexed) } else { (indexed, None) };
+    lines.extend(lost.map(|it| {
+        format!("  - updates of the global indexes of: {it}; delete and create those indexes again")
+    }));
+    let stores = plan.set_aside.iter().map(|(node, name)| {
+        format!("  - a store that node {node} has set aside: stop it, run `ringleader repair --use-store {name}`, start it, and plan again")
+    });
+    let mut holders: Vec<_> = stores.collect();
+    holders.extend(plan.has_archive.then(|| {
+        "  - the archive, for tables with point-in-time recovery: `ringleader backup restore --table NAME --as COPY \
+         --time TIME` reads it".to_owned()
+    }));
+    holders.extend(plan.has_regions.then(|| "  - the other regions, for global tables".to_owned()));
+    if !holders.is_empty() {
+        lines.push("\nWhat else may hold lost writes:".to_owned());
+        lines.append(&mut holders);
+    }
+    if plan.rebuilds_itself {
+        lines.push(
+            "\nWhat the cluster rebuilds afterwards, while its health says `rebuilding`:"
+                .to_owned(),
+        );
+        lines.extend(rebuilt.map(|it| format!("  - the global indexes of: {it}")));
+        lines.extend(
+            plan.has_regions.then(|| "  - global tables, from the other regions".to_owned()),
+        );
+        lines.push("  - the caches of nodes and routers".to_owned());
+    }
+    lines
 }

@@ -1,11 +1,14 @@
 //! Turns a node that has forgotten data into a new node.
 //!
 //! 1. The node that a peer contradicts writes `DATA_DIR/forgotten.toml`, and starts again.
-//! 2. With that note it never opens its store. It joins, and only then moves the store to `DATA_DIR/damaged-N`.
+//! 2. With that note it never opens its store. Once no group needs the store, it joins, and only then
+//!    moves the store to `DATA_DIR/damaged-N`.
 //! 3. Once it runs with its new id, it drains the old one and removes the note.
 //!
 //! Each step can be repeated after a crash.
 
+use super::copies;
+use super::discard::{self, Need};
 use super::join;
 use crate::config::Config;
 use crate::control::messages::{Request, Response};
@@ -38,6 +41,9 @@ pub(super) struct Forgotten {
     seeds: Vec<String>,
     /// Whether the directory has the new id.
     has_joined: bool,
+    /// Whether the store had not met its cluster yet.
+    #[serde(default)]
+    is_empty: bool,
 }
 
 fn unusable(data_dir: &Path, error: impl Display) -> Failure {
@@ -81,7 +87,8 @@ impl Forgotten {
         tracing::error!(witness = by.0, "this node has forgotten data, and joins as a new node");
         let others = node.peers().into_iter().filter(|&it| it != by);
         let seeds = [by].into_iter().chain(others).filter_map(|it| node.address(it)).collect();
-        Self { node: node.id().0, seeds, has_joined: false }.write(&config.data_dir)
+        let is_empty = store::identity(&config.data_dir).is_none_or(|it| it.cluster.is_none());
+        Self { node: node.id().0, seeds, has_joined: false, is_empty }.write(&config.data_dir)
     }
 
     fn write(&self, data_dir: &Path) -> Result<(), Failure> {
@@ -103,7 +110,11 @@ impl Forgotten {
         let mut note = Self::read(&config.data_dir)?;
         let Some(pending) = note.as_mut().filter(|it| !it.has_joined) else { return Ok(note) };
         let seeds = [&pending.seeds[..], &config.join].concat();
-        let joined = join::ask(config, &seeds).await.map_err(|failure| {
+        let joining = async {
+            pending.await_release(config, &seeds).await?;
+            join::ask(config, &seeds).await
+        };
+        let joined = joining.await.map_err(|failure| {
             let Failure::NoAnswer(why) = failure else { return failure };
             Failure::NoAnswer(format!(
                 "node {} has forgotten data, so it must join as a new node: {why}. If the others have \
@@ -111,7 +122,7 @@ impl Forgotten {
                 pending.node
             ))
         })?;
-        if let Some(kept) = store::set_aside(config)? {
+        if let Some(kept) = store::aside::set_aside(config)? {
             tracing::warn!(directory = %kept.display(), "kept the outdated store");
         }
         joined.write(&config.data_dir)?;
@@ -120,11 +131,54 @@ impl Forgotten {
         Ok(note)
     }
 
-    /// Step 3.
-    pub(super) async fn drain(self, registry: Registry, data_dir: PathBuf) {
+    /// Waits until the cluster can do without the store.
+    async fn await_release(&self, config: &Config, seeds: &[String]) -> Result<(), Failure> {
+        let (node, mut wait) = (NodeId(self.node), join::Wait::new(config));
+        loop {
+            let client = join::client(config, seeds)?;
+            let registry = Registry::new(client.clone(), Vec::new());
+            let need = match client.connected(ASK_TIMEOUT).await {
+                Ok(_) => discard::need_of(&registry, node).await,
+                Err(why) => Need::Kept(why),
+            };
+            let elsewhere = client.address(node).filter(|it| *it != config.advertised());
+            let is_copy =
+                elsewhere.is_some() && discard::probe(client.clone(), node).await.is_some();
+            client.stop().await;
+            match need {
+                _ if is_copy => {
+                    return Err(copies::refusal(config, node, &elsewhere.unwrap_or_default()));
+                }
+                // A wiped node has nothing to give up.
+                _ if self.is_empty => return Ok(()),
+                Need::None | Need::Unchecked => return Ok(()),
+                Need::Kept(why) => {
+                    let why = format!("its store stays, because {why}");
+                    if !wait.goes_on(&why) {
+                        return Err(Failure::NoAnswer(why));
+                    }
+                }
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Step 3. A node at another address may be a copy, whose original still has all its data.
+    pub(super) async fn drain(self, registry: Registry, data_dir: PathBuf, address: String) {
         let node = NodeId(self.node);
+        while !registry.refresh().await {
+            sleep(RETRY_DELAY).await;
+        }
+        let recorded =
+            registry.nodes().into_iter().find(|it| it.id == node).map(|it| it.info.peer_address);
+        let elsewhere = recorded.filter(|it| !it.is_empty() && *it != address);
+        if let Some(address) = &elsewhere {
+            tracing::warn!(
+                "node {node} was at {address}; if it is gone for good, run `ringleader drain --node {node}`"
+            );
+        }
         // A control plane of an earlier release gives a joined node its old id.
-        while node != registry.node().id() {
+        while node != registry.node().id() && elsewhere.is_none() {
             match registry.ask(&Request::Drain { node, cancel: false }, ASK_TIMEOUT).await {
                 Some(Response::Done | Response::Refused(Refusal::UnknownNode(_))) => break,
                 _ => sleep(RETRY_DELAY).await,
@@ -145,8 +199,6 @@ impl Forgotten {
             )));
         };
         let client = join::client(config, &[&seeds[..], &config.join].concat())?;
-        store::runs::renew(data_dir, data_dir, epoch::ask(client, NodeId(node)).await)?;
-        let removed = files().remove_file(&data_dir.join(store::FORGOTTEN));
-        removed.and_then(|()| files().sync_directory(data_dir)).map_err(|it| unusable(data_dir, it))
+        store::aside::keep(data_dir, epoch::ask(client, NodeId(node)).await)
     }
 }

@@ -3,6 +3,7 @@
 //! Only the home groups that the operator manages are copied. The control plane sees the new store, and replaces
 //! all other replicas of the node.
 
+use super::discard::{self, Need};
 use super::join::{self, Joined};
 use super::rejoin::Forgotten;
 use crate::config::Config;
@@ -53,8 +54,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 The node must be stopped, and a majority of its group must run without it. It keeps its id.
 Its keys of Dynamo mode are copied from the old store, as far as that can be read.
 The old store is not deleted: once the copy is complete, it moves to DATA_DIR/damaged-N.
-A repair that was interrupted can be run again.
-Exit codes: 0 repaired, 2 configuration, 3 no peer gave a copy, 4 storage.")]
+A sound store stays
+while any group needs it. A repair that was interrupted can be run again.
+Exit codes: 0 repaired, 2 configuration, 3 no peer gave a copy or the store is needed, 4 storage.")]
 pub(crate) struct Arguments {
     /// The node's configuration, in TOML.
     #[arg(long, value_name = "FILE")]
@@ -66,22 +68,55 @@ pub(crate) struct Arguments {
     /// acknowledged writes: use it only if no node with all its data is left.
     #[arg(long)]
     keep_store: bool,
+    /// Ask no peer, and use a copy of a store that was set aside, such as `damaged-1`. The present store is set aside
+    /// instead. This can lose acknowledged writes: use it only if `ringleader recover` finds no other copy.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "keep_store")]
+    use_store: Option<PathBuf>,
     #[command(flatten)]
     flags: Flags,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let config = load(&arguments.config, &arguments.flags)?;
+    let Arguments { config: path, flags, .. } = arguments;
+    let config =
+        if arguments.use_store.is_some() { Config::load(path, flags)? } else { load(path, flags)? };
     create_private_files();
     LocalSet::new().block_on(&super::serve::runtime()?, async {
-        if !arguments.keep_store {
-            return repair(&config, Duration::from_secs(arguments.wait)).await;
+        match &arguments.use_store {
+            Some(name) => use_store(&config, name).await,
+            None if arguments.keep_store => keep_store(&config).await,
+            None => repair(&config, Duration::from_secs(arguments.wait)).await,
         }
-        let _port = hold_port(&config).await?;
-        Forgotten::overrule(&config).await?;
-        print("the peers will accept this store, and what it has forgotten may be lost");
-        Ok(())
     })
+}
+
+/// What follows when an outdated store is used.
+const RECOVER_ADVICE: &str = "start the node, and then run `ringleader recover`";
+
+/// Makes the peers accept a store that they have refused.
+async fn keep_store(config: &Config) -> Result<(), Failure> {
+    let _port = hold_port(config).await?;
+    Forgotten::overrule(config).await?;
+    print(&format!(
+        "the peers will accept this store, and what it has forgotten may be lost: {RECOVER_ADVICE}"
+    ));
+    Ok(())
+}
+
+/// Puts back a store that was set aside.
+async fn use_store(config: &Config, name: &Path) -> Result<(), Failure> {
+    crate::recovery::refuse_if_fenced(&config.data_dir)?;
+    let (aside, _port) = (store::aside::find(config, name)?, hold_port(config).await?);
+    let joined = Joined::read(&Config { data_dir: aside.clone(), ..config.clone() })?;
+    let mut seeds: Vec<_> = config.peers().into_values().chain(config.join.clone()).collect();
+    seeds.extend(joined.iter().chain(&Joined::read(config)?).flat_map(Joined::seeds));
+    let id = joined.map(|it| it.node).or_else(|| store::configured_id(&aside)).unwrap_or_default();
+    let epoch = epoch::ask(join::client(config, &seeds)?, NodeId(id)).await;
+    if let Some(replaced) = store::aside::put_back(config, &aside, epoch)? {
+        print(&format!("the store that the node had is in {}", replaced.display()));
+    }
+    print(&format!("node {id} has a copy of the store in {}: {RECOVER_ADVICE}", aside.display()));
+    Ok(())
 }
 
 /// The configuration of a node that can be repaired.
@@ -150,8 +185,17 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
         poll_fn(|context| shared.blocking(|| filling.as_mut().poll(context))).await
     };
     drop(shared);
-    let salvaged = match filled.and_then(|()| renewal.salvage()) {
-        Ok(salvaged) => salvaged,
+    let checked = async {
+        filled?;
+        let salvaged = renewal.salvage()?;
+        let need = peers.await_release(renewal.replaces_sound_store(&salvaged)).await?;
+        // Without this cache the node would take no request, not even a recovery, until it has met a peer.
+        peers.registry()?.copy_to(&renewal.store.shared);
+        renewal.store.shared.flush().map_err(|it| in_storage(config, it))?;
+        Ok((need, salvaged))
+    };
+    let (need, salvaged) = match checked.await {
+        Ok(checked) => checked,
         Err(failure) => {
             renewal.abandon();
             return Err(failure);
@@ -167,7 +211,8 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
     let client = Node::client(peers.seeds.clone(), cluster, peers.tls.clone());
     match renewal.finish(epoch::ask(client, id).await)? {
         Some(kept) if salvaged.is_complete => {
-            print(&format!("the old store is in {}; nothing needs it", kept.display()));
+            let remark = if matches!(need, Need::None) { "; nothing needs it" } else { "" };
+            print(&format!("the old store is in {}{remark}", kept.display()));
         }
         Some(kept) => print(&format!(
             "the old store is in {}. Parts of it cannot be read: if they held keys of Dynamo mode, those \
@@ -175,6 +220,11 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
             kept.display()
         )),
         None => {}
+    }
+    if let Need::Kept(why) = need {
+        print(&format!(
+            "the old store was damaged or lost, and {why}: bring back the other nodes, or see `ringleader recover`"
+        ));
     }
     print(&format!("node {id} is repaired: start it without --bootstrap"));
     let nodes = peers.control.get().map(Registry::nodes).unwrap_or_default();
@@ -239,6 +289,23 @@ impl Peers<'_> {
             Registry::new(Node::client(self.seeds.clone(), cluster, self.tls.clone()), Vec::new())
         });
         Ok(registry)
+    }
+
+    /// Waits until the cluster can do without a sound store. For a damaged one it only asks.
+    async fn await_release(&self, is_sound: bool) -> Result<Need, Failure> {
+        let begun = Instant::now();
+        loop {
+            match discard::need_of(self.registry()?, self.id).await {
+                Need::Kept(why) if is_sound && begun.elapsed() >= self.wait => {
+                    return Err(Failure::NoAnswer(format!(
+                        "the store seems sound and stays, because {why}. Bring back the other nodes first; if they \
+                         are gone for good, start this node as it is, and see `ringleader recover`"
+                    )));
+                }
+                Need::Kept(_) if is_sound => tokio::time::sleep(RETRY_DELAY).await,
+                need @ (Need::None | Need::Unchecked | Need::Kept(_)) => return Ok(need),
+            }
+        }
     }
 
     /// Refuses to copy tables in the clear from a cluster that has promised to encrypt them.

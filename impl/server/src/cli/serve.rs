@@ -1,5 +1,6 @@
 //! `ringleader serve`: one node, until it is asked to stop or its storage fails.
 
+use super::copies;
 use super::rejoin::{Forgotten, contradicted};
 use super::waiting::refusing_clients;
 use super::{init, join};
@@ -136,9 +137,11 @@ pub(super) async fn serve(
         tracing::warn!("{warning}");
     }
     store::encryption::check_key(config)?;
+    let original = Box::pin(copies::find_original(config)).await;
     // The ports first: of two processes with one configuration the second touches nothing.
     let api = bind("api_address", &config.api_address).await?;
     let peers = bind("peer_address", &config.peer_address).await?;
+    original.map_or(Ok(()), Err)?;
     if let Some(directory) = &config.flight_dir {
         files().create_directories(directory).map_err(|error| {
             Failure::Configuration(format!("flight_dir {}: {error}", directory.display()))
@@ -170,6 +173,7 @@ pub(super) async fn serve(
     let start = if is_first || founds { Start::First } else { Start::Again };
     let faults = arguments.inject_faults.as_deref().map(Injected::start).transpose()?;
     let store = Store::open(config, start, faults.as_deref())?;
+    copies::note_address(config);
     let (checkpoint_bytes, shared_store) = (store.space.checkpoint_bytes, store.shared.clone());
     if checkpoint_bytes < config.checkpoint_bytes {
         tracing::info!(
@@ -189,7 +193,11 @@ pub(super) async fn serve(
     joined.map(|it| it.introduce(&node)).transpose()?;
     join::use_seeds(&node, config);
     if let Some(forgotten) = forgotten {
-        let draining = forgotten.drain(backend.service.registry.clone(), config.data_dir.clone());
+        let draining = forgotten.drain(
+            backend.service.registry.clone(),
+            config.data_dir.clone(),
+            config.advertised(),
+        );
         spawn_until_stopped(&node, Box::pin(draining));
     }
     let cluster_settings = std::rc::Rc::clone(&backend.settings);

@@ -4,12 +4,16 @@
 //! effect is committed. If an update fails, the planner is dropped and made anew from the stored state.
 
 use super::Node;
+use super::Registry;
 use super::census::{Census, Evidence};
+use super::history::{HISTORY, Recorded};
 use super::messages::{Request, Response, decode, encode};
 use crate::peer_service::PeerService;
+use crate::system::Random;
 use ringleader_core::control::{
-    GroupRecord, NodeState, Overview, Plan, Planner, Policy, Record, Refusal, Task,
+    GroupRecord, NodeState, Overview, Planner, Policy, Record, Refusal, Task, Update,
 };
+use ringleader_core::history::{Era, History};
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::{Term, Tick};
 use ringleader_core::keyspace::range::Token;
@@ -40,6 +44,10 @@ struct PlannerState {
     overview: RefCell<Overview>,
     /// The committed revision.
     committed: Cell<u64>,
+    /// The cluster's history, with the run of this planner.
+    history: History,
+    /// The era that must begin, once there is evidence of a rollback.
+    next_era: Cell<Option<Era>>,
     has_ended: Cell<bool>,
     /// One of these two has changed.
     progress: Notify,
@@ -47,7 +55,8 @@ struct PlannerState {
 }
 
 /// Answers requests, and runs a planner whenever this node leads the control group.
-pub(super) async fn run(node: Node, policy: Policy) {
+pub(super) async fn run(registry: Registry, policy: Policy) {
+    let node = registry.node().clone();
     let current: Rc<RefCell<Option<Rc<PlannerState>>>> = Rc::default();
     let (serving, server) = (Rc::clone(&current), node.clone());
     node.serve(PeerService::ControlLeader.into(), move |_, request| {
@@ -63,7 +72,7 @@ pub(super) async fn run(node: Node, policy: Policy) {
     });
     loop {
         if let Some(term) = leading_term(&node)
-            && let Some(planner) = start_planner(&node, policy).await
+            && let Some(mut planner) = start_planner(&node, policy).await
         {
             tracing::info!(term = term.0, "leading the control plane");
             let committed = Cell::new(planner.state().counters.revision);
@@ -73,6 +82,8 @@ pub(super) async fn run(node: Node, policy: Policy) {
                 home_groups: policy.home_groups,
                 started: Instant::now(),
                 overview: RefCell::new(planner.overview(0).unwrap_or_default()),
+                history: begin_run(&mut planner, !registry.has_heard()),
+                next_era: Cell::new(None),
                 planner: RefCell::new(planner),
                 committed,
                 has_ended: Cell::new(false),
@@ -116,6 +127,19 @@ async fn start_planner(node: &Node, policy: Policy) -> Option<Planner> {
     }
 }
 
+/// Adds the run of a new planner to the cluster's history, with that planner's first update.
+fn begin_run(planner: &mut Planner, is_cold_start: bool) -> History {
+    let (state, id) = (planner.state(), Random::seeded().next());
+    let value = state.values.get(HISTORY);
+    let (version, mut recorded) =
+        (value.map_or(0, |it| it.version), Recorded::of(value.and_then(|it| it.bytes.as_deref())));
+    let bytes = recorded.begin_run(id, state.counters.revision, is_cold_start);
+    planner
+        .put(HISTORY.to_owned(), version, Some(bytes))
+        .expect("the history is short, and nothing else writes it");
+    recorded.history
+}
+
 impl PlannerState {
     fn now(&self) -> Tick {
         Tick(self.started.elapsed().as_micros().try_into().unwrap_or(u64::MAX))
@@ -149,7 +173,7 @@ impl PlannerState {
                     self.committed.get(),
                     "CONTROL-1: an earlier update is open"
                 );
-                if !self.commit(&plan).await {
+                if !self.commit(&plan.update).await {
                     return;
                 }
                 self.overview.borrow_mut().merge(changes.unwrap_or_default());
@@ -159,6 +183,16 @@ impl PlannerState {
                     assert_eq!(orders.revision, planned_on + 1, "CONTROL-1: uncommitted orders");
                     self.node.send(*node, PeerService::ControlOrders.into(), encode(orders));
                 }
+            } else if let Some(era) = self.next_era.get() {
+                // This fails if the evidence only showed that another planner has taken over.
+                let update = era.begin(self.planner.borrow().state());
+                if self.commit(&update).await {
+                    tracing::error!(
+                        era = era.0,
+                        "the cluster has gone back to an earlier state: rebuilding what was derived from the lost one"
+                    );
+                }
+                return;
             }
             if self.planner.borrow().has_work() {
                 tokio::task::yield_now().await;
@@ -169,14 +203,14 @@ impl PlannerState {
         }
     }
 
-    async fn commit(&self, plan: &Plan) -> bool {
-        let entry = control::entry(&plan.update);
+    async fn commit(&self, update: &Update) -> bool {
+        let entry = control::entry(update);
         let Ok(entry) = entry.inspect_err(|error| tracing::error!(%error, "control update")) else {
             return false;
         };
         let outcome = self.node.write_here(GroupId::CONTROL, entry).await;
         let took_effect = matches!(&outcome, Outcome::Done(answer) if control::took_effect(answer));
-        plan.update.records.iter().filter(|_| took_effect).for_each(log);
+        update.records.iter().filter(|_| took_effect).for_each(log);
         took_effect
     }
 
@@ -199,7 +233,24 @@ impl PlannerState {
         result.map_or_else(Response::Refused, answer)
     }
 
+    /// Ends this planner in favour of a new era. The sender asks again, and reaches the next planner.
+    fn begin_era(&self, era: Era) -> Response {
+        self.next_era.update(|it| it.max(Some(era)));
+        self.work.notify_one();
+        Response::NotLeader(None)
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other requests have no mark")]
     async fn answer(&self, request: Request) -> Response {
+        let (mark, request) = match request {
+            Request::Marked(mark, request) => (Some(mark), *request),
+            Request::Vouch(mark) => (mark, request),
+            _ => (None, request),
+        };
+        let revision = self.planner.borrow().state().counters.revision;
+        if let Some(era) = mark.and_then(|it| self.history.judge(revision, it)) {
+            return self.begin_era(era);
+        }
         let changes = |known| self.overview.borrow().since(known);
         match request {
             Request::Report { report, known } => {
@@ -241,6 +292,17 @@ impl PlannerState {
             Request::Nodes => Response::Nodes(self.planner.borrow().nodes().collect()),
             Request::Partitions { from } => self.partitions(from),
             Request::Census(evidence) => self.census(&evidence).await,
+            Request::Vouch(_) => {
+                let advance = |planner: &mut Planner| {
+                    planner.advance();
+                    Ok(())
+                };
+                let mark = || self.history.mark(self.committed.get());
+                self.change(advance, |()| mark().map_or(Response::Unknown, Response::Vouched)).await
+            }
+            Request::EndEra(era) if era >= self.history.era() => self.begin_era(era.next()),
+            Request::EndEra(_) => Response::Done,
+            Request::Marked(..) => Response::Unknown,
         }
     }
 

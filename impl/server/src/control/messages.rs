@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ringleader_core::control::{
     NodeInfo, NodeReport, NodeView, Overview, PartitionView, Refusal, Route,
 };
+use ringleader_core::history::{Era, Mark};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::keyspace::range::Token;
 use ringleader_wire::codec;
@@ -53,6 +54,12 @@ pub(crate) enum Request {
     },
     /// A leader of an earlier release answers [`Response::Unknown`].
     Census(Evidence),
+    /// A request of a sender whose cache has this mark. This and the following requests need feature level 6.
+    Marked(Mark, Box<Request>),
+    /// Asks for a mark of the present moment, after the leader has judged the given one.
+    Vouch(Option<Mark>),
+    /// Says that something has gone back in this era.
+    EndEra(Era),
 }
 
 /// The leader's answer.
@@ -88,6 +95,7 @@ pub(crate) enum Response {
         next: Option<GroupId>,
     },
     Census(Box<Census>),
+    Vouched(Mark),
 }
 
 /// The wire form. One that would be too long is empty, which no receiver understands.

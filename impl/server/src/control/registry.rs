@@ -3,12 +3,15 @@
 //! The cache is kept in the store, so a node that restarts while the control group is down still has it.
 
 use super::Node;
+use super::history::{HISTORY, Recorded};
 use super::messages::{Request, Response, decode, encode};
 use crate::peer_service::PeerService;
+use bytes::Bytes;
 use ringleader_core::control::{GroupRecord, NodeRecord, NodeState, Overview, Refusal};
+use ringleader_core::history::Era;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::CallError;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -46,10 +49,18 @@ struct Shared {
     presumed: Vec<NodeRecord>,
     overview: RefCell<Overview>,
     revision: watch::Sender<u64>,
+    /// The decoded history in `overview`.
+    recorded: RefCell<Recorded>,
+    /// Whether any control leader has answered this process.
+    has_heard: Cell<bool>,
     /// The node that answered last.
     leader: Cell<Option<NodeId>>,
     /// Counts searches, so that each begins with another node.
     searches: Cell<usize>,
+}
+
+fn recorded_in(overview: &Overview) -> Recorded {
+    Recorded::of(overview.values.get(HISTORY).and_then(|it| it.bytes.as_deref()))
 }
 
 impl Registry {
@@ -61,6 +72,8 @@ impl Registry {
             node,
             presumed,
             revision: watch::Sender::new(overview.revision),
+            recorded: RefCell::new(recorded_in(&overview)),
+            has_heard: Cell::new(false),
             overview: RefCell::new(overview),
             leader: Cell::new(None),
             searches: Cell::new(0),
@@ -112,6 +125,21 @@ impl Registry {
 
     pub(crate) fn revision(&self) -> u64 {
         *self.0.revision.borrow()
+    }
+
+    /// The history of the cluster.
+    pub(crate) fn recorded(&self) -> Ref<'_, Recorded> {
+        self.0.recorded.borrow()
+    }
+
+    /// Whether any control leader has answered this process.
+    pub(super) fn has_heard(&self) -> bool {
+        self.0.has_heard.get()
+    }
+
+    /// The control leader that has answered last.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.0.leader.get()
     }
 
     /// The whole cache.
@@ -171,7 +199,17 @@ impl Registry {
         let Some(changes) = changes.filter(|it| it.revision > self.revision()) else { return };
         self.connect(&changes);
         let revision = changes.revision;
+        if self.revision() > 0 && Era::of(revision) != self.era() {
+            tracing::warn!(
+                era = Era::of(revision).0,
+                "the cluster has gone back or was recovered: replacing the cache of the control plane"
+            );
+        }
+        let has_history = changes.values.contains_key(HISTORY) || Era::of(revision) != self.era();
         self.0.overview.borrow_mut().merge(changes);
+        if has_history {
+            self.0.recorded.replace(recorded_in(&self.0.overview.borrow()));
+        }
         if let Some(store) = self.0.node.store() {
             self.copy_to(store);
             store.request_flush();
@@ -215,7 +253,7 @@ impl Registry {
     /// The answer of the control leader, or `None` if none came in time. A request that a leader may have
     /// seen is not sent again.
     pub(crate) async fn ask(&self, request: &Request, wait: Duration) -> Option<Response> {
-        let (request, deadline) = (encode(request), Instant::now() + wait);
+        let (request, deadline) = (self.marked(request), Instant::now() + wait);
         let mut candidates = Vec::new();
         let mut hints_left = SEARCH_NODES_MAX;
         loop {
@@ -236,6 +274,7 @@ impl Registry {
                     Ok(None) | Err(_) => return None,
                     Ok(Some(response)) => {
                         self.0.leader.set(Some(asked));
+                        self.0.has_heard.set(true);
                         return Some(response);
                     }
                 }
@@ -247,6 +286,23 @@ impl Registry {
                 sleep(SEARCH_DELAY).await;
             }
         }
+    }
+
+    /// Encodes a request, with the mark of the cache if the answer goes into the cache.
+    fn marked(&self, request: &Request) -> Bytes {
+        let is_cached = matches!(
+            request,
+            Request::Report { .. } | Request::Refresh { .. } | Request::Put { .. }
+        );
+        let mark = self
+            .recorded()
+            .history
+            .mark(self.revision())
+            .filter(|_| is_cached && self.has_history());
+        mark.map_or_else(
+            || encode(request),
+            |mark| encode(&Request::Marked(mark, Box::new(request.clone()))),
+        )
     }
 
     /// The nodes to ask for the leader, the likeliest last.

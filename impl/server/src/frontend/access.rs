@@ -10,6 +10,9 @@ use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
+/// Why a node that has just started cannot check a request.
+pub(super) const NOT_REACHED: &str = "this node has not reached its cluster yet";
+
 pub(super) const NO_CREDENTIALS: &str =
     "the cluster requires signed requests, and this server has no credentials to check them";
 
@@ -105,7 +108,7 @@ impl Server {
         let why = match self.keys.verifier.get() {
             None if !self.serves_clients => "this storage node has no credentials to check it with",
             None if self.settings.lacks_credentials() => NO_CREDENTIALS,
-            None if !self.settings.is_known() => "this node has not reached its cluster yet",
+            None if !self.settings.is_known() => NOT_REACHED,
             verifier => return Ok(verifier),
         };
         Err(ApiError::new(ErrorKind::ServiceUnavailable, why))

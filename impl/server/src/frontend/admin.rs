@@ -6,6 +6,7 @@
 
 mod backups;
 mod capacity;
+mod check;
 mod drain;
 mod flight;
 mod health;
@@ -117,6 +118,10 @@ impl Server {
                 let (status, text) =
                     Box::pin(recover::answer(&service.registry, request, authorized)).await;
                 activity.set_busy(false);
+                plain(status, "application/json", text)
+            }
+            (&Method::GET | &Method::POST, "/ringleader/check") => {
+                let (status, text) = Box::pin(check::answer(service, request, authorized)).await;
                 plain(status, "application/json", text)
             }
             (&Method::POST, "/ringleader/drain") => {

@@ -39,12 +39,13 @@ impl Server {
             let message = "Session tokens need the cluster's id, which this node does not know yet";
             ApiError::new(ErrorKind::ServiceUnavailable, message)
         })?;
-        session::parse(cluster, text).map(Tracker::new)
+        session::parse(cluster, text).map(|it| Tracker::new(it.in_era(self.service.registry.era())))
     }
 
     /// The text for the answer to a tracked request.
     pub(super) fn session_token(&self, tracker: &Tracker) -> String {
-        session::encode(self.cluster_hash().unwrap_or_default(), &tracker.token())
+        let token = tracker.token().in_era(self.service.registry.era());
+        session::encode(self.cluster_hash().unwrap_or_default(), &token)
     }
 
     /// Lets all threads know the token of untracked requests, once the cluster has an id.

@@ -11,7 +11,7 @@ use crate::admission::Admission;
 use crate::auth::signature::Claim;
 use crate::backup::Backups;
 use crate::cache::Cache;
-use crate::clock::unix_ms;
+use crate::clock::{unfollowed_ms, unix_ms};
 use crate::global::{Global, OtherRegions};
 use crate::health::Monitor;
 use crate::kv::Kv;
@@ -50,7 +50,12 @@ pub(super) struct Shared {
 impl Shared {
     /// Checks all of a signature that does not depend on the body, if the server has credentials.
     pub(super) fn claim(&self, parts: &Parts) -> Result<Option<Claim>, ApiError> {
-        self.verifier.get().map(|it| it.claim(parts, unix_ms() / 1_000)).transpose()
+        let Some(verifier) = self.verifier.get() else { return Ok(None) };
+        let claim = |unix_ms: u64| verifier.claim(parts, unix_ms / 1_000);
+        // Clients have usually made a step of the clocks that the cluster still waits out.
+        claim(unix_ms())
+            .or_else(|error| unfollowed_ms().and_then(|it| claim(it).ok()).ok_or(error))
+            .map(Some)
     }
 
     /// Parses a request, on a worker if it is long.

@@ -3,7 +3,7 @@
 use super::jobs::{Job, Kind, Running};
 use super::messages::{Request, Response};
 use super::{Global, unavailable};
-use crate::clock::unix_ms;
+use crate::clock::{expiry_ms, unix_ms};
 use crate::router::Consistency;
 use crate::router::encoding::not_understood;
 use futures_util::future::try_join_all;
@@ -78,6 +78,9 @@ impl Global {
         let response = self.call(&region, request).await;
         if response.is_ok() {
             running.note_success();
+        } else {
+            // The region may come back from an old disk.
+            running.vouches_at.update(|it| it.or(Some(Instant::now())));
         }
         let silence = running.succeeded.get().elapsed();
         let is_silent = silence > SILENCE_MAX;
@@ -89,8 +92,14 @@ impl Global {
             Ok(Response::Exchanged(other)) => {
                 running.peer_knows.replace(other.view.roll());
                 self.merge(own, &known, other).await?;
+                Box::pin(self.keep_acquainted(own, running, (peer, &region))).await;
             }
-            Ok(Response::Gone) if view.expects_table(peer) => return remove().await,
+            Ok(Response::Gone) if view.expects_table(peer) => {
+                if view.state(peer) < State::Leaving {
+                    Box::pin(self.confirm_removal(own, running, (peer, &region))).await?;
+                }
+                return remove().await;
+            }
             Ok(_) => {}
             Err(_) if is_silent && known.dismissed.contains(&peer) => return remove().await,
             Err(error) => {
@@ -170,7 +179,8 @@ impl Global {
 
     /// Runs one round, if there are stamps to delete.
     pub(super) async fn collect(&self, job: &Job) -> Result<(), ApiError> {
-        let (own, mut round) = (&job.replica, Round::new(unix_ms().saturating_mul(1_000)));
+        let (own, begun_ms) = (&job.replica, unix_ms());
+        let shift = self.local(job)?.1.shift();
         let mut due = Instant::now() + self.retention;
         // A seal raises the stamps of expiries above those of writes that are on their way, so it waits for those.
         while Instant::now() < due {
@@ -185,13 +195,22 @@ impl Global {
         if !self.survey(own, None, Consistency::Eventual).await?.1 {
             return Ok(());
         }
-        let mut pause = POLL_INTERVAL;
+        // The clock may have been wrong when the wait began.
+        let time = begun_ms.min(expiry_ms()).saturating_mul(1_000).saturating_add(shift);
+        let (mut round, mut pause) = (Round::new(time), POLL_INTERVAL);
+        let Some(eras) = Box::pin(self.settled_eras(own, &self.local(job)?.1.view)).await? else {
+            return Ok(());
+        };
         loop {
             let view = self.local(job)?.1.view;
             // A failure keeps the time, because each new one would have to be sealed.
             if let Ok(all) = self.survey_regions(own, &view, round.time).await
                 && round.surveyed(&view.roll(), &all)
             {
+                // Each region now gives a mark that it contradicts if it ever loses a write from before the floor.
+                if Box::pin(self.settled_eras(own, &view)).await? != Some(eras) {
+                    return Ok(());
+                }
                 return self
                     .survey(own, Some(&Step::RaiseFloor(round.time)), Consistency::Strong)
                     .await

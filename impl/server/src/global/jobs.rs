@@ -3,6 +3,7 @@
 use super::Global;
 use super::groups::command;
 use crate::router::encoding;
+use crate::service::notices::Notice;
 use crate::system::task::spawn_until_stopped;
 use ringleader_api::ApiError;
 use ringleader_core::global::{MemberId, Roll, State};
@@ -32,6 +33,7 @@ pub(super) enum Kind {
     SendLog(MemberId),
     SendPasses(MemberId),
     Tidy,
+    Shift,
     Exchange(MemberId),
     Reconcile,
     Collect,
@@ -53,6 +55,10 @@ pub(super) struct Running {
     pub(super) peer_knows: RefCell<Roll>,
     /// How long the peer had been silent at the last relay.
     pub(super) relayed_after: Cell<Duration>,
+    /// When the exchange next asks the peer to vouch for its history, unless the peer has done so since the last failure.
+    pub(super) vouches_at: Cell<Option<Instant>>,
+    /// Present while the peer's region answers without the replica.
+    pub(super) notice: RefCell<Option<Notice>>,
 }
 
 impl Running {
@@ -64,11 +70,9 @@ impl Running {
 }
 
 impl Global {
-    fn needed(
-        &self,
-        Share { outbox, replication, is_home, has_garbage, .. }: Share<'_>,
-    ) -> Vec<Kind> {
-        let mut kinds = Vec::new();
+    fn needed(&self, share: Share<'_>) -> Vec<Kind> {
+        let mut kinds = Vec::from_iter(self.needed_shift(&share).map(|_| Kind::Shift));
+        let Share { outbox, replication, is_home, has_garbage, .. } = share;
         let exists = |peer| replication.is_some_and(|it| it.view.state(peer) > State::Invited);
         for (&peer, link) in &outbox.links {
             kinds
@@ -131,6 +135,8 @@ impl Global {
                     succeeded: Instant::now().into(),
                     peer_knows,
                     relayed_after,
+                    vouches_at: Some(Instant::now()).into(),
+                    notice: RefCell::default(),
                 });
                 spawn_until_stopped(
                     &self.service.node,
@@ -149,6 +155,7 @@ impl Global {
                 Kind::SendLog(peer) => Box::pin(self.send_log(job, running, peer)).await,
                 Kind::SendPasses(peer) => Box::pin(self.send_pass(job, running, peer)).await,
                 Kind::Tidy => self.propose(job, Step::Tidy(self.backlog_bytes)).await,
+                Kind::Shift => Box::pin(self.shift(job)).await,
                 Kind::Exchange(peer) => Box::pin(self.exchange(job, running, peer)).await,
                 Kind::Reconcile => Box::pin(self.reconcile(job)).await,
                 Kind::Collect => Box::pin(self.collect(job)).await,

@@ -226,7 +226,10 @@ impl Global {
             response @ (Response::Done
             | Response::Gone
             | Response::Exchanged(_)
-            | Response::Surveyed(_)) => Ok(response),
+            | Response::Surveyed(_)
+            | Response::Vouched(_)
+            | Response::Rows(..)
+            | Response::Held(_)) => Ok(response),
         }
     }
 

@@ -3,8 +3,10 @@
 
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::global::{MemberId, Progress};
+use ringleader_core::history::Acquaintance;
 use ringleader_item::TableName;
 use ringleader_item::options::Replication;
+use ringleader_table::check::{Extra, Held, Row};
 use ringleader_table::global::{Record, Replica};
 use ringleader_table::partition::Schema;
 use ringleader_wire::codec;
@@ -29,6 +31,15 @@ pub(super) enum Request {
     Deliver(Replica, MemberId, Vec<Record>),
     /// Seals a time in all groups, and asks for their progress.
     Survey(Replica, u64),
+    /// Exchanges what the two clusters remember of each other. It names the sender, and has what the sender remembers.
+    /// This and the following requests need feature level 6.
+    Vouch(Replica, MemberId, Option<Acquaintance>),
+    /// Asks for the first rows from a key on, unless those before the second key have this digest.
+    Rows(Replica, Vec<u8>, Option<Vec<u8>>, u64),
+    /// Asks what the region holds for the first of these keys.
+    Held(Replica, Vec<Vec<u8>>, Extra),
+    /// Is answered once all other regions have the writes that this one has taken so far.
+    Flush(Replica),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,6 +53,21 @@ pub(super) enum Response {
     Gone,
     Exchanged(Box<Replication>),
     Surveyed(Progress),
+    Vouched(Vouched),
+    /// Rows, and the key at which they go on.
+    Rows(Vec<Row>, Option<Vec<u8>>),
+    Held(Vec<Held>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Vouched {
+    /// The answering cluster, at present.
+    pub(super) own: Acquaintance,
+    /// What it remembers of the asking one.
+    pub(super) of_sender: Option<Acquaintance>,
+    pub(super) has_replica: bool,
+    /// Whether it still has to compare its tables after a rollback or a cold start.
+    pub(super) is_comparing: bool,
 }
 
 impl From<ApiError> for Response {

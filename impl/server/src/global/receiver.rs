@@ -84,7 +84,21 @@ impl Global {
             Request::Deliver(replica, sender, records) => {
                 self.apply(&replica, sender, records).await?;
             }
+            Request::Vouch(replica, sender, known) => {
+                return Box::pin(self.answer_vouch(&replica, sender, known))
+                    .await
+                    .map(Response::Vouched);
+            }
+            Request::Rows(replica, from, until, digest) => {
+                return Box::pin(self.answer_rows(&replica, &from, until.as_deref(), digest)).await;
+            }
+            Request::Held(replica, keys, extra) => {
+                let reader = Box::pin(self.reader(&replica)).await?;
+                return Ok(Response::Held(Box::pin(reader.first_held(&keys, extra)).await?.0));
+            }
+            Request::Flush(replica) => Box::pin(self.flush(&replica)).await?,
             Request::Survey(replica, time) => {
+                self.check_sealed_time(&replica, time).await?;
                 let surveyed =
                     Box::pin(self.survey(&replica, Some(&Step::Seal(time)), Consistency::Strong))
                         .await?;
@@ -149,7 +163,7 @@ impl Global {
     }
 
     /// Applies each record in the group that owns it. The records of one item keep their order.
-    async fn apply(
+    pub(super) async fn apply(
         &self,
         replica: &Replica,
         sender: MemberId,

@@ -12,7 +12,7 @@ use ring::digest::{SHA256, digest};
 use ring::hmac;
 
 /// A region whose clock is further off would win or lose every conflict. This also bounds replays.
-const SKEW_MS_MAX: u64 = 15 * 60_000;
+pub(super) const SKEW_MS_MAX: u64 = 15 * 60_000;
 
 pub(super) type BodyHash = [u8; 32];
 

@@ -3,6 +3,7 @@
 use super::{Monitor, Node};
 use crate::control::messages::decode;
 use crate::peer_service::PeerService;
+use crate::service::notices::Condition;
 use crate::system::task::concurrently;
 use bytes::Bytes;
 use ringleader_core::host::{GroupId, NodeId};
@@ -43,6 +44,7 @@ pub(super) struct Probe {
     pub(super) is_disk_stalled: bool,
     pub(super) hint_bytes: u64,
     pub(super) disk: Option<Disk>,
+    pub(super) notices: Vec<(Condition, String)>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -79,6 +81,7 @@ async fn answer(monitor: &Monitor) -> Probe {
         has_kv_failed: kv.has_failed(),
         is_disk_stalled: node.log_wait() >= LOG_WAIT_MAX,
         hint_bytes: kv.hint_bytes(),
+        notices: monitor.notices.current(),
         disk: node.disk_report().map(|it| Disk {
             size_bytes: it.space.total_bytes,
             free_bytes: it.space.free_bytes,

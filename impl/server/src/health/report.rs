@@ -4,6 +4,8 @@ use super::Monitor;
 use super::probe::{Disk, Probe};
 use super::ring::named;
 use super::survey::{ControlPlane, Survey};
+use crate::control::history::Compared;
+use crate::service::notices::Condition;
 use ringleader_core::control::NodeState;
 use ringleader_core::host::NodeId;
 use serde::Serialize;
@@ -28,6 +30,8 @@ pub(super) struct Problem {
     pub(super) severity: Severity,
     pub(super) message: String,
 }
+
+const REBUILDING: &str = "the cluster has gone back to an earlier state or was recovered, and its indexes and global tables may be wrong until they have been compared";
 
 /// A sentence that ends with these nodes, unless there are none.
 fn about(beginning: &str, nodes: &[NodeId]) -> Option<String> {
@@ -70,6 +74,26 @@ impl Survey {
         self.probes.values().fold(0, |sum, it| sum.saturating_add(it.hint_bytes))
     }
 
+    /// What the first node says about a condition, if any has it.
+    fn noticed(&self, condition: Condition) -> Option<String> {
+        self.probes
+            .values()
+            .flat_map(|it| &it.notices)
+            .find(|it| it.0 == condition)
+            .map(|it| it.1.clone())
+    }
+
+    /// The differences of one kind that the last checks have left, or with `None` those that they have mended.
+    fn found(&self, kind: Option<Compared>) -> Option<String> {
+        let mut found =
+            self.findings.iter().filter(|it| (!it.is_mended).then_some(it.kind) == kind);
+        let first = &found.next()?.message;
+        Some(match found.count() {
+            0 => first.clone(),
+            more => format!("{first}; `ringleader check` lists {more} more"),
+        })
+    }
+
     /// At most one problem of each kind, the most severe first.
     pub(super) fn problems(&self) -> Vec<Problem> {
         use Severity::{Degraded, Notice, Unavailable};
@@ -101,6 +125,16 @@ impl Survey {
             ("disk_stalled", Degraded, about("the disk has stalled on", &stalled)),
             ("short_of_copies", Degraded, census.short.after("copies are missing or behind for")),
             ("ring_short_of_copies", Degraded, ring_short),
+            ("rebuilding", Degraded, self.is_rebuilding.then(|| REBUILDING.to_owned())),
+            ("replicas_differ", Degraded, self.found(Some(Compared::Replicas))),
+            ("index_differs", Degraded, self.found(Some(Compared::Index))),
+            ("regions_differ", Degraded, self.found(Some(Compared::Region))),
+            ("replica_lost", Degraded, self.noticed(Condition::ReplicaLost)),
+            ("store_kept", Degraded, self.noticed(Condition::StoreKept)),
+            ("clock_step", Degraded, self.noticed(Condition::ClockStep)),
+            ("clock_doubted", Notice, self.noticed(Condition::ClockDoubted)),
+            ("archive_shared", Notice, self.noticed(Condition::ArchiveShared)),
+            ("mended", Notice, self.found(None)),
             ("disk_low", Notice, about("free space is below twice the reserve on", &low)),
             ("ring_transferring", Notice, ring.is_transferring().then(|| ring.progress())),
             ("hints", Notice, about("hints wait for delivery on", &hints)),
@@ -186,6 +220,7 @@ impl Monitor {
         gauge("cluster_nodes", "Nodes, without the empty ones that are dead or removed.", &nodes);
         let low = survey.nodes_with(&|it| it.disk.is_some_and(Disk::is_low)).len();
         let is_up = survey.control_plane != ControlPlane::Down;
+        let differences = survey.findings.iter().filter(|it| !it.is_mended).count();
         for (name, help, value) in [
             ("cluster_nodes_low_on_space", "Nodes with less than twice their reserve free.", low),
             ("cluster_groups", "Replication groups.", census.groups),
@@ -195,6 +230,16 @@ impl Monitor {
             ("ring_nodes_down", "Nodes of the ring that do not answer.", ring.down().len()),
             ("ring_short_of_copies", "1 if keys of the ring lack a copy.", ring.is_short().into()),
             ("ring_transferring", "1 while the ring changes.", ring.is_transferring().into()),
+            (
+                "cluster_differences",
+                "Groups, indexes and regions that a check has found to differ.",
+                differences,
+            ),
+            (
+                "cluster_rebuilding",
+                "1 while derived data is rebuilt after a rollback.",
+                survey.is_rebuilding.into(),
+            ),
         ] {
             gauge(name, help, &[("", value as u64)]);
         }

@@ -4,6 +4,7 @@ use super::probe::{self, Probe};
 use super::ring::RingHealth;
 use super::{Monitor, fallback};
 use crate::control::census::{Census, Evidence, Obstacle};
+use crate::control::history::Finding;
 use crate::control::messages::{Request, Response};
 use ringleader_core::control::{NodeRecord, NodeState};
 use ringleader_core::host::{GroupId, NodeId};
@@ -36,6 +37,8 @@ pub(crate) struct Survey {
     pub(super) silent: BTreeSet<NodeId>,
     pub(super) census: Census,
     pub(super) ring: RingHealth,
+    pub(super) is_rebuilding: bool,
+    pub(super) findings: Vec<Finding>,
 }
 
 impl Monitor {
@@ -102,7 +105,19 @@ impl Survey {
         let serving = probes.iter().filter(|(_, probe)| !probe.has_kv_failed);
         let stores = serving.map(|(&id, probe)| (id, probe.store)).collect();
         let ring = RingHealth::new(monitor.kv.latest_layout(), stores);
-        Self { began, control_plane, records: monitor.records(), probes, silent, census, ring }
+        let (is_rebuilding, findings) =
+            (monitor.registry.is_rebuilding(), monitor.registry.checked().findings);
+        Self {
+            began,
+            control_plane,
+            records: monitor.records(),
+            probes,
+            silent,
+            census,
+            ring,
+            is_rebuilding,
+            findings,
+        }
     }
 
     /// Why a node must not be stopped now. `None` if the cluster has no such node.

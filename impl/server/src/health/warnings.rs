@@ -22,7 +22,9 @@ impl Warnings {
             let mut state = earlier.remove(kind).unwrap_or((now + DELAY, false));
             if now >= state.0 {
                 state = (now + REPEAT_INTERVAL, true);
-                if severity != Severity::Notice || matches!(kind, "disk_low" | "hints") {
+                if severity != Severity::Notice
+                    || matches!(kind, "disk_low" | "hints" | "clock_doubted")
+                {
                     tracing::warn!(kind, detail = message, "health problem");
                 } else {
                     tracing::info!(kind, detail = message, "health notice");

@@ -4,7 +4,7 @@ use super::Kv;
 use super::answer::{self, Problem, Reply};
 use super::local::Local;
 use super::parse::{self, Options, Resource, VALUE_BYTES_MAX};
-use crate::clock::own_us;
+use crate::clock::unix_us;
 use crate::peer_service::PeerService;
 use ringleader_core::dynamo::{Action, Blob, Context, Guarantee, Key, Object, Request, Table};
 use ringleader_dynamo::{codec, token};
@@ -139,7 +139,7 @@ fn context(
             "the context is damaged, or belongs to another key or table; nothing was written";
         Problem::new(400, "damaged-context", message)
     })?;
-    Ok((!is_read || own_us() < issued.saturating_add(lifetime)).then_some(context))
+    Ok((!is_read || unix_us() < issued.saturating_add(lifetime)).then_some(context))
 }
 
 async fn execute(
@@ -158,7 +158,7 @@ async fn execute(
     let limits = local.driver.borrow().peer().config().clone();
     let context = context(call, &key, is_read, limits.tombstone_grace)?;
     let reply = |object: &Object, context: &Context, guarantee: Guarantee, replicas: Value| {
-        let context = token::encode(&key, context, own_us());
+        let context = token::encode(&key, context, unix_us());
         let mut body =
             json!({"context": context, "guarantee": guarantee.name(), "replicas": replicas});
         let values = answer::values(table, object);

@@ -1,7 +1,7 @@
 //! Connects the driver of Dynamo mode to the node's transport, journal, store and clock.
 
 use super::Node;
-use crate::clock::own_us;
+use crate::clock::unix_us;
 use crate::config::Config;
 use crate::peer_service::PeerService;
 use crate::store::{KV_STREAM, KV_VIEW};
@@ -90,7 +90,7 @@ impl Local {
 
         let receiver = Rc::clone(&local);
         node.listen(PeerService::KvPackets.into(), move |from, packet| {
-            receiver.with(|driver| driver.receive(own_us(), from, &packet));
+            receiver.with(|driver| driver.receive(unix_us(), from, &packet));
         });
         let reporter = Rc::clone(&local);
         node.serve(PeerService::KvProgress.into(), move |_, layout| {
@@ -117,7 +117,7 @@ impl Local {
 
     pub(super) fn adopt(&self, layout: Arc<Layout>) {
         if layout.epoch > self.layout().epoch {
-            self.with(|driver| driver.adopt(own_us(), layout));
+            self.with(|driver| driver.adopt(unix_us(), layout));
         }
     }
 
@@ -137,7 +137,7 @@ impl Local {
         let (sender, answer) = oneshot::channel();
         let number = self.requests.replace(self.requests.get() + 1);
         self.waiting.borrow_mut().insert(number, sender);
-        self.with(|driver| driver.request(own_us(), number, request));
+        self.with(|driver| driver.request(unix_us(), number, request));
         answer.await.ok()
     }
 
@@ -179,10 +179,10 @@ impl Local {
             tokio::select! {
                 // The store's progress comes first, because it is not remembered for the next round.
                 biased;
-                () = self.node.store_progress(), if is_waiting => self.driver.borrow_mut().resume(own_us()),
+                () = self.node.store_progress(), if is_waiting => self.driver.borrow_mut().resume(unix_us()),
                 () = &mut stopped => break,
                 durable = log.next_durable() => match durable {
-                    Some(index) => self.driver.borrow_mut().set_durable(own_us(), index),
+                    Some(index) => self.driver.borrow_mut().set_durable(unix_us(), index),
                     None => break,
                 },
                 _ = ticks.tick(), if is_active => {
@@ -190,9 +190,9 @@ impl Local {
                     log.release(&mut driver, &self.store);
                     let is_full = self.node.disk_report().is_some_and(|disk| disk.is_full);
                     driver.set_hint_bytes_max(if is_full { 0 } else { hint_bytes_max });
-                    driver.tick(own_us());
+                    driver.tick(unix_us());
                     if self.is_discarding.get() {
-                        driver.discard(own_us());
+                        driver.discard(unix_us());
                     }
                     self.node.wake_store();
                 }
@@ -274,7 +274,7 @@ impl Log {
     fn release(&mut self, driver: &mut Driver, store: &Store) {
         let flushed = driver.flushed();
         if let Some(index) = self.bypassed.take_if(|index| *index <= flushed) {
-            driver.set_durable(own_us(), index);
+            driver.set_durable(unix_us(), index);
         }
         while let Some((_, lsn)) = self.logged.pop_front_if(|logged| logged.0 <= flushed) {
             self.journal.release(Lsn(lsn.0 + 1));

@@ -23,6 +23,7 @@ const ALL: &[(&str, Kind)] = &[
     ("ChangeMembers", Kind::Own),
     ("ChangeRegion", Kind::Own),
     ("ChangeSettings", Kind::Own),
+    ("CheckCluster", Kind::Own),
     ("ConditionCheckItem", Kind::Item),
     ("CreateBackup", Kind::Table),
     ("CreateClusterBackup", Kind::Own),

@@ -19,9 +19,12 @@ use crate::control::messages::encode;
 use crate::router::Router;
 use crate::system::task::concurrently;
 use ringleader_core::control::{Extent, NodeState, State, child_roster};
+use ringleader_core::history::Era;
 use ringleader_core::host::{Birth, GroupId, NodeId};
+use ringleader_core::ids::Term;
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::recovery;
 use ringleader_core::recovery::{Force, Rebuild, Verdict};
 use ringleader_replica::ReplicatedState as _;
 use ringleader_state::{cluster, control, restore};
@@ -74,6 +77,8 @@ struct Coordinator<'c> {
     /// The node that was asked to start each group again. No other may be.
     recreated: BTreeMap<GroupId, NodeId>,
     next_group: u64,
+    /// The groups that may have a replica with forgotten entries, and the latest term of each before this attempt.
+    doubted: BTreeMap<GroupId, Term>,
 }
 
 /// Runs a recovery to its end, and says in `progress` how far it is.
@@ -88,6 +93,7 @@ pub(super) async fn run(router: &Router, order: &Order, progress: &RefCell<Progr
         has_passed_barrier: false,
         recreated: BTreeMap::new(),
         next_group: 0,
+        doubted: BTreeMap::new(),
     };
     let result = coordinator.run().await;
     tracing::warn!(failure = result.as_ref().err(), "the recovery has ended");
@@ -101,8 +107,21 @@ impl Coordinator<'_> {
         let first = Survey::first(self.node, &self.order.lost).await?;
         Plan::of(&first).check(self.order.create_empty)?;
         self.attempt = Attempt { is_open: true, ..first.attempt() };
-        self.attempt.recovery.number += 1;
+        self.attempt.recovery.number =
+            self.attempt.recovery.number.max(Era::of(first.cache().revision).0) + 1;
         self.attempt.recovery.fenced.extend(&self.order.lost);
+        let outdated = first.outdated_nodes();
+        for (&id, group) in &first.groups {
+            if outdated.iter().any(|&it| group.on_node(it).is_some()) {
+                self.rewind(&first, id);
+            }
+            self.doubted.extend(
+                group
+                    .latest_term()
+                    .filter(|_| self.attempt.rewound.contains(&id))
+                    .map(|it| (id, it)),
+            );
+        }
         self.publish(&first).await?;
         let mut seen = BTreeSet::new();
         while let Err(unfinished) = self.round(&first).await {
@@ -166,7 +185,10 @@ impl Coordinator<'_> {
     async fn elect<'s>(&mut self, survey: &'s Survey) -> Result<Leaders<'s>, Unfinished> {
         let (mut leaders, mut waiting, mut steps) = (Leaders::new(), Vec::new(), Vec::new());
         for (&id, group) in &survey.groups {
-            match (group.verdict(), group.settled_leader()) {
+            let is_doubted = group.latest_term() <= self.doubted.get(&id).copied();
+            let verdict =
+                if is_doubted { recovery::force(&group.survivors()) } else { group.verdict() };
+            match (verdict, group.settled_leader()) {
                 (Verdict::Works, Some(leader)) => {
                     leaders.insert(id, leader);
                     continue;

@@ -65,6 +65,8 @@ pub(super) enum Request {
     Recreate(GroupId, u64),
     /// Commits an entry in a group that the node leads.
     Write(GroupId, Command),
+    /// Earlier releases do not know this request.
+    Holdings,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -75,6 +77,7 @@ pub(super) enum Response {
     Replicas { replicas: Vec<Replica>, next: Option<GroupId>, is_changing: bool },
     Records(Vec<Record>),
     Written(Command),
+    Holdings(Holdings),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -95,6 +98,17 @@ pub(super) struct Replica {
     pub(super) is_settled_leader: bool,
     pub(super) last_child: Option<GroupId>,
     pub(super) parts: Vec<Part>,
+}
+
+/// What a node has or knows of beside its replicas.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Holdings {
+    /// Whether an operator has kept its store although that has forgotten data.
+    pub(super) is_outdated: bool,
+    /// The directories of the stores that it has set aside.
+    pub(super) set_aside: Vec<String>,
+    pub(super) has_archive: bool,
+    pub(super) has_regions: bool,
 }
 
 /// The answer of a node, or a sentence that says why there is none.

@@ -4,13 +4,18 @@
 //! state may be outdated until the coordinator has rebuilt it.
 
 use super::coordinator::{self, VALUE};
+use super::messages::Holdings;
 use super::messages::{Attempt, NodeFacts, Order, Progress, Replica, Request, Response, Stage};
 use super::{Node, fenced};
+use crate::config::Config;
 use crate::control::Registry;
 use crate::control::messages::{decode, encode};
 use crate::peer_service::PeerService;
 use crate::router::Router;
+use crate::service::notices::{Condition, Notice, Notices};
+use crate::store::aside;
 use crate::system::task::{concurrently, spawn_until_stopped};
+use crate::system::{Work, blocking, files};
 use bytes::Bytes;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::Outcome;
@@ -22,7 +27,7 @@ use ringleader_table::request::Operation;
 use ringleader_wire::Command;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -44,24 +49,42 @@ struct Participant {
     router: Router,
     attempt: RefCell<Attempt>,
     progress: RefCell<Progress>,
+    data_dir: PathBuf,
+    /// What follows from the configuration.
+    holdings: Holdings,
+    /// Asks for a recovery while the node runs with an outdated store.
+    outdated: RefCell<Option<Notice>>,
 }
 
 /// Restores the fence of a node or a stand-alone router. Call it before the node's driver runs.
-pub(crate) fn start(registry: &Registry, router: &Router, data_dir: &Path) {
+pub(crate) fn start(registry: &Registry, router: &Router, config: &Config, notices: &Notices) {
     let node = registry.node();
+    let is_outdated = node.store().is_some() && files().exists(&config.data_dir.join(aside::KEPT));
+    let message =
+        "it runs with an outdated store that an operator has kept; run `ringleader recover`";
+    let holdings = Holdings {
+        has_archive: config.archive.is_some(),
+        has_regions: config.other_regions().is_ok_and(|it| !it.is_empty()),
+        ..Holdings::default()
+    };
     let participant = Rc::new(Participant {
         node: node.clone(),
         registry: registry.clone(),
         router: router.clone(),
         attempt: RefCell::default(),
         progress: RefCell::default(),
+        data_dir: config.data_dir.clone(),
+        holdings,
+        outdated: RefCell::new(
+            is_outdated.then(|| notices.post(Condition::StoreKept, message.to_owned())),
+        ),
     });
     spawn_until_stopped(node, Box::pin(Rc::clone(&participant).follow_control_plane()));
     let Some(store) = node.store() else { return };
     if let Some(attempt) = store.record(RECORD).and_then(|it| decode(&it)) {
         participant.adopt(attempt);
     }
-    fenced::listen(node, data_dir.to_owned());
+    fenced::listen(node, config.data_dir.clone());
     node.serve(PeerService::Recovery.into(), move |from, request| {
         let participant = Rc::clone(&participant);
         Box::pin(async move {
@@ -74,8 +97,11 @@ pub(crate) fn start(registry: &Registry, router: &Router, data_dir: &Path) {
 impl Participant {
     /// Routers and new nodes learn the fence from the control plane. So does a survivor that missed the end.
     async fn follow_control_plane(self: Rc<Self>) {
-        let mut changes = self.registry.changes();
+        let (mut changes, mut era) = (self.registry.changes(), self.registry.era());
         loop {
+            if std::mem::replace(&mut era, self.registry.era()) != self.registry.era() {
+                self.router.forget_all();
+            }
             if let Some(recovery) = self.registry.value(VALUE).and_then(|it| decode(&it.1)) {
                 self.adopt(Attempt { recovery, ..Attempt::default() });
             }
@@ -128,6 +154,15 @@ impl Participant {
                     .await
                     .ok_or(format!("node {id} cannot read the control group"));
             }
+            Request::Holdings => {
+                let (is_outdated, set_aside) =
+                    (self.outdated.borrow().is_some(), aside::list(&self.data_dir));
+                return Ok(Response::Holdings(Holdings {
+                    is_outdated,
+                    set_aside,
+                    ..self.holdings.clone()
+                }));
+            }
             Request::Store(attempt) => self.store(attempt).await?,
             Request::Force(group, force) if is_open => node.force(group, force).await,
             Request::Recreate(group, version) if is_open => node.recreate(group, version).await,
@@ -164,6 +199,16 @@ impl Participant {
         let version = store.version();
         while store.durable_version() < version {
             self.node.store_progress().await;
+        }
+        // The attempt now names the groups that the outdated store may have rewound.
+        if attempt.is_open && self.outdated.borrow().is_some() {
+            let data_dir = self.data_dir.clone();
+            let removed =
+                blocking(Work::Write, move || aside::remove(&data_dir, aside::KEPT)).await;
+            removed.map_err(|error| {
+                format!("node {} cannot remove {}: {error}", self.node.id(), aside::KEPT)
+            })?;
+            self.outdated.take();
         }
         Ok(())
     }

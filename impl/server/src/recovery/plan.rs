@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a member of the document")]
 pub(crate) struct Plan {
     pub(crate) lost: BTreeSet<NodeId>,
     pub(crate) survivors: BTreeSet<NodeId>,
@@ -26,6 +27,21 @@ pub(crate) struct Plan {
     pub(crate) deleted_tables: BTreeSet<String>,
     /// The tables whose global indexes may disagree with them afterwards.
     pub(crate) indexed_tables: BTreeSet<String>,
+    /// The nodes whose outdated stores an operator has kept. Each of their groups may have lost entries.
+    #[serde(default)]
+    pub(crate) outdated_nodes: BTreeSet<NodeId>,
+    /// The stores that survivors have set aside, which may hold what no replica does.
+    #[serde(default)]
+    pub(crate) set_aside: Vec<(NodeId, String)>,
+    /// Whether the cluster has an archive, which may hold lost writes.
+    #[serde(default)]
+    pub(crate) has_archive: bool,
+    /// Whether it has other regions, which may hold lost writes of global tables.
+    #[serde(default)]
+    pub(crate) has_regions: bool,
+    /// Whether it rebuilds its indexes and global tables by itself, which needs feature level 6.
+    #[serde(default)]
+    pub(crate) rebuilds_itself: bool,
 }
 
 /// A group that continues from one replica.
@@ -43,10 +59,18 @@ pub(crate) struct ForcedGroup {
 
 impl Plan {
     pub(super) fn of(survey: &Survey) -> Self {
+        let holdings = || survey.holdings.iter();
         let mut plan = Self {
             lost: survey.lost.clone(),
             survivors: survey.nodes.keys().copied().collect(),
             resumes: survey.attempt().is_open,
+            outdated_nodes: survey.outdated_nodes(),
+            set_aside: holdings()
+                .flat_map(|(&node, it)| it.set_aside.iter().map(move |it| (node, it.clone())))
+                .collect(),
+            has_archive: holdings().any(|it| it.1.has_archive),
+            has_regions: holdings().any(|it| it.1.has_regions),
+            rebuilds_itself: survey.has_history,
             ..Self::default()
         };
         let (mut best, mut affected) = (Vec::new(), BTreeSet::new());
@@ -93,7 +117,7 @@ impl Plan {
         let definitions = parts.filter_map(|it| Some(&it.schema.as_ref()?.description.definition));
         let indexed = definitions.filter(|it| !it.global_indexes.is_empty()).map(|it| &it.name);
         plan.indexed_tables = indexed
-            .filter(|it| has_lost_home || affected.contains(it))
+            .filter(|it| has_lost_home || !plan.outdated_nodes.is_empty() || affected.contains(it))
             .map(ToString::to_string)
             .collect();
         plan
@@ -101,6 +125,7 @@ impl Plan {
 
     pub(crate) fn is_needed(&self) -> bool {
         self.resumes
+            || !self.outdated_nodes.is_empty()
             || self.rebuilds_control
             || !self.forced_groups.is_empty()
             || !self.no_survivor.is_empty()

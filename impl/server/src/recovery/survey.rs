@@ -1,10 +1,12 @@
 //! Asks the surviving nodes what they hold.
 
 use super::Node;
+use super::messages::Holdings;
 use super::messages::{Attempt, NodeFacts, Replica, Request, Response, ask, not_understood};
 use crate::system::task::concurrently;
 use ringleader_core::control::{NodeState, Overview};
 use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::Term;
 use ringleader_core::recovery::{Survivor, Verdict, decide, usable};
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +22,10 @@ impl Group {
 
     pub(super) fn verdict(&self) -> Verdict {
         decide(&self.survivors())
+    }
+
+    pub(super) fn latest_term(&self) -> Option<Term> {
+        self.0.iter().map(|it| it.raft.term).max()
     }
 
     pub(super) fn on_node(&self, node: NodeId) -> Option<&Replica> {
@@ -54,6 +60,10 @@ pub(super) struct Survey {
     pub(super) groups: BTreeMap<GroupId, Group>,
     /// Whether some replica is about to start.
     pub(super) is_changing: bool,
+    /// Whether the cluster is at feature level 6.
+    pub(super) has_history: bool,
+    /// Only the first survey asks for these.
+    pub(super) holdings: BTreeMap<NodeId, Holdings>,
 }
 
 impl Survey {
@@ -67,6 +77,7 @@ impl Survey {
             return Err("the cluster has never run at feature level 3".to_owned());
         }
         let mut survey = Self { lost: lost.clone(), ..Self::default() };
+        survey.has_history = identity.level >= FeatureLevel::SIXTH;
         let mut next = vec![node.id()];
         while !next.is_empty() {
             survey.add(node, next).await?;
@@ -80,6 +91,11 @@ impl Survey {
             next = unasked
                 .filter(|it| !lost.contains(it) && !fenced.contains(it) && !is_drained(it))
                 .collect();
+        }
+        for &other in survey.nodes.keys() {
+            if let Ok(Response::Holdings(holdings)) = ask(node, other, &Request::Holdings).await {
+                survey.holdings.insert(other, holdings);
+            }
         }
         let known = survey.known_nodes();
         match lost.difference(&known).next() {
@@ -115,6 +131,11 @@ impl Survey {
             self.is_changing |= is_changing;
         }
         Ok(())
+    }
+
+    /// The nodes that run with an outdated store.
+    pub(super) fn outdated_nodes(&self) -> BTreeSet<NodeId> {
+        self.holdings.iter().filter(|it| it.1.is_outdated).map(|it| *it.0).collect()
     }
 
     /// Every node that a survivor has heard of.

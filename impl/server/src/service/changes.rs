@@ -16,15 +16,13 @@ use ringleader_table::request;
 /// Steps after which a group goes to the back of the queue.
 const STEPS_MAX: usize = 256;
 
-fn trim_time(state: &NodeState, now_unix_ms: u64) -> Option<u64> {
-    state.tables().trim_time_unix_ms(now_unix_ms)
+fn trim_time(state: &NodeState) -> Option<u64> {
+    state.tables().trim_time_unix_ms(crate::clock::expiry_ms())
 }
 
 /// Whether [`work`] has something to do in a group.
-pub(super) fn is_due(router: &Router, group: GroupId, now_unix_ms: u64) -> bool {
-    let look = |state: &NodeState| {
-        state.tables().has_index_work() || trim_time(state, now_unix_ms).is_some()
-    };
+pub(super) fn is_due(router: &Router, group: GroupId) -> bool {
+    let look = |state: &NodeState| state.tables().has_index_work() || trim_time(state).is_some();
     router.node().reader(group).read_eventual(look) == Some(true)
 }
 
@@ -49,7 +47,7 @@ pub(super) async fn work(router: Router, group: GroupId) {
 async fn step(router: &Router, group: GroupId) -> Result<bool, ApiError> {
     let (node, encoder) = (router.node(), router.encoder());
     let now_unix_ms = encoder.now_unix_ms();
-    let trim_time = node.reader(group).read_eventual(|it| trim_time(it, now_unix_ms)).flatten();
+    let trim_time = node.reader(group).read_eventual(trim_time).flatten();
     let trims = trim_time.is_some();
     if let Some(unix_ms) = trim_time {
         propose(router, encoder.at(unix_ms), group, Operation::Trim).await?;

@@ -6,7 +6,8 @@
 //! at only when the [`WorkSchedule`] names it, so idle groups stay asleep.
 
 use super::changes;
-use crate::clock::unix_ms;
+use super::redating::{may_redate, next_redating, redate};
+use crate::clock::{expiry_ms, unix_ms};
 use crate::limits::MAINTENANCE_INTERVAL;
 use crate::router::Router;
 use crate::router::encoding;
@@ -14,6 +15,7 @@ use crate::system::task::spawn;
 use ringleader_core::host::GroupId;
 use ringleader_node::{LocalBoxFuture, Node, Outcome};
 use ringleader_state::{NodeState, WorkSchedule};
+use ringleader_table::check::AHEAD_MAX_MS;
 use ringleader_table::partition;
 use ringleader_table::request::{Answer, Found, Read};
 use std::cell::RefCell;
@@ -39,6 +41,9 @@ const RECONCILE_DELAY: Duration = Duration::from_millis(500);
 /// The pause after a failed attempt to finish a schema change. Each attempt writes to every partition.
 const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
 
+/// The pause after an attempt to undo a wrong time.
+const REDATING_RETRY_MS: u64 = 500;
+
 /// Proposes what is due in the groups that this node leads, for ever. `also` hears of each such group too.
 pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(GroupId)) {
     let node = router.node().clone();
@@ -46,15 +51,19 @@ pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(Gr
     let notes = schedule.clone();
     node.on_change(move |group| notes.note(group, 0));
     let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
-    let recovering = Busy::default();
+    let (recovering, redating) = (Busy::default(), Busy::default());
     // What has expired depends on the clock.
     while router.await_clock().await.is_err() {}
-    let mut previous_ms = 0_u64;
+    let (mut previous_ms, mut could_redate) = (0_u64, may_redate(&node));
     loop {
         let now_ms = unix_ms();
         // What the last tick put off is due also if the clock has been set back since.
         let until_ms = if now_ms < previous_ms { previous_ms + 1 } else { now_ms };
         previous_ms = now_ms;
+        let is_set_back = now_ms + AHEAD_MAX_MS < until_ms;
+        if std::mem::replace(&mut could_redate, may_redate(&node)) != could_redate || is_set_back {
+            node.groups().into_iter().for_each(|group| schedule.note(group, 0));
+        }
         let due = std::iter::from_fn(|| schedule.take_due(until_ms)).take(TICK_GROUPS_MAX);
         let due: Vec<_> = due.collect();
         for group in due {
@@ -62,6 +71,10 @@ pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(Gr
                 continue;
             }
             also(group);
+            if next_redating(&router, group).is_some() {
+                schedule.note(group, now_ms + REDATING_RETRY_MS);
+                redating.spawn(group, Box::pin(redate(router.clone(), group)));
+            }
             let is_open = |state: &NodeState| state.tables().has_unfinished_transactions();
             if node.reader(group).read_eventual(is_open) == Some(true) {
                 recovering.spawn(
@@ -80,7 +93,7 @@ pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(Gr
                 Some(Ok(Some(_)) | Err(_)) | None => schedule.note(group, now_ms + 1),
             }
             busy.spawn(group, Box::pin(work(router.clone(), group)));
-            if changes::is_due(&router, group, now_ms) {
+            if changes::is_due(&router, group) {
                 feeding.spawn(group, Box::pin(changes::work(router.clone(), group)));
             }
             if has_unconfirmed_schema(&node, group) {
@@ -149,7 +162,7 @@ async fn work(router: Router, group: GroupId) {
 /// Has the next command committed. `None` if there was nothing to do, or it did not work.
 async fn step(router: &Router, group: GroupId) -> Option<()> {
     let (node, encoder) = (router.node(), router.encoder());
-    let read = Read::Maintenance { now_unix_ms: encoder.now_unix_ms() };
+    let read = Read::Maintenance { now_unix_ms: expiry_ms().min(encoder.now_unix_ms()) };
     let Outcome::Done(found) = node.read_eventual(group, &[], encoder.read(&read).ok()?).await
     else {
         return None;
@@ -157,6 +170,9 @@ async fn step(router: &Router, group: GroupId) -> Option<()> {
     let Found::Maintenance(operation) = encoding::found(&found).ok()? else {
         return None;
     };
+    // Updates of indexes do not wait while the time is in doubt, because they delete nothing.
+    let propagation = |state: &NodeState| state.tables().due_propagation(encoder.now_unix_ms());
+    let operation = operation.or_else(|| node.reader(group).read_eventual(propagation)?);
     let entry = encoder.command(operation?).ok()?;
     let Outcome::Done(answer) = node.write_here(group, entry).await else { return None };
     let answer = encoding::answer(&answer).ok()?;

@@ -128,21 +128,35 @@ pub(super) fn open(
     Ok(store)
 }
 
+/// Whether the log holds all that these groups have ever applied. A founder's log that says nothing of a group does
+/// not: after a repair, only the store knows that the node is no longer an initial member of that group.
+pub(super) fn can_rebuild(
+    log: &Recovered,
+    mut groups: std::ops::Range<u32>,
+    is_founder: bool,
+) -> bool {
+    groups.all(|group| {
+        let found = FoundLog { records: log.records(), stream: group.into(), trimmed: log.trimmed };
+        let is_silent = is_founder && log.records().flatten().all(|it| it.stream != found.stream);
+        !is_silent && matches!(found.is_whole(), Ok(true))
+    })
+}
+
 /// Describes an error in the file `name`, which holds the state of `groups`.
 pub(super) fn failure(
     config: &Config,
     name: &str,
     error: StoreError,
-    (log, mut groups): (&Recovered, std::ops::Range<u32>),
+    (log, groups): (&Recovered, std::ops::Range<u32>),
 ) -> Failure {
     let directory = Directory(&config.data_dir);
     let StoreError::Damaged { found } = error else {
         return directory.failed(&format!("{name}:"), error);
     };
-    let is_whole = groups.all(|group| {
-        let log = FoundLog { records: log.records(), stream: group.into(), trimmed: log.trimmed };
-        matches!(log.is_whole(), Ok(true))
-    });
-    let advice = if is_whole { REBUILD_ADVICE } else { REPAIR_ADVICE };
+    let advice = if can_rebuild(log, groups, directory.is_of_founder()) {
+        REBUILD_ADVICE
+    } else {
+        REPAIR_ADVICE
+    };
     directory.failed(&format!("{name} is damaged:"), format!("{found}; {advice}"))
 }

@@ -4,7 +4,8 @@
 //! `node.toml` first, and the new one into its place, `node.toml` last. So a node starts from all of the
 //! one, all of the other, or not at all; and then the next repair begins anew.
 
-use super::{Directory, Engine, IDENTITY, LOG, Marker, Space, Start, Store, damage, tree_name};
+use super::aside::{self, names, rename};
+use super::{Directory, Engine, Marker, Space, Start, Store, damage};
 use super::{FORGOTTEN, KV_STREAM, KV_VIEW, conversion, encryption, runs};
 use crate::config::Config;
 use crate::exit::Failure;
@@ -13,7 +14,6 @@ use ringleader_dynamo::Salvaged;
 use ringleader_storage::disk::{Disk, with_key};
 use ringleader_storage::store::ENCRYPTED_FILE;
 use ringleader_wire::cluster::Identity;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -94,6 +94,15 @@ impl<'c> Renewal<'c> {
         Ok(salvaged)
     }
 
+    /// Whether the node could probably start from its old store, given what could be read of that.
+    pub(crate) fn replaces_sound_store(&self, salvaged: &Salvaged) -> bool {
+        let directory = Directory(&self.config.data_dir);
+        self.old_identity.is_some()
+            && salvaged.is_complete
+            && directory.has_tables()
+            && !directory.has(damage::NOTE)
+    }
+
     /// Leaves the directory as it was.
     pub(crate) fn abandon(self) {
         drop(self.store);
@@ -108,7 +117,8 @@ impl<'c> Renewal<'c> {
         super::record(&directory.renewal(), store.identity)?;
         drop(store);
         runs::renew(&config.data_dir, &directory.renewal(), epoch)?;
-        let aside = unused_aside(config);
+        let aside = aside::prepare(config)
+            .map_err(|it| directory.failed("set the old store aside:", it))?;
         let moved = moves(config, &aside).iter().try_for_each(|(from, to)| rename(from, to));
         let done = moved.and_then(|()| files().remove_directory(&directory.renewal()));
         done.map_err(|it| directory.failed("exchange the stores:", it))?;
@@ -116,45 +126,13 @@ impl<'c> Renewal<'c> {
     }
 }
 
-/// Moves the store out of the way. Says where it is now, if there was any of it.
-pub(crate) fn set_aside(config: &Config) -> Result<Option<PathBuf>, Failure> {
-    let (directory, aside) = (Directory(&config.data_dir), unused_aside(config));
-    let _lock = directory.tree_disk(None)?;
-    let mut present = names(config).filter(|it| files().exists(&directory.0.join(it)));
-    present
-        .try_for_each(|it| rename(&directory.0.join(&it), &aside.join(&it)))
-        .map_err(|it| directory.failed("move the outdated store away:", it))?;
-    Ok(files().exists(&aside).then_some(aside))
-}
-
-fn unused_aside(config: &Config) -> PathBuf {
-    let mut places = (1..u32::MAX).map(|number| config.data_dir.join(format!("damaged-{number}")));
-    places.find(|it| !files().exists(it)).expect("no directory has so many names")
-}
-
-/// The files of a store, beginning with `node.toml`.
-fn names(config: &Config) -> impl DoubleEndedIterator<Item = String> + Clone {
-    let trees = (0..config.groups).map(tree_name).flat_map(|it| [format!("{it}.staged"), it]);
-    let names = [IDENTITY, LOG, runs::FILE, damage::NOTE].into_iter();
-    let names = names.chain([ENCRYPTED_FILE, conversion::COPY, encryption::KEY_FILE]);
-    names.chain(Engine::ALL.map(Engine::file_name)).map(str::to_owned).chain(trees)
-}
-
 /// What moves where, in order.
 fn moves(config: &Config, aside: &Path) -> Vec<(PathBuf, PathBuf)> {
     let (here, new) = (&config.data_dir, Directory(&config.data_dir).renewal());
-    let names = names(config).chain([FORGOTTEN.to_owned()]);
+    let names = names(config).chain([FORGOTTEN, aside::KEPT].map(str::to_owned));
     let old = names.clone().map(|name| (here.join(&name), aside.join(&name)));
     let new = names.rev().map(|name| (new.join(&name), here.join(&name)));
     old.chain(new).filter(|(from, _)| files().exists(from)).collect()
-}
-
-/// Durably, so that a power failure keeps the order of the moves.
-fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    to.parent().map_or(Ok(()), |it| files().create_directories(it))?;
-    files().rename(from, to)?;
-    let mut parents = [to, from].into_iter().filter_map(Path::parent);
-    parents.try_for_each(|parent| files().sync_directory(parent))
 }
 
 #[cfg(test)]

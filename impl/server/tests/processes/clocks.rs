@@ -1,6 +1,8 @@
-//! One node whose time of day is a year off.
+//! Nodes and whole clusters whose time of day is a year off.
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, Node, eventually, until};
+use crate::regions::{self, has, song};
+use crate::rollback::{archive_all, protect};
 use serde_json::json;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -102,5 +104,105 @@ fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
             let refused = cluster.ask(2, "GetItem", &get).unwrap_err();
             refused.contains("explicit deny").then_some(()).ok_or(refused)
         });
+    }
+}
+
+/// Starts a single node that believes its clock, as one does whose clock has been wrong for long.
+fn start_believing(cluster: &Cluster, offset_ms: i64) -> Node {
+    cluster.forget_time(0);
+    set_clock(cluster, 0, 1, offset_ms);
+    let first = (!cluster.path("data-0").exists()).then_some("--bootstrap");
+    cluster
+        .start(0, &first.into_iter().chain(["--inject-faults", "clock-0.toml"]).collect::<Vec<_>>())
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_step_of_all_clocks_is_reported_and_expires_nothing() {
+    let cluster = Cluster::new(1, "");
+    let node = start_believing(&cluster, 0);
+    cluster.create_table("songs");
+    let expiry = json!({"Enabled": true, "AttributeName": "until"});
+    cluster.call(
+        0,
+        "UpdateTimeToLive",
+        &json!({"TableName": "songs", "TimeToLiveSpecification": expiry}),
+    );
+    let now_s = UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let put = |id: &str, until: u64| {
+        cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": {"id": {"S": id}, "until": {"N": until.to_string()}}}));
+    };
+    put("tomorrow", now_s + 86_400);
+    until(|| cluster.path("data-0/clock.json").exists());
+    node.stop();
+    set_clock(&cluster, 0, 2, YEAR_MS);
+    let _node = cluster.start(0, &["--inject-faults", "clock-0.toml"]);
+    cluster.await_health(0, "clock_step");
+    put("past", now_s - 10);
+    until(|| !has(&cluster, "past"));
+    assert!(has(&cluster, "tomorrow"));
+    set_clock(&cluster, 0, 3, 0);
+    cluster.await_health(0, "\"healthy\"");
+}
+
+#[test]
+#[ignore = "slow"]
+fn streams_and_the_archive_recover_from_a_time_that_was_believed() {
+    let cluster = Cluster::new(1, "archive = 'archive'");
+    let node = start_believing(&cluster, 0);
+    cluster.create_table("songs");
+    let stream = json!({"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"});
+    let table = cluster.call(
+        0,
+        "UpdateTable",
+        &json!({"TableName": "songs", "StreamSpecification": stream}),
+    );
+    protect(&cluster, true);
+    cluster.call(0, "PutItem", &song("before"));
+    archive_all(&cluster);
+    node.stop();
+    let node = start_believing(&cluster, 3_600_000);
+    cluster.call(0, "PutItem", &song("during"));
+    archive_all(&cluster);
+    node.stop();
+
+    let _node = start_believing(&cluster, 0);
+    cluster.call(0, "PutItem", &song("after"));
+    let soon_s = UNIX_EPOCH.elapsed().unwrap().as_secs() + 600;
+    until(|| {
+        let records = cluster.stream_records(0, &table["TableDescription"]["LatestStreamArn"]);
+        records.len() == 3
+            && records.iter().all(|it| it["ApproximateCreationDateTime"].as_u64().unwrap() < soon_s)
+    });
+    until(|| archive_all(&cluster).contains("EarlierWindows"));
+    assert!(archive_all(&cluster).contains("has dated writes in the future"));
+    cluster.expect(
+        &format!("backup restore --archive archive --as copy --endpoint {}", cluster.endpoint(0)),
+        0,
+        "copy: 3 items",
+    );
+    cluster.expect("backup verify --archive archive", 0, "");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_last_write_wins_again_after_a_region_has_believed_a_wrong_time() {
+    let ([east, west], [first, _second]) = regions::start();
+    first.stop();
+    let first = start_believing(&east, YEAR_MS);
+    east.call(0, "PutItem", &song("during"));
+    first.stop();
+    let _first = start_believing(&east, 0);
+    until(|| has(&west, "during"));
+
+    let switch =
+        |action| eventually(|| east.route(0, &format!("POST /ringleader/regions?action={action}")));
+    for (earlier, later, id) in [(&east, &west, "during"), (&west, &east, "old")] {
+        switch("cut");
+        earlier.call(0, "PutItem", &song(id));
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        later.call(0, "DeleteItem", &json!({"TableName": "songs", "Key": {"id": {"S": id}}}));
+        switch("restore");
+        until(|| !has(&east, id) && !has(&west, id));
     }
 }

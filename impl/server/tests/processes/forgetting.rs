@@ -3,13 +3,6 @@
 use crate::cluster::{Cluster, Node, eventually, until};
 use serde_json::json;
 use std::fs;
-use std::process::Command;
-
-fn copy(cluster: &Cluster, from: &str, to: &str) {
-    let _ = fs::remove_dir_all(cluster.path(to));
-    let copied = Command::new("cp").arg("-a").args([from, to].map(|it| cluster.path(it))).status();
-    assert!(copied.unwrap().success());
-}
 
 /// Node 2 has acknowledged an item that node 1 lacks, and now has an older directory. Only node 0 runs.
 fn with_old_copy() -> (Cluster, Node) {
@@ -18,12 +11,12 @@ fn with_old_copy() -> (Cluster, Node) {
     cluster.create_table("songs");
     eventually(|| cluster.route(2, "GET /ringleader/partitions"));
     third.stop();
-    copy(&cluster, "data-2", "old");
+    cluster.copy("data-2", "old");
     second.stop();
     let third = cluster.start(2, &[]);
     cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": {"id": {"S": "a"}}}));
     drop(third);
-    copy(&cluster, "old", "data-2");
+    cluster.copy("old", "data-2");
     (cluster, first)
 }
 
@@ -72,6 +65,15 @@ fn without_a_majority_an_old_copy_keeps_its_store_until_the_operator_decides() {
     let _third = cluster.start(2, &[]);
     assert_eq!(cluster.call(2, "Scan", &scan)["Count"], 1);
     assert_eq!(cluster.status(2)["id"], 2);
+    let _second = cluster.start(1, &[]);
+    cluster.await_health(0, "store_kept");
+    cluster.expect(
+        &format!("recover --yes --endpoint {}", cluster.endpoint(0)),
+        0,
+        "outdated store, whose groups will be checked: 2",
+    );
+    cluster.await_health(0, "\"healthy\"");
+    assert!(!cluster.path("data-2/kept.txt").exists());
 }
 
 #[test]
@@ -98,14 +100,14 @@ fn a_snapshot_of_a_node_that_waited_to_join_loses_no_later_write() {
     let second = std::thread::scope(|scope| {
         let starting = scope.spawn(start);
         until(|| cluster.path("data-2/joining.txt").exists());
-        copy(cluster, "data-2", "old");
+        cluster.copy("data-2", "old");
         starting.join().unwrap()
     });
     assert!(!cluster.path("old/node.toml").exists(), "the snapshot has no store");
     write_all("middle");
     drop(second);
 
-    copy(cluster, "old", "data-2");
+    cluster.copy("old", "data-2");
     let _third = start();
     write_all("last");
     for key in 0..10 {

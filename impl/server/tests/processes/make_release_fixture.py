@@ -73,6 +73,9 @@ def found_with_a_user(regions: dict[str, Cluster]) -> Json:
         process.terminate()
         process.wait()
     clock.write_text(later)
+    # Without its last time, a node believes the new one.
+    for saved in east.directory.glob("data-*/clock.json"):
+        saved.unlink()
     return dict(key)
 
 

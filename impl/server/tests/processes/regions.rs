@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, thread};
 use tokio::runtime::{Builder, Runtime};
 
-fn configure(scheme: &str, settings: &str) -> [Cluster; 2] {
+pub(crate) fn configure(scheme: &str, settings: &str) -> [Cluster; 2] {
     let both = ["east", "west"].map(|name| {
         let own = format!("region = '{name}'\nregions = []\nreplication_secret_file = 'secret'");
         Cluster::new(1, &format!("{own}\n{settings}"))
@@ -22,7 +22,7 @@ fn configure(scheme: &str, settings: &str) -> [Cluster; 2] {
     both
 }
 
-fn update(action: &str) -> Value {
+pub(crate) fn update(action: &str) -> Value {
     json!({"TableName": "songs", "ReplicaUpdates": [{action: {"RegionName": "west"}}]})
 }
 
@@ -30,7 +30,7 @@ fn table() -> Value {
     json!({"TableName": "songs"})
 }
 
-fn song(id: &str) -> Value {
+pub(crate) fn song(id: &str) -> Value {
     json!({"TableName": "songs", "Item": {"id": {"S": id}}})
 }
 
@@ -38,16 +38,16 @@ fn key(id: &str) -> Value {
     json!({"TableName": "songs", "Key": {"id": {"S": id}}, "ConsistentRead": true})
 }
 
-fn has(region: &Cluster, id: &str) -> bool {
+pub(crate) fn has(region: &Cluster, id: &str) -> bool {
     region.call(0, "GetItem", &key(id))["Item"].is_object()
 }
 
-fn replica(region: &Cluster) -> Value {
+pub(crate) fn replica(region: &Cluster) -> Value {
     region.call(0, "DescribeTable", &table())["Table"]["Replicas"][0].clone()
 }
 
 /// Two regions with a table that held the item `old` before it became global.
-fn start() -> ([Cluster; 2], [Node; 2]) {
+pub(crate) fn start() -> ([Cluster; 2], [Node; 2]) {
     let both = configure("http", "");
     let nodes = both.each_ref().map(|it| it.start(0, &["--bootstrap"]));
     both[0].create_table("songs");

@@ -58,6 +58,9 @@ fn set_clocks(cluster: &Cluster, unix_s: i64) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
     let clock = format!("number = 1\nclock.wall_offset_ms = {}\n", (unix_s - now) * 1_000);
     std::fs::write(cluster.path("clock.toml"), clock).unwrap();
+    for id in NODES {
+        cluster.forget_time(id);
+    }
 }
 
 /// Starts all nodes with their clocks set to `unix_s`.
@@ -225,7 +228,7 @@ fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
     let id = crate::identity::id_at(&cluster, 0);
     for node in NODES {
         assert_eq!(crate::identity::id_at(&cluster, node), id);
-        assert_eq!(cluster.status(node)["feature_level"], 5);
+        assert_eq!(cluster.status(node)["feature_level"], 6);
     }
 }
 

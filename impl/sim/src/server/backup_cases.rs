@@ -2,7 +2,7 @@
 
 use super::bucket::{ARCHIVE, EXPORTS};
 use super::connection::Connections;
-use super::machine::{Ending, HOUR_MS, Role, Sequel};
+use super::machine::{Ending, Role, Sequel};
 use super::plan::{AMPLE_BACKLOG_BYTES, FOUNDERS, Fault};
 use super::recovery_cases::{Case, assert_says, run_with, until};
 use super::world::sleep_ms;
@@ -73,8 +73,8 @@ impl Case {
         assert!(text.contains(&format!("{name}{{table=\"small\"}} {value}\n")), "{text}");
     }
 
-    async fn skip_days(&self, days: i64) {
-        self.machines.iter().for_each(|it| it.clock.borrow_mut().offset_ms += days * 24 * HOUR_MS);
+    async fn skip_days(&self, days: u64) {
+        self.world.skip(std::time::Duration::from_hours(24 * days));
         sleep_ms(5_000).await;
     }
 

@@ -3,6 +3,7 @@
 //! Such a fault divides a run. The clients stop when it strikes. The operator brings the cluster back while its router
 //! keeps running, the workload checks what must have remained, and new clients go on with new tables.
 
+use super::consistency;
 use super::files::{DATA, FileSystem};
 use super::machine::{Ending, Machine, Role, Sequel};
 use super::plan::{DISASTER_TAIL_MS, FOUNDERS, Fault, PlannedFault};
@@ -58,9 +59,11 @@ pub(super) async fn strike(
         disaster.lose_nodes(planned.duration_ms, phase).await
     };
     settle::settle(world, report).await;
+    consistency::await_rebuilding(world, report).await;
+    settle::settle(world, report).await;
     world.raft.replace(Raft::new(Rc::clone(&world.record)));
     workload.check_remains(world, &remains, report).await;
-    world.record.count(super::known::NEW_TABLES);
+    world.record.count("operator: new tables after a disaster");
 }
 
 impl Disaster<'_> {
@@ -126,7 +129,7 @@ impl Disaster<'_> {
             it.node().is_none() && files.exists(&Path::new(DATA).join("forgotten.toml"))
         });
         if self.struck.is_empty() {
-            return Remains { held, unindexed: Vec::new() };
+            return Remains { held };
         }
         self.struck.iter().for_each(|it| it.retire());
         self.recover().await
@@ -144,14 +147,14 @@ impl Disaster<'_> {
         let world = self.world;
         self.await_running().await;
         let held = self.workload.held_by(&world.nodes());
-        let unindexed =
+        let was_needed =
             operator::recover(world, &self.struck, |it| (self.report)(("LIVENESS", it))).await;
-        world.record.add("operator: recovery", unindexed.is_some().into());
+        world.record.add("operator: recovery", was_needed.into());
         let wanted = FOUNDERS + usize::from(world.setup.has_log_replica);
         (world.nodes().len()..wanted).for_each(|_| supervisor::start(world, Role::Joiner));
-        if unindexed.is_none() {
+        if !was_needed {
             self.struck.iter().for_each(|it| operator::replace(world, it));
         }
-        Remains { held, unindexed: unindexed.unwrap_or_default() }
+        Remains { held }
     }
 }

@@ -15,49 +15,9 @@ struct Known {
     properties: &'static [&'static str],
 }
 
-const CLONE: &str = "a clone displaces its original";
 const WRONG_ANSWERS: &str = "the object store's wrong answers are believed";
 
 const KNOWN: &[Known] = &[
-    Known {
-        kind: "nodes that go back to old disks are not noticed, or their data is discarded",
-        after: &["fault: old disks on several nodes"],
-        mentions: "",
-        properties: &["HALT", "INDEX-4", "LIVENESS"],
-    },
-    Known {
-        kind: CLONE,
-        after: &["fault: clone of a node"],
-        mentions: "",
-        properties: &["IDENTITY-2", "WITNESS-3"],
-    },
-    Known {
-        kind: CLONE,
-        after: &["fault: clone of a node"],
-        mentions: "has not healed",
-        properties: &["LIVENESS"],
-    },
-    Known {
-        kind: "the last copy is set aside",
-        after: &["fault: loss of several nodes"],
-        mentions: "",
-        properties: &["KEEP-1"],
-    },
-    Known {
-        kind: "caches, indexes and journals trust a source that has gone back",
-        after: &["fault: loss of several nodes", "fault: old disks on several nodes"],
-        mentions: "",
-        properties: &["ACCESS-4", "ARCHIVE", "INDEX-2"],
-    },
-    Known {
-        kind: "a wrong time becomes durable, or deletes data",
-        after: &["fault: step of most clocks"],
-        mentions: "",
-        properties: &[
-            "ARCHIVE", "CLOCK", "EXPIRY-2", "GLOBAL-2", "GLOBAL-3", "INDEX-2", "INDEX-4", "QUIET",
-            "RESTORE", "STALE", "STREAM-1", "STREAM-4",
-        ],
-    },
     Known {
         kind: "no request goes around a broken link",
         after: &["fault: lasting broken link"],
@@ -121,20 +81,12 @@ const KNOWN: &[Known] = &[
     },
 ];
 
-/// The tables from before a disaster have been checked and deleted.
-pub(super) const NEW_TABLES: &str = "operator: new tables after a disaster";
-
-/// No disaster explains a violation of these properties by the tables that were created after the disaster.
-const OF_TABLES: [&str; 2] = ["INDEX-2", "LIVENESS"];
-
 impl Report {
     /// The kind of the violation, if it is a known fault of the server.
     #[must_use]
     pub fn known_failure(&self) -> Option<&'static str> {
         let violation = self.violation.as_ref()?;
-        if self.counts.contains_key(NEW_TABLES) && OF_TABLES.contains(&violation.check.as_str()) {
-            return None;
-        }
+
         let explains = |known: &&Known| {
             known.properties.contains(&violation.check.as_str())
                 && violation.detail.contains(known.mentions)

@@ -71,6 +71,8 @@ pub(super) struct Machine {
     pub(super) role: Role,
     /// How often it has changed its address.
     pub(super) moves: Cell<u8>,
+    /// How often it has lost power.
+    pub(super) boots: Cell<u32>,
     pub(super) disk: RefCell<SimulatedDisk>,
     pub(super) old_disk: RefCell<SimulatedDisk>,
     /// Its disk is copied to `old_disk` once it has written in so many more turns.
@@ -128,6 +130,7 @@ impl Machine {
             position,
             role,
             moves: Cell::new(0),
+            boots: Cell::new(0),
             disk: RefCell::default(),
             old_disk: RefCell::default(),
             copied_after: Cell::new(setup.copied_at_start.filter(|_| number == setup.fragile)),

@@ -22,7 +22,7 @@
 //! | `nemesis`, `mishaps`, `disaster` | the faults: of machines, of inner calls, and those that lose data by design |
 //! | `operator` | `init`, drains and recoveries |
 //! | `connection`, `workload` | the clients |
-//! | `raft`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health`, `identity`, `cost` | the checks |
+//! | `raft`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health`, `identity`, `consistency`, `cost` | the checks |
 //! | `known` | the faults of the server that seeds find, and that are not fixed yet |
 //! | `encryption` | master keys, and the search for readable data |
 //! | `keys` | the access keys of a cluster that checks signatures |
@@ -39,6 +39,7 @@ mod bucket;
 mod cases;
 mod commits;
 mod connection;
+mod consistency;
 mod cost;
 mod disaster;
 mod encryption;
@@ -236,6 +237,7 @@ impl Phase {
         let start_user =
             |number| spawn_local(Rc::clone(workload).run_user(Rc::clone(world), number, end_ms));
         let mut clients = vec![spawn_local(health::watch(Rc::clone(world), end_ms))];
+        clients.push(spawn_local(consistency::watch(Rc::clone(world), end_ms)));
         clients.extend((0..world.setup.clients()).map(start_client));
         clients.extend((0..world.setup.users).map(start_user));
         let start_fault = |&it| spawn_local(nemesis::inject(Rc::clone(world), it));
@@ -314,6 +316,7 @@ async fn run_phases(world: Rc<World>, mut plan: Plan) {
         for client in clients {
             let _ = client.await;
         }
+        consistency::outlast_doubt(&world, |it| drop(pending.replace(it))).await;
         if setup.has_archive() {
             workload.finish_backups(&world, &|it| drop(pending.replace(it))).await;
         }
@@ -324,6 +327,7 @@ async fn run_phases(world: Rc<World>, mut plan: Plan) {
         pending.replace(("LIVENESS", "the audit has not finished".to_owned()));
         workload.audit(&world).await;
         identity::check_drains(&world, world.nodes()[0].number).await;
+        consistency::check(&world, |it| drop(pending.replace(it))).await;
         health::await_healthy(&world, |it| drop(pending.replace(it))).await;
     };
     let deadline = async {

@@ -320,14 +320,12 @@ impl Strike {
     /// Two days are enough for tokens and streams to expire, and forty for backups.
     fn pass_days(&mut self) {
         let (world, skipped_ms) = (&self.world, DAY_MS * self.random.pick(&[2, 40]));
-        let loses_power = self.random.below(2) == 0;
-        for machine in world.machines() {
-            machine.clock.borrow_mut().skip(Duration::from_millis(skipped_ms));
-            if loses_power {
+        if self.random.below(2) == 0 {
+            for machine in world.machines() {
                 machine.end(Ending::PowerLoss, 50, Sequel::Restart);
             }
         }
-        world.skipped.set((world.skipped.get().0 + skipped_ms, world.next_moment()));
+        world.skip(Duration::from_millis(skipped_ms));
         self.note();
     }
 

@@ -5,12 +5,10 @@ use super::files::CONFIGURATION;
 use super::machine::{Ending, Machine, Role, Sequel};
 use super::nemesis::MACHINES_MAX;
 use super::plan::FOUNDERS;
-use super::workload::list;
 use super::world::{World, sleep_ms};
 use super::{process, supervisor};
 use crate::random::Random;
 use ringleader::simulated::{self, Failure};
-use serde_json::Value;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
@@ -36,32 +34,27 @@ pub(super) async fn init(world: Rc<World>) {
     run().await;
 }
 
-/// Runs a recovery from the loss of these machines to its end. Returns the tables whose indexes it says
-/// must be built again, or `None` if no recovery was needed.
+/// Runs a recovery from the loss of these machines to its end. Returns whether one was needed.
 pub(super) async fn recover(
     world: &Rc<World>,
     lost: &[Rc<Machine>],
     report: impl Fn(String),
-) -> Option<Vec<Value>> {
+) -> bool {
     let mut path = "/ringleader/recover?confirm&create_empty".to_owned();
     for id in lost.iter().filter_map(|it| it.id.get()) {
         write!(path, "&lost={id}").expect("a String takes every text");
     }
     let mut connections = Connections::new(world, "operator".to_owned());
-    let mut indexed: Option<Vec<Value>> = None;
+    let mut has_begun = false;
     let at = world.nodes()[0].number;
     loop {
         sleep_ms(300).await;
         let Some(reply) = connections.http(at, ("POST", &path), &[], b"").await else { continue };
         report(format!("the recovery does not begin: {}", reply.body));
         if reply.body["outcome"] == "not needed" {
-            return indexed;
+            return has_begun;
         }
-        if reply.body["outcome"] == "begun" {
-            indexed
-                .get_or_insert_default()
-                .extend_from_slice(list(&reply.body["plan"]["indexed_tables"]));
-        }
+        has_begun |= reply.body["outcome"] == "begun";
         while let Some(reply) = connections.http(at, ("GET", "/ringleader/recover"), &[], b"").await
             && reply.body["state"] == "running"
         {

@@ -130,6 +130,7 @@ pub(super) async fn run(
         disk.crash_after(0);
         if ending() != Some(Ending::Kill) {
             world.network.power_off(machine.number);
+            machine.boots.update(|it| it + 1);
         }
     }
     world.count_store(machine);
@@ -142,6 +143,10 @@ pub(super) async fn run(
 impl System for Process {
     fn since_boot(&self) -> Duration {
         self.machine.clock.borrow().since_boot()
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        Some(format!("{}-{}", self.machine.number, self.machine.boots.get()))
     }
 
     fn unix_time(&self) -> Duration {

@@ -35,6 +35,7 @@ const OTHERS: &[&str] = &[
     "entry: recount",
     "entry: sampled counts",
     "entry: two-phase commit",
+    "exit: a clone is refused",
     "exit: damage",
     "exit: disk failure",
     "exit: forgotten data",
@@ -91,6 +92,7 @@ pub fn rare_events() -> impl Iterator<Item = &'static str> {
         .chain(Theme::EVENTS)
         .chain(super::mishaps::EVENTS)
         .chain(LOGGED)
+        .chain(super::consistency::EVENTS)
         .chain(OTHERS.iter().copied())
         .chain(ACCESS_EVENTS)
         .chain(FRESHNESS_EVENTS)

@@ -259,6 +259,12 @@ impl Subscriber for ServerLog {
         if let Some(name) = rare {
             record.event(machine, name);
         }
+        if fields.message.starts_with(super::consistency::JUMPED.0) {
+            record.event(machine, super::consistency::JUMPED.1);
+        }
+        if fields.message == super::consistency::FOUND {
+            super::consistency::judge_finding(&record, text());
+        }
         if fields.message.ends_with("an invariant is broken") {
             record.fail("HALT", format!("machine {machine}: {}", text()));
         }

@@ -187,6 +187,7 @@ impl Case {
     pub(super) async fn lose(&mut self, machines: &[usize], sequel: Sequel) {
         let lost = machines.iter().map(|&it| &self.machines[it]);
         assert!(lost.clone().all(|it| it.end(Ending::PowerLoss, 0, sequel)));
+        self.world.record.count(super::plan::Fault::LostNodes.name());
         self.lost =
             lost.map(|it| format!("lost={}", it.id.get().unwrap())).collect::<Vec<_>>().join("&");
         sleep_ms(1_000).await;

@@ -157,6 +157,10 @@ impl Run {
                 .or_default()
                 .push(PlannedOperation { at_ms: start_ms + it.at_ms, ..it });
         }
+        let end_ms = by_client.values().flatten().map(|it| it.at_ms).max().unwrap_or(0);
+        for world in &self.worlds {
+            spawn_local(super::consistency::watch(Rc::clone(world), end_ms));
+        }
         let start_fault = |it: PlannedFault| {
             spawn_local(faults::inject(
                 Rc::clone(self),

@@ -141,6 +141,10 @@ impl Supervisor {
                     .fail("WAL-5", format!("machine {} starts with a damaged log", machine.number));
             }
             identity::check_store(&world, &machine, node, !has_store);
+            if machine.is_clone {
+                world.has_run_clone.set(true);
+                world.note_loss();
+            }
             world.raft.borrow_mut().on_start(machine.number, node);
             if is_doomed && !machine.disk.borrow().has_crashed() {
                 machine.disk.borrow().restart();
@@ -243,7 +247,12 @@ impl Supervisor {
             if text.contains(": log: ") { self.must_refuse } else { machine.may_be_damaged.get() };
         match failure {
             // Nothing is promised to a clone.
-            _ if machine.is_clone => {}
+            _ if machine.is_clone => {
+                record.add("exit: a clone is refused", text.contains("is a copy of").into());
+            }
+            // A clone that has started while this machine was down cannot be told from a node that has moved.
+            Failure::Configuration(_)
+                if self.world.has_run_clone.get() && text.contains("is a copy of") => {}
             Failure::NoAnswer(_) if self.is_repair_optional => {
                 (self.needs_repair, self.is_repair_optional) = (false, false);
             }
@@ -257,7 +266,8 @@ impl Supervisor {
             Failure::Storage(_) if text == simulated::RESTARTS => {
                 let is_restored =
                     self.world.raft.borrow().restored.is_some_and(|it| it.0 == machine.number);
-                if !is_restored && !self.world.has_rewound.get() {
+                if !is_restored && !self.world.has_rewound.get() && !self.world.has_run_clone.get()
+                {
                     record
                         .fail("WITNESS-3", format!("machine {} has all its data", machine.number));
                 }

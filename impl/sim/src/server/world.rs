@@ -45,6 +45,8 @@ pub(super) struct World {
     pub(super) store_ids: RefCell<BTreeSet<u64>>,
     /// Whether a disaster has struck, so that groups may have gone back in time.
     pub(super) has_rewound: Cell<bool>,
+    /// Whether a clone has started because its original did not answer.
+    pub(super) has_run_clone: Cell<bool>,
     /// The impairment that lasts until the sound machines have served.
     pub(super) lasting: RefCell<Option<Lasting>>,
     /// The least and the most by which any clock has been ahead, apart from steps.
@@ -105,6 +107,7 @@ impl World {
             wrong_times: RefCell::default(),
             store_ids: RefCell::default(),
             has_rewound: Cell::new(false),
+            has_run_clone: Cell::new(false),
             lasting: RefCell::default(),
             faults_until_ms: Cell::new(0),
             setup,
@@ -203,6 +206,15 @@ impl World {
     /// Whether the cluster may have gone by a wrong time at any point between two virtual times.
     pub(super) fn had_wrong_time(&self, from_ms: u64, until_ms: u64) -> bool {
         self.wrong_times.borrow().iter().any(|it| it.start <= until_ms && from_ms < it.end)
+    }
+
+    /// Lets time pass while all machines are suspended.
+    pub(super) fn skip(&self, time: Duration) {
+        for machine in self.machines() {
+            machine.clock.borrow_mut().skip(time);
+        }
+        let skipped_ms = u64::try_from(time.as_millis()).expect("a run skips only days");
+        self.skipped.set((self.skipped.get().0 + skipped_ms, self.next_moment()));
     }
 
     /// Whether the clocks may have jumped since a moment, so that something may have expired.

@@ -16,8 +16,11 @@ pub use crate::request::global::*;
 pub use settings::{differs, schema_for};
 
 use crate::request::partition::{Schema, Source};
+use crate::state::changes::decode;
 use crate::state::outboxes::Stored;
+use crate::state::outboxes::peer_key;
 use crate::state::{Stop, Table, Tables, WriteBatch};
+use crate::state::{TableError, record};
 use ringleader_core::global::{Outbox, State};
 use ringleader_item::TableName;
 use ringleader_item::options::Replication;
@@ -37,6 +40,8 @@ pub struct Share<'t> {
     pub is_home: bool,
     /// Whether [`Step::Tidy`] has something to delete.
     pub has_garbage: bool,
+    /// The latest time that the group has sealed or has in a stamp.
+    pub latest: u64,
 }
 
 impl<E: Engine> Tables<E> {
@@ -60,6 +65,7 @@ impl<E: Engine> Tables<E> {
             outbox: &stored.outbox,
             replication: table.options.replication.as_deref(),
             is_home: self.is_home_of(table.id),
+            latest: stored.latest.max(stored.outbox.sealed),
             has_garbage: stored.first < stored.outbox.needed_from() || stored.sweep.is_some(),
         }
     }
@@ -113,6 +119,12 @@ impl<E: Engine> Tables<E> {
             (Step::Relay(number, silent), Some((table, _))) => {
                 self.outbox_mut(batch, table.id).outbox.relay(*number, *silent);
             }
+            (Step::Remember(peer, known), Some((table, _))) => {
+                batch.put(peer_key(table.id, *peer), record::encode(known));
+            }
+            (Step::Shift(shift), Some((table, _))) => {
+                self.change_view(batch, table, |it| it.raise_shift(*shift))?;
+            }
             (Step::Seal(time), Some((table, _))) => {
                 self.outbox_mut(batch, table.id).outbox.seal(*time);
             }
@@ -126,7 +138,10 @@ impl<E: Engine> Tables<E> {
     }
 
     pub(crate) fn read_global(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
-        let (Read::Status(replica) | Read::Log(replica, ..) | Read::Pass(replica, _)) = read;
+        let (Read::Status(replica)
+        | Read::Log(replica, ..)
+        | Read::Pass(replica, _)
+        | Read::Acquaintance(replica, _)) = read;
         let Some((table, Stored { outbox, latest, .. })) = self.share_of(replica) else {
             return Ok(Found::Nothing);
         };
@@ -147,6 +162,14 @@ impl<E: Engine> Tables<E> {
             }
             Read::Pass(_, peer) if let Some(link) = outbox.links.get(peer) => {
                 self.read_pass(table.id, link)
+            }
+            Read::Acquaintance(_, peer) => {
+                let key = peer_key(table.id, *peer);
+                let stored = self.engine().get(&key).map_err(TableError::Engine)?;
+                Ok(stored
+                    .map(|it| decode(&key, &it))
+                    .transpose()?
+                    .map_or(Found::Nothing, Found::Acquaintance))
             }
             Read::Log(..) | Read::Pass(..) => Ok(Found::Nothing),
         }

@@ -48,6 +48,7 @@ pub(super) fn share(replication: &mut Replication, old: Option<&Table>, new: &Ta
         }
     }
     for (name, value) in after.into_iter().filter(|(name, it)| before.get(name) != Some(it)) {
+        let now = now.saturating_add(replication.shift());
         let stamp = replication.settings.get(&name).map_or_else(Stamp::default, |it| it.0);
         replication.settings.insert(name, (stamp.next(now, replication.view.own), value));
     }
@@ -106,7 +107,7 @@ fn differences(table: &Table) -> Vec<Difference> {
                 change.attributes = [&shape.1.more_partition[..], &shape.1.more_sort].concat();
                 change.indexes.insert(name.clone(), shape.1.clone());
             }
-            Setting::Index(_, None) => {}
+            Setting::Index(_, None) | Setting::Shift => {}
             Setting::Encryption(is_on) => {
                 change.security = Some(SecurityChange::Encryption(*is_on));
             }

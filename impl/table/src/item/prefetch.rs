@@ -59,6 +59,7 @@ impl<E: Engine> Tables<E> {
             Operation::CreateTable(_)
             | Operation::Backup(_)
             | Operation::Global(_)
+            | Operation::Check(_)
             | Operation::UpdateTable(_)
             | Operation::DeleteTable(_)
             | Operation::Tag(_)

@@ -145,6 +145,8 @@ pub enum Phase {
     Overflowed,
     /// The group has lost log entries, so the journal no longer continues the archive.
     RolledBack,
+    /// A wrong clock has dated its records. It needs feature level 6.
+    Misdated,
 }
 
 /// The state of a group's journal of one table.

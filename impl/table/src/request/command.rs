@@ -1,5 +1,6 @@
 //! Commands and their answers.
 
+use super::check;
 use super::partition::{self, Redirect};
 use super::{backup, changes, global, two_phase};
 use ringleader_item::{
@@ -148,6 +149,9 @@ pub enum Operation {
     /// The same for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Operation),
+    /// The same for a check of the stored data, at feature level 6.
+    #[doc(hidden)]
+    Check(check::Operation),
 }
 
 impl Operation {
@@ -235,6 +239,9 @@ pub enum Answer {
     /// The same for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Answer),
+    /// The same for a check of the stored data, at feature level 6.
+    #[doc(hidden)]
+    Check(check::Answer),
 }
 
 /// The result of writing one item.

@@ -3,6 +3,7 @@
 //! New variants are added at the end: the order is the wire form.
 
 use ringleader_core::global::{MemberId, Progress, Receipt, Stamp, State};
+use ringleader_core::history::Acquaintance;
 use ringleader_core::host::GroupId;
 use ringleader_item::options::Replication;
 use ringleader_item::{PackedItem, TableId, TableName};
@@ -62,6 +63,10 @@ pub enum Step {
     Seal(u64),
     /// Every region has every earlier write.
     RaiseFloor(u64),
+    /// In the home group: remember the cluster of a peer. It needs feature level 6.
+    Remember(MemberId, Acquaintance),
+    /// In the home group: [raise the shift](Replication::raise_shift). It needs feature level 6.
+    Shift(u64),
 }
 
 /// The result of a command.
@@ -86,6 +91,8 @@ pub enum Read {
     Log(Replica, MemberId, u64),
     /// The next part of a pass for a peer.
     Pass(Replica, MemberId),
+    /// In the home group: what is remembered of the cluster of a peer. It needs feature level 6.
+    Acquaintance(Replica, MemberId),
 }
 
 /// The result of a read.
@@ -105,6 +112,8 @@ pub enum Found {
         /// When the first was logged, in milliseconds since 1970.
         logged_ms: Option<u64>,
     },
+    /// For [`Read::Acquaintance`].
+    Acquaintance(Acquaintance),
 }
 
 /// One version of one item.
@@ -117,6 +126,14 @@ pub struct Record {
     pub stamp: Stamp,
     /// `None` for a delete.
     pub item: Option<PackedItem>,
+}
+
+impl Record {
+    /// The record with these fields.
+    #[must_use]
+    pub const fn new(key: Vec<u8>, stamp: Stamp, item: Option<PackedItem>) -> Self {
+        Self { key, stamp, item }
+    }
 }
 
 /// What a group says about a replica at one moment.

@@ -6,6 +6,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod changes;
+pub(crate) mod check;
 mod command;
 pub(crate) mod global;
 pub(crate) mod partition;

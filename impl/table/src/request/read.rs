@@ -1,5 +1,6 @@
 //! Reads and their results.
 
+use super::check;
 use super::partition::{self, Redirect};
 use super::two_phase::{self, Location};
 use super::{Operation, backup, changes, global};
@@ -63,6 +64,9 @@ pub enum Read {
     /// The same for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Read),
+    /// The same for a check of the stored data, at feature level 6.
+    #[doc(hidden)]
+    Compare(check::Read),
 }
 
 impl Read {
@@ -158,4 +162,7 @@ pub enum Found {
     /// The same for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Found),
+    /// The same for a check of the stored data, at feature level 6.
+    #[doc(hidden)]
+    Check(check::Found),
 }

@@ -39,6 +39,8 @@ pub(crate) struct Journals {
 #[derive(Debug, Default)]
 pub(crate) struct JournalsBatch {
     pub(crate) clock: Option<Clock>,
+    /// Whether the clock goes back on purpose.
+    is_reset: bool,
     tables: BTreeMap<TableId, Option<Journal>>,
 }
 
@@ -96,6 +98,15 @@ impl Journals {
         batch.put(record_key(table, sequence), bytes);
     }
 
+    /// Takes the clock back to the time of a log entry. That ends every journal, whose times must never fall.
+    pub(crate) fn reset_clock(&self, batch: &mut WriteBatch) {
+        (batch.journals.clock, batch.journals.is_reset) =
+            (Some(Clock(batch.context.now_unix_ms)), true);
+        for &table in self.tables.keys().filter(|&&table| self.is_open(table)) {
+            self.get_mut(batch, table).phase = Phase::Misdated;
+        }
+    }
+
     /// Lets the new group of a fork continue a table's journal.
     pub(crate) fn fork(&self, fork: &mut Fork, table: TableId) {
         let Some(&parent) = self.tables.get(&table) else { return };
@@ -108,7 +119,10 @@ impl Journals {
     /// Keeps in memory what the engine now holds.
     pub(crate) fn update(&mut self, batch: &mut JournalsBatch) {
         if let Some(clock) = batch.clock.take() {
-            assert!(clock.0 >= self.clock.0, "BACKUP-2: a group's clock goes back");
+            assert!(
+                batch.is_reset || clock.0 >= self.clock.0,
+                "BACKUP-2: a group's clock goes back"
+            );
             self.clock = clock;
         }
         while let Some((table, journal)) = batch.tables.pop_first() {

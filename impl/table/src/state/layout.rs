@@ -22,7 +22,7 @@
 //! | `10` to `14` | change records, shards, streams and watermarks, see [`super::changes`] |
 //! | `15` to `17` | journals and documents of backups, see [`super::journal`] |
 //! | `18` to `1b` | locks, commit records and request tokens of transactions, see [`super::locks`] |
-//! | `1c` to `1e` | outboxes, stamps and logs of global tables, see [`super::outboxes`] |
+//! | `1c` to `1f` | outboxes, stamps, logs and peers of global tables, see [`super::outboxes`] |
 //! | `fd`, any key | a record of the control plane |
 //! | `fe` | the cluster id and the feature level |
 //!
@@ -143,7 +143,8 @@ pub(crate) fn everything(table: TableId) -> Vec<Vec<u8>> {
     // Commit records stay: parts in other tables may need them.
     let [locks, tokens, _] = super::locks::prefixes(table);
     let own = [ITEMS, INDEXES, EXPIRIES, COLLECTIONS].map(|kind| of_table(kind, table));
-    let global = [super::outboxes::STAMPS, super::outboxes::LOG].map(|kind| of_table(kind, table));
+    let global = [super::outboxes::STAMPS, super::outboxes::LOG, super::outboxes::PEERS]
+        .map(|kind| of_table(kind, table));
     own.into_iter().chain([locks, tokens]).chain(global).collect()
 }
 
@@ -172,6 +173,11 @@ pub(crate) fn item_at(table: TableId, key: &[u8]) -> Vec<u8> {
 /// The key inside its table of an item's engine key.
 pub(crate) fn key_of(engine_key: &[u8]) -> &[u8] {
     engine_key.get(17..).unwrap_or_default()
+}
+
+/// What the keys of all index entries of a table begin with.
+pub(crate) fn indexes(table: TableId) -> Vec<u8> {
+    of_table(INDEXES, table)
 }
 
 pub(crate) fn index(table: TableId, name: &IndexName) -> Vec<u8> {

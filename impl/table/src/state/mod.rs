@@ -59,6 +59,9 @@ use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 use std::mem::take;
 
+/// How many requests for digests a replica keeps the results of.
+const FINGERPRINTS_MAX: usize = 8;
+
 /// The tables in an engine.
 pub struct Tables<E> {
     pub(crate) engine: E,
@@ -85,6 +88,8 @@ pub struct Tables<E> {
     pub(crate) open: Open,
     pub(crate) samplers: Samplers,
     pub(crate) meter: Meter,
+    /// The latest digests that a check has asked for, with their ids. Only memory holds them.
+    pub(crate) fingerprints: Vec<(u64, Vec<Option<u64>>)>,
     /// The group's members at the entry that is applied next.
     pub(crate) members: Option<Membership>,
     /// False once the engine has declined a fork.
@@ -122,6 +127,7 @@ impl<E: Engine> Tables<E> {
             open: Open::default(),
             samplers: Samplers::default(),
             meter: Meter::default(),
+            fingerprints: Vec::new(),
             members: None,
             can_fork: true,
             forked: None,
@@ -150,6 +156,10 @@ impl<E: Engine> Tables<E> {
         self.open.update(batch.context.log_index, &batch.changes);
         if let Some(work) = batch.background.take() {
             self.turns.record(work);
+        }
+        if let Some(noted) = batch.fingerprints.take() {
+            self.fingerprints.truncate(FINGERPRINTS_MAX - 1);
+            self.fingerprints.insert(0, noted);
         }
         if let Some(change) = batch.session.take() {
             self.sessions.update(change);

@@ -5,11 +5,13 @@
 //! | `1c`, table id | [`Stored`] |
 //! | `1d`, table id, item key | the [`Stamp`] of a recent write or delete; it moves with its item |
 //! | `1e`, table id, position (8) | the time of a local write, and its [record](crate::request::global::Record) |
+//! | `1f`, table id, replica (8) | in the home group: what is remembered of that replica's cluster |
 
 use super::changes::{damaged, decode};
 use super::locks::key;
 use super::write_batch::Fork;
 use super::{TableError, Tables, WriteBatch, layout, record};
+use ringleader_core::global::MemberId;
 use ringleader_core::global::{Outbox, Stamp};
 use ringleader_core::keyspace::range::KeyRange;
 use ringleader_item::{PackedItem, TableId};
@@ -20,6 +22,11 @@ use std::collections::BTreeMap;
 const OUTBOXES: u8 = 0x1c;
 pub(crate) const STAMPS: u8 = 0x1d;
 pub(crate) const LOG: u8 = 0x1e;
+pub(crate) const PEERS: u8 = 0x1f;
+
+pub(crate) fn peer_key(table: TableId, peer: MemberId) -> Vec<u8> {
+    key(PEERS, table, &peer.0.to_be_bytes())
+}
 
 pub(crate) fn stamp_key(table: TableId, item: &[u8]) -> Vec<u8> {
     key(STAMPS, table, item)
@@ -111,7 +118,10 @@ impl<E: Engine> Tables<E> {
         else {
             return Ok(());
         };
-        let stamp = outbox.stamp(self.stored_stamp(table, item)?, unix_ms.saturating_mul(1_000));
+        let replication = self.by_id(table).and_then(|it| it.options.replication.as_ref());
+        let shift = replication.filter(|_| unix_ms > 0).map_or(0, |it| it.shift());
+        let now = unix_ms.saturating_mul(1_000).saturating_add(shift);
+        let stamp = outbox.stamp(self.stored_stamp(table, item)?, now);
         assert!(!outbox.is_obsolete(stamp), "GLOBAL-1: other regions would ignore a write");
         self.set_stamp(batch, table, item, stamp);
         let bytes = record::encode(&(batch.context.now_unix_ms, item, stamp, new));

@@ -64,6 +64,8 @@ pub(crate) struct WriteBatch {
     /// The group that this entry creates.
     pub(crate) fork: Option<Box<Fork>>,
     pub(crate) session: Option<(Session, Stored)>,
+    /// The digests that this entry has every replica note, with their id.
+    pub(crate) fingerprints: Option<(u64, Vec<Option<u64>>)>,
     /// The earliest time, in milliseconds since 1970, for which this entry leaves background work.
     pub(crate) due_unix_ms: Option<u64>,
 }

@@ -132,6 +132,7 @@ impl<E: Engine> Tables<E> {
             Operation::Changes(it) => self.evaluate_changes(batch, it).map(Answer::Changes),
             Operation::Backup(it) => self.evaluate_backup(batch, it).map(Answer::Backup),
             Operation::Global(it) => self.evaluate_global(batch, it).map(Answer::Global),
+            Operation::Check(it) => self.evaluate_check(batch, it).map(Answer::Check),
             Operation::TwoPhase(it) => self.evaluate_two_phase(batch, it).map(Answer::TwoPhase),
         }
     }

@@ -57,6 +57,7 @@ impl<E: Engine> Tables<E> {
             Read::Changes(read) => self.read_changes(read).map(Found::Changes),
             Read::Backup(read) => self.read_backup(read).map(Found::Backup),
             Read::Global(read) => self.read_global(read).map(Found::Global),
+            Read::Compare(read) => self.read_check(read).map(Found::Check),
             Read::Observe(gets) => self.observe(gets).map(Found::TwoPhase),
             Read::Confirm(gets, read_at) => self.states_of(gets, *read_at).map(|states| {
                 let is_unchanged = states.iter().all(|it| *it == ItemState::Unchanged);

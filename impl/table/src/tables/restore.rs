@@ -117,11 +117,7 @@ impl<E: Engine> Tables<E> {
                     batch.set_partitioning(id, None);
                 }
             }
-            Restore::SkipSequences(first) => {
-                for &table in self.changes.heads.keys() {
-                    self.changes.head_mut(batch, table).log.skip_to(first);
-                }
-            }
+            Restore::SkipSequences(first) => self.skip_sequences(batch, first),
         }
         self.follow_definitions(batch)?;
         batch.finish(|counted| self.count(counted));

@@ -43,6 +43,7 @@ impl From<v3::Answer> for Answer {
             v3::Answer::Changes(it) => Self::Changes(it),
             v3::Answer::Backup(it) => Self::Backup(it),
             v3::Answer::Global(it) => Self::Global(it),
+            v3::Answer::Check(it) => Self::Check(it),
             v3::Answer::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -66,6 +67,7 @@ impl From<Answer> for v3::Answer {
             Answer::Changes(it) => Self::Changes(it),
             Answer::Backup(it) => Self::Backup(it),
             Answer::Global(it) => Self::Global(it),
+            Answer::Check(it) => Self::Check(it),
             Answer::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

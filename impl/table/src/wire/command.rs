@@ -48,6 +48,7 @@ impl From<v3::Operation> for Operation {
             v3::Operation::Changes(it) => Self::Changes(it),
             v3::Operation::Backup(it) => Self::Backup(it),
             v3::Operation::Global(it) => Self::Global(it),
+            v3::Operation::Check(it) => Self::Check(it),
             v3::Operation::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -107,6 +108,7 @@ impl From<Operation> for v3::Operation {
             Operation::Changes(it) => Self::Changes(it),
             Operation::Backup(it) => Self::Backup(it),
             Operation::Global(it) => Self::Global(it),
+            Operation::Check(it) => Self::Check(it),
             Operation::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

@@ -41,6 +41,7 @@ impl From<v3::Found> for Found {
             v3::Found::Changes(it) => Self::Changes(it),
             v3::Found::Backup(it) => Self::Backup(it),
             v3::Found::Global(it) => Self::Global(it),
+            v3::Found::Check(it) => Self::Check(it),
             v3::Found::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -69,6 +70,7 @@ impl From<Found> for v3::Found {
             Found::Changes(it) => Self::Changes(it),
             Found::Backup(it) => Self::Backup(it),
             Found::Global(it) => Self::Global(it),
+            Found::Check(it) => Self::Check(it),
             Found::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

@@ -7,6 +7,7 @@
 pub use crate::request::Session;
 
 use super::{v1, v2};
+use crate::request::check;
 use crate::request::{backup, changes, global, partition, two_phase};
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +51,9 @@ pub enum Operation {
     /// The same for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Operation),
+    /// The same for a check of the stored data, at feature level 6.
+    #[doc(hidden)]
+    Check(check::Operation),
 }
 
 /// What applying a command yields, on every replica the same.
@@ -75,6 +79,9 @@ pub enum Answer {
     /// The same for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Answer),
+    /// The same for a check of the stored data, at feature level 6.
+    #[doc(hidden)]
+    Check(check::Answer),
 }
 
 /// What can be read.
@@ -95,6 +102,9 @@ pub enum Read {
     /// The same for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Read),
+    /// The same for a check of the stored data, at feature level 6.
+    #[doc(hidden)]
+    Check(check::Read),
 }
 
 /// What a read yields.
@@ -115,6 +125,9 @@ pub enum Found {
     /// The same for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Found),
+    /// The same for a check of the stored data, at feature level 6.
+    #[doc(hidden)]
+    Check(check::Found),
 }
 
 impl From<v2::Operation> for Operation {

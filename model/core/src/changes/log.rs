@@ -70,6 +70,12 @@ impl ChangeLog {
         self.next = self.next.max(first);
     }
 
+    /// Takes the time back to `now_unix_ms`. A wrong clock has put it ahead, and the records were dated again.
+    #[doc(hidden)]
+    pub fn reset_time(&mut self, now_unix_ms: u64) {
+        self.unix_ms = self.unix_ms.min(now_unix_ms);
+    }
+
     /// A stamp for the beginning of a shard. No record has its number, and its time is later than all before.
     pub(super) fn reserve(&mut self, now_unix_ms: u64) -> Stamp {
         self.append(now_unix_ms.max(self.unix_ms.saturating_add(1)), false)

@@ -219,7 +219,8 @@ impl Planner {
         let revision = self.next_revision();
         self.state.counters.revision = revision;
         let mut records = Vec::from([Record::Counters(self.state.counters)]);
-        records.extend(core::mem::take(&mut self.written).into_values());
+        let written = core::mem::take(&mut self.written).into_values();
+        records.extend(written.filter(|it| !matches!(it, Record::Counters(_))));
         let update = Update { expected, records };
         assert_update(&update);
         let orders = orders.into_iter().map(|(node, steps)| (node, Orders { revision, steps }));

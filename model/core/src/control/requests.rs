@@ -187,3 +187,11 @@ impl Planner {
         Ok(version)
     }
 }
+
+impl Planner {
+    /// Has the next update advance the revision, so that a mark of it is newer than all that has happened so far.
+    #[doc(hidden)]
+    pub fn advance(&mut self) {
+        self.write(Record::Counters(self.state.counters));
+    }
+}

@@ -4,6 +4,7 @@ use super::node_table::Health;
 use super::planner::Planner;
 use super::report::Holding;
 use super::state::{GroupRecord, NodeRecord, Phase, State, Task, Value};
+use crate::history::Era;
 use crate::host::{GroupId, NodeId};
 use crate::keyspace::Descriptor;
 use crate::keyspace::range::Token;
@@ -54,6 +55,7 @@ fn changes(
     groups: &BTreeMap<GroupId, GroupRecord>,
     values: &BTreeMap<String, Value>,
 ) -> Option<Overview> {
+    let known = if Era::of(known) < Era::of(revision) { 0 } else { known };
     let nodes = nodes.iter().filter(|it| it.1.changed > known);
     let groups = groups.range(..GroupId::FIRST_PARTITION).filter(|it| it.1.changed > known);
     let values = values.iter().filter(|it| it.1.version > known);
@@ -76,6 +78,10 @@ impl Overview {
     pub fn merge(&mut self, mut changes: Self) -> bool {
         let is_news = changes.revision > self.revision;
         if is_news {
+            if Era::of(changes.revision) != Era::of(self.revision) {
+                // The changes since another era are everything. What they lack belongs to a lost history.
+                *self = Self::default();
+            }
             self.revision = changes.revision;
             self.nodes.append(&mut changes.nodes);
             self.groups.append(&mut changes.groups);

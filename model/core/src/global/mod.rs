@@ -16,14 +16,18 @@
 //! * `GLOBAL-4` a region applies a write at most once, and logs only its own;
 //! * `GLOBAL-5` a region becomes active only when it has every item that its sponsor had at the invitation, unless the
 //!   sponsor is removed;
-//! * `GLOBAL-6` once writes and faults end, so does all sending, and every addition, removal and round.
+//! * `GLOBAL-6` once writes and faults end, so does all sending, and every addition, removal and round;
+//! * `GLOBAL-12` a comparison of [versions](Version) undoes no write, and gives a region that has gone back all that
+//!   the others hold.
 
 mod outbox;
 mod round;
+mod version;
 mod view;
 
 pub use outbox::{Link, Outbox, Pass, Receipt};
 pub use round::{Progress, Round};
+pub use version::Version;
 pub use view::{Member, MemberId, Roll, State, View};
 
 /// Orders the writes of one item. The default is that of an item without a stored stamp, which is older than any.

@@ -15,70 +15,8 @@
 
 use super::NodeId;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec::Vec;
 
-/// How many runs a node remembers. A mark of an earlier one proves nothing.
-const RUNS_MAX: usize = 64;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-struct Run {
-    /// Random. Two copies of a disk give their next runs the same number, but not the same id.
-    id: u64,
-    /// The end of the log when it began.
-    start: u64,
-}
-
-/// The latest runs of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Runs {
-    /// Grows when the node gets a new log in a safe way, which makes all marks of the old one obsolete.
-    epoch: u64,
-    /// The number of the first of `latest`.
-    first: u64,
-    latest: Vec<Run>,
-}
-
-/// What a node remembers of a peer: its latest run, and how far its log was durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Mark {
-    epoch: u64,
-    number: u64,
-    run: u64,
-    position: u64,
-}
-
-impl Runs {
-    /// The runs of a log that safely replaces this one. These runs may be lost or outdated, so `epoch` is the
-    /// highest [`Witness::next_epoch`] of the peers.
-    #[must_use]
-    pub fn renewed(&self, epoch: u64) -> Self {
-        Self { epoch: epoch.max(self.epoch.saturating_add(1)), ..Self::default() }
-    }
-
-    /// Adds a run that finds the log ending at `start`. The result must be durable before a peer sees it.
-    pub fn begin(&mut self, id: u64, start: u64) {
-        if self.latest.len() >= RUNS_MAX {
-            self.latest.remove(0);
-            self.first = self.first.saturating_add(1);
-        }
-        self.latest.push(Run { id, start });
-    }
-
-    /// Whether a log that now ends at `end` has held everything up to the mark ever since.
-    fn covers(&self, end: u64, mark: Mark) -> bool {
-        if mark.epoch != self.epoch {
-            return mark.epoch < self.epoch;
-        }
-        let Some(skipped) = mark.number.checked_sub(self.first) else { return true };
-        let mut runs = self.latest.iter().skip(skipped.try_into().unwrap_or(usize::MAX));
-        runs.next().is_some_and(|it| it.id == mark.run)
-            && runs.all(|it| it.start >= mark.position)
-            && end >= mark.position
-    }
-}
+pub use crate::history::{Mark, Runs};
 
 /// The first message on a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -93,7 +31,7 @@ impl Greeting {
     /// The id of the sender's run. A node that has never had room to store one has none.
     #[must_use]
     pub fn run(&self) -> Option<u64> {
-        self.runs.latest.last().map(|it| it.id)
+        self.runs.mark(0).map(|it| it.run)
     }
 }
 
@@ -152,16 +90,13 @@ impl Witness {
         if greeting.mark.is_some_and(|it| !self.runs.covers(self.end, it)) {
             self.contradicted_by.get_or_insert(from);
         }
-        let (known, Runs { epoch, first, latest }) = (self.marks.get(&from), &greeting.runs);
+        let (known, epoch) = (self.marks.get(&from), greeting.runs.epoch);
         // A position on another connection may have overtaken the greeting, so only the sender checks its log's end.
         if known.is_some_and(|&it| !greeting.runs.covers(u64::MAX, it)) {
             return false;
         }
-        if let Some(run) = greeting.run() {
-            let position = known.filter(|it| it.epoch == *epoch).map_or(0, |it| it.position);
-            let number = first.saturating_add(latest.len() as u64 - 1);
-            self.marks.insert(from, Mark { epoch: *epoch, number, run, position });
-        }
+        let position = known.filter(|it| it.epoch == epoch).map_or(0, |it| it.position);
+        self.marks.extend(greeting.runs.mark(position).map(|mark| (from, mark)));
         true
     }
 
@@ -196,14 +131,5 @@ mod tests {
         assert!(peer.on_greeting(node, &greeting));
         peer.on_position(node, 7, 100);
         assert!(peer.on_greeting(node, &greeting));
-    }
-
-    #[test]
-    fn a_peer_may_miss_more_runs_than_a_node_remembers() {
-        let mut runs = Runs::default();
-        (0..100).for_each(|id| runs.begin(id, id));
-        assert_eq!(runs.latest.len(), RUNS_MAX);
-        let covers = |number, run| runs.covers(99, Mark { epoch: 0, number, run, position: 1 });
-        assert!(covers(3, 3) && covers(70, 70) && !covers(70, 71) && !covers(100, 100));
     }
 }

@@ -16,8 +16,9 @@ mod rebuild;
 mod survivors;
 
 pub use rebuild::Rebuild;
-pub use survivors::{Force, Survivor, Verdict, decide, newest_peers, usable};
+pub use survivors::{Force, Survivor, Verdict, decide, force, newest_peers, usable};
 
+use crate::history::Era;
 use crate::host::NodeId;
 use alloc::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ use alloc::collections::BTreeSet;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Recovery {
-    /// Counts the attempts at a recovery, from 1.
+    /// The [`Era`] that the attempt begins. Each attempt has its own.
     pub number: u64,
     /// The nodes that this attempt or an earlier one has given up.
     pub fenced: BTreeSet<NodeId>,
@@ -36,12 +37,12 @@ impl Recovery {
     /// the lost nodes have used, so each attempt has a range of its own.
     #[must_use]
     pub fn floor(&self) -> u64 {
-        self.number << 40
+        Era(self.number).floor()
     }
 
     /// The same for the ids of partitions, which operators read.
     #[must_use]
     pub fn group_floor(&self) -> u64 {
-        self.number * 1_000_000
+        Era(self.number).group_floor()
     }
 }

@@ -6,6 +6,7 @@ use crate::control::{
     Counters, Extent, GroupRecord, NodeInfo, NodeRecord, NodeState, Overview, Phase, Record, Shape,
     State, TableRecord, Update, Value,
 };
+use crate::history::Era;
 use crate::host::{GroupId, Member, NodeId, PeerList};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -118,7 +119,7 @@ impl<'r> Rebuild<'r> {
     #[must_use]
     pub fn finish(self) -> Vec<Update> {
         let Self { recovery, stored, mut state, kept } = self;
-        let changed = state.counters.revision.max(recovery.floor()) + 1;
+        let changed = Era::of(state.counters.revision).next().floor().max(recovery.floor()) + 1;
         for group in state.groups.values_mut() {
             let peers = PeerList::new(recovery.floor() + 1, Vec::new());
             *group = GroupRecord { phase: Phase::Deleted, ..GroupRecord::new(peers, None) };

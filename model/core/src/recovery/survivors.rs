@@ -129,6 +129,15 @@ pub fn decide(survivors: &[Survivor]) -> Verdict {
     if candidates.clone().any(can_elect) {
         return Verdict::Works;
     }
+    force(survivors)
+}
+
+/// Chooses the survivor from which a group continues, whether or not the survivors can elect a leader. A group needs
+/// that if one of them has forgotten entries, because its leader would never send those again.
+#[must_use]
+pub fn force(survivors: &[Survivor]) -> Verdict {
+    let all = usable(survivors);
+    let candidates = all.clone().filter(|it| it.has_state());
     let Some(best) = candidates.max_by_key(|it| (it.end, Reverse(it.member.node))) else {
         return Verdict::NoSurvivor;
     };

@@ -28,6 +28,7 @@ pub(crate) fn specs() -> Vec<Spec> {
     quick
         .chain(larger().into_iter().map(|it| it.tier(Tier::Standard)))
         .map(Builder::build)
+        .chain([super::versions::spec()])
         .collect()
 }
 

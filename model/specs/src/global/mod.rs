@@ -7,6 +7,7 @@ mod catalog;
 mod events;
 mod group;
 mod properties;
+mod versions;
 mod world;
 
 pub(crate) use catalog::specs;

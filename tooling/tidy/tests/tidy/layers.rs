@@ -18,7 +18,7 @@ const SERVER: Layers = Layers {
         &["frontend"],
         &["cache"],
         &["access"],
-        &["audit", "policy"],
+        &["audit", "check", "policy"],
         &["backup", "global", "health"],
         &["admission", "kv", "recovery", "rotation", "settings"],
         &["service"],
@@ -36,7 +36,7 @@ const TABLE: Layers = Layers {
     rows: &[
         &["compat"],
         &["tables"],
-        &["backup", "global", "partition"],
+        &["backup", "check", "global", "partition"],
         &["catalog"],
         &["background"],
         &["transaction"],
@@ -69,7 +69,7 @@ const ENVIRONMENT: [&str; 12] = [
 ];
 
 /// The modules that provide those things, and those that no simulated process runs.
-const OUTSIDE_THE_SIMULATION: [&str; 26] = [
+const OUTSIDE_THE_SIMULATION: [&str; 27] = [
     "impl/node/src/driver/crash_dump.rs",
     "impl/node/src/driver/flight_file.rs",
     "impl/node/src/driver/workers.rs",
@@ -80,6 +80,7 @@ const OUTSIDE_THE_SIMULATION: [&str; 26] = [
     "impl/node/src/wal/writer.rs",
     "impl/server/src/cli/access.rs",
     "impl/server/src/cli/advise.rs",
+    "impl/server/src/cli/check.rs",
     "impl/server/src/cli/dev.rs",
     "impl/server/src/cli/drain.rs",
     "impl/server/src/cli/endpoint.rs",

@@ -5,7 +5,7 @@ use crate::archive::manifest::Window;
 use crate::archive::time_text;
 use crate::backup::coordinator::Coordinator;
 use crate::backup::records::{Archived, RECOVERY_DAYS_MAX};
-use crate::clock::unix_ms;
+use crate::clock::{expiry_ms, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::{TableDescription, TableId, TableStatus};
 use serde_json::{Value, json};
@@ -65,8 +65,8 @@ impl Coordinator {
         let update = self.ledger.update(|documents, changes| {
             let new = enables.then(|| Archived::new(*id, definition.name.clone()));
             let Some(table) = documents.tables.get(id).or(new.as_ref()) else { return };
-            let (table, now_ms) = (changes.table(table), unix_ms());
-            table.since_ms = table.horizon_ms(now_ms).unwrap_or(now_ms);
+            let table = changes.table(table);
+            table.since_ms = table.horizon_ms(expiry_ms()).unwrap_or_else(unix_ms);
             table.recovery_days =
                 enables.then_some(days.or(table.recovery_days).unwrap_or(RECOVERY_DAYS_MAX));
         });
@@ -99,7 +99,7 @@ impl Coordinator {
     async fn recoverable(&self, id: TableId, wanted_ms: Option<u64>) -> Option<Archived> {
         let find = || self.ledger.table(id).filter(|it| it.recovery_days.is_some());
         if find()?
-            .windows(unix_ms())
+            .windows(expiry_ms())
             .last()
             .zip(wanted_ms)
             .is_none_or(|(window, wanted_ms)| window.to_ms < wanted_ms)
@@ -114,7 +114,7 @@ impl Coordinator {
         let recovery = self.recoverable(id, None).await.map_or(
             json!({ "PointInTimeRecoveryStatus": "DISABLED" }),
             |table| {
-                let mut windows = table.windows(unix_ms());
+                let mut windows = table.windows(expiry_ms());
                 let latest = windows.pop();
                 let earlier = windows
                     .iter()
@@ -125,7 +125,7 @@ impl Coordinator {
                     "EarliestRestorableDateTime": latest.map(|it| seconds(it.from_ms)),
                     "LatestRestorableDateTime": latest.map(|it| seconds(it.to_ms)),
                     "EarlierWindows": (!windows.is_empty()).then(|| earlier.collect::<Value>()),
-                    "GapMessage": table.cause_of_gap(unix_ms()),
+                    "GapMessage": table.cause_of_gap(expiry_ms()),
                     "FailureMessage": self.task(id).and_then(|it| it.error.borrow().clone()),
                 })
             },
@@ -145,7 +145,7 @@ impl Coordinator {
     ) -> Result<Vec<Window>, ApiError> {
         let name = &table.definition.name;
         let message =
-            match self.recoverable(table.id, wanted_ms).await.map(|it| it.windows(unix_ms())) {
+            match self.recoverable(table.id, wanted_ms).await.map(|it| it.windows(expiry_ms())) {
                 Some(windows) if !windows.is_empty() => return Ok(windows),
                 Some(_) => format!("The archive has no complete copy of table '{name}' yet"),
                 None => format!("Point in time recovery is not enabled for table '{name}'"),

@@ -37,11 +37,13 @@ impl Address {
     pub(super) fn connect<'a>(&'a self, output: &'a Output) -> Result<Cluster<'a>, Failure> {
         let status =
             endpoint::status(&self.endpoint, &self.trust).map_err(|it| self.silent(&it))?;
-        Ok(Cluster { address: self, signer: self.key.signer_for(&status)?, output })
+        let id = status["cluster"].as_str().map(str::to_owned);
+        Ok(Cluster { id, address: self, signer: self.key.signer_for(&status)?, output })
     }
 }
 
 pub(super) struct Cluster<'a> {
+    pub(super) id: Option<String>,
     address: &'a Address,
     signer: Option<Signer>,
     pub(super) output: &'a Output,

@@ -4,6 +4,7 @@ use super::output::Output;
 use super::sources::{Sources, describe};
 use crate::exit::Failure;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -25,7 +26,10 @@ pub(super) async fn run(
     let (_, mut all) = sources.read().await?;
     all.retain(|it| sources.includes(it));
     let rows: Vec<_> = all.iter().map(describe).collect();
-    let columns = ["table", "kind", "state", "from", "to", "items", "id", "name"];
+    let mut columns = vec!["table", "kind", "state", "from", "to", "items", "id", "name"];
+    let clusters: BTreeSet<_> =
+        all.iter().filter_map(|it| Some(&it.writer.as_ref()?.cluster)).collect();
+    columns.extend((clusters.len() > 1).then_some("cluster"));
     output.table(&rows, &columns, "the archive has no backups");
     all.iter().flat_map(|it| &it.damage).for_each(|it| output.line(it));
     output.document(&json!({ "version": 1, "sources": rows }));

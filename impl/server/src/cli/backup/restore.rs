@@ -114,8 +114,14 @@ impl Restore<'_> {
         let Arguments { sources, time, target, deleted, allow_older, .. } = self.arguments;
         let is_named = !sources.table.is_empty() || sources.backup.is_some();
         let includes_deleted = *deleted || is_named;
-        let wanted =
-            Wanted { unix_ms: *time, allows_older: *allow_older, includes_deleted, is_named };
+        let wanted = Wanted {
+            cluster: self.cluster.id.as_deref(),
+            now_ms: crate::clock::unix_ms(),
+            unix_ms: *time,
+            allows_older: *allow_older,
+            includes_deleted,
+            is_named,
+        };
         let target = target.as_deref().unwrap_or(name);
         let job = match select(self.included, (is_kv, name), wanted) {
             _ if let Err(rule) = super::name(target) => failed(rule),

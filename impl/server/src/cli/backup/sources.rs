@@ -32,6 +32,9 @@ pub(super) struct Sources {
     /// Only the backup or series with this id, ARN or name.
     #[arg(long, value_name = "ID")]
     pub(super) backup: Option<String>,
+    /// Only what the cluster with this id, or this beginning of an id, has written.
+    #[arg(long, value_name = "ID", value_parser = super::name)]
+    cluster: Option<String>,
 }
 
 pub(super) fn unusable(error: &archive::Error) -> Failure {
@@ -55,6 +58,7 @@ pub(super) fn describe(source: &Source) -> Value {
         "kind": if source.is_system { "system" } else { source.kind.name() },
         "id": source.id,
         "name": source.name,
+        "cluster": source.writer.as_ref().map(|it| &it.cluster),
         "state": state,
         "from": source.times.map(|it| time_text(it.0)),
         "to": source.times.map(|it| time_text(it.1)),
@@ -79,11 +83,18 @@ impl Sources {
         let is_named = |it: &String| {
             it.rsplit('/').next() == Some(&source.id) || source.name.as_ref() == Some(it)
         };
+        let is_writer = |id: &String| {
+            source
+                .writer
+                .as_ref()
+                .map_or(!source.damage.is_empty(), |it| it.cluster.starts_with(id))
+        };
         let is_excluded = if source.is_kv() { self.no_kv } else { self.kv };
         !is_excluded
             && (self.table.is_empty()
                 || source.table.as_ref().is_none_or(|it| self.table.contains(it)))
             && self.backup.as_ref().is_none_or(is_named)
+            && self.cluster.as_ref().is_none_or(is_writer)
     }
 
     /// The archive and all that it holds. Whatever the flags name must be there, unless damage may hide it.
@@ -101,6 +112,9 @@ impl Sources {
         let table = self.table.iter().find(|name| !included().any(|it| may_hold(it, *name)));
         let missing = match (&self.backup, table) {
             (Some(backup), _) if included().next().is_none() => format!("backup {backup:?}"),
+            _ if self.cluster.is_some() && included().next().is_none() => {
+                "such backup of that cluster".to_owned()
+            }
             (_, Some(table)) => format!("table {table}"),
             _ => return Ok((archive, all)),
         };

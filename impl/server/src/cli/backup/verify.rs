@@ -67,7 +67,7 @@ async fn audit(
     let (archive, all) = sources.read().await?;
     let mut included: Vec<_> = all.iter().filter(|it| sources.includes(it)).collect();
     if let Some(target) = target {
-        target.prepare().await.map_err(|it| unusable(&it))?;
+        target.prepare(target.last_cluster().await.as_deref()).await.map_err(|it| unusable(&it))?;
         included.retain(|it| sources.backup.is_some() || !it.is_spent(&all));
     }
     let (number, total) = (Cell::new(0), included.len());

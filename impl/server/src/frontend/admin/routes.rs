@@ -3,6 +3,7 @@
 use super::ACCESS;
 use crate::access::need::Need;
 use crate::access::{Caller, Command};
+use crate::frontend::access::NOT_REACHED;
 use crate::frontend::connections::Activity;
 use crate::frontend::response::{HttpResponse, error_code, plain};
 use crate::frontend::state::{Ends, Server};
@@ -32,6 +33,8 @@ const ROUTES: &[(&str, &str, Option<&str>)] = &[
     ("POST", "/ringleader/backups/restore", Some("RestoreClusterBackup")),
     ("POST", "/ringleader/backups/kv/restore", Some("RestoreClusterBackup")),
     ("GET", "/ringleader/capacity", Some("ReadHotKeys")),
+    ("GET", "/ringleader/check", Some("CheckCluster")),
+    ("POST", "/ringleader/check", Some("CheckCluster")),
     ("POST", "/ringleader/drain", Some("DrainNode")),
     ("GET", "/ringleader/flight", Some("ReadFlightRecording")),
     ("POST", "/ringleader/members", Some("ChangeMembers")),
@@ -60,6 +63,10 @@ impl Server {
             self.answer_access((request, body), caller, ends).await
         } else if let Some(&(.., action)) = ROUTES.iter().find(|it| method == it.0 && path == it.1)
         {
+            let is_public = path == "/ringleader/capacity";
+            if action.is_some() && !is_public {
+                self.settings.await_known().await;
+            }
             let authorized = match action {
                 Some(action) => self
                     .authorize((request, body), caller, ends, (action, action))
@@ -78,7 +85,14 @@ impl Server {
                     caller.note_parameter(name, value);
                 }
             }
-            self.answer_route(request, authorized, activity).await?
+            match authorized {
+                // A node that has just started cannot tell yet whether the request needs a signature.
+                Err(reason) if reason.ends_with(NOT_REACHED) && !is_public => {
+                    let document = json!({ "version": 1, "reason": reason });
+                    plain(StatusCode::SERVICE_UNAVAILABLE, "application/json", document.to_string())
+                }
+                Ok(()) | Err(_) => self.answer_route(request, authorized, activity).await?,
+            }
         } else {
             return super::page::file(path).filter(|_| method == Method::GET);
         };

@@ -148,6 +148,26 @@ impl Cluster {
         std::fs::write(path, text.replace(from, to)).unwrap();
     }
 
+    /// Makes a stopped node believe its machine's clock at the next start.
+    pub(crate) fn forget_time(&self, id: usize) {
+        let _ = std::fs::remove_file(self.path(format!("data-{id}/clock.json")));
+    }
+
+    /// Replaces a directory by a copy of another.
+    pub(crate) fn copy(&self, from: &str, to: &str) {
+        let _ = std::fs::remove_dir_all(self.path(to));
+        let copied = Command::new("cp").arg("-a").args([from, to].map(|it| self.path(it))).status();
+        assert!(copied.unwrap().success());
+    }
+
+    /// Waits until the health report of a node has some words.
+    pub(crate) fn await_health(&self, id: usize, words: &str) {
+        eventually(|| {
+            let report = self.text(id, "GET /ringleader/health");
+            report.contains(words).then_some(()).ok_or(report)
+        });
+    }
+
     /// Runs the program to its end, and returns its exit code and all its output.
     pub(crate) fn run(&self, line: &str) -> (i32, String) {
         let output = self.command().args(line.split(' ')).output().unwrap();

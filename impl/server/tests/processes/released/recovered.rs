@@ -1,4 +1,4 @@
-//! The data directories of the release 9a444629: two regions, of which one has users and an archive, and has been
+//! The data directories of the release 9a444629 and of feature level 6: two regions, of which one has users and an archive, and has been
 //! recovered. `make_release_fixture.py` describes them.
 
 use super::{Read, covers, set_clocks, unpack};
@@ -28,8 +28,8 @@ struct Region {
 }
 
 impl Region {
-    fn unpack(name: &str) -> Self {
-        let (directory, recorded) = unpack::<Recorded>(&format!("9a444629-{name}"));
+    fn unpack(fixture: &str) -> Self {
+        let (directory, recorded) = unpack::<Recorded>(fixture);
         let cluster = Cluster::in_directory(directory, 4, &recorded.settings);
         set_clocks(&cluster, recorded.unix_s);
         std::fs::write(cluster.path("secret"), "s".repeat(32)).unwrap();
@@ -60,7 +60,16 @@ impl Region {
 
 #[test]
 fn tables_users_the_archive_and_a_global_table_open_and_go_on() {
-    let [east, west] = &["east", "west"].map(Region::unpack);
+    opens_and_goes_on("9a444629");
+}
+
+#[test]
+fn they_do_so_at_feature_level_6() {
+    opens_and_goes_on("v6");
+}
+
+fn opens_and_goes_on(release: &str) {
+    let [east, west] = &["east", "west"].map(|it| Region::unpack(&format!("{release}-{it}")));
     let [to_east, to_west] = [east, west].map(|it| it.cluster.endpoint(0));
     let urls = format!("--regions=east=http://{to_east},west=http://{to_west}");
     let _nodes = [east, west].map(|it| it.start(&[&urls, "--replication-secret-file=secret"]));
@@ -97,11 +106,16 @@ fn tables_users_the_archive_and_a_global_table_open_and_go_on() {
     for region in [east, west] {
         region.holds("orders", &"-eewwwwaaa".repeat(2));
     }
+    eventually(|| {
+        let (code, said) = east.cluster.run(&format!("check --endpoint {to_east}"));
+        assert_ne!(code, 1, "{said}");
+        (code == 0).then_some(()).ok_or(said)
+    });
 }
 
 #[test]
 fn a_node_that_the_recovery_gave_up_is_still_fenced() {
-    let east = Region::unpack("east");
+    let east = Region::unpack("9a444629-east");
     let _survivor = east.start(&[]);
     let mut lost = east.cluster.command();
     let mut lost = lost
@@ -115,7 +129,7 @@ fn a_node_that_the_recovery_gave_up_is_still_fenced() {
 
 #[test]
 fn a_key_of_that_release_has_the_rights_of_its_user() {
-    let east = Region::unpack("east");
+    let east = Region::unpack("9a444629-east");
     std::fs::write(east.cluster.path("keys"), KEYS).unwrap();
     let _node = east.start(&["--credentials=keys", "--access-secret-file=secret"]);
     let [id, secret] =

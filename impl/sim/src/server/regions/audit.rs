@@ -112,6 +112,7 @@ impl Client {
             settle::check_replicas(world, &indexes.into_iter().collect());
             settle::check_log_sizes(world);
             encryption::check_all(world);
+            crate::server::consistency::check(world, |it| drop(run.pending.replace(it))).await;
             health::await_healthy(world, |it| drop(run.pending.replace(it))).await;
         }
     }

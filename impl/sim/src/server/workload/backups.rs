@@ -174,7 +174,9 @@ impl Client {
     }
 
     pub(super) fn may_have_gaps(&self) -> bool {
-        self.world.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES) || self.world.has_rewound.get()
+        self.world.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES)
+            || self.world.has_rewound.get()
+            || crate::server::consistency::has_believed_wrong_time(&self.world)
     }
 
     pub(super) async fn toggle_recovery(&mut self, table: &Table) {

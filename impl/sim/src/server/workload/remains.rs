@@ -2,7 +2,7 @@
 //!
 //! * `REMAINS-1` no item is older than on any replica that has survived. After a restart from old disks, no item is
 //!   older than it was on the machine that was copied first, when it was copied;
-//! * `INDEX-2` a global index equals its table, unless the plan of the recovery says that it must be built again.
+//! * `INDEX-2` a global index equals its table once the cluster has rebuilt it.
 
 use super::audit::values;
 use super::schema::{PENDING_MS, POLL_MS};
@@ -22,8 +22,6 @@ use std::rc::Rc;
 pub(in crate::server) struct Remains {
     /// The values that surviving replicas had of items.
     pub(in crate::server) held: Vec<(Key, u64)>,
-    /// The tables whose indexes must be built again, as the recovery has said.
-    pub(in crate::server) unindexed: Vec<Value>,
 }
 
 /// The values that the replicas on a machine have of an item. A replica that is no member does not count.
@@ -130,10 +128,7 @@ impl Client {
         }
         let is_active =
             |it: &Value| it["IndexName"] == GLOBAL_INDEX && it["IndexStatus"] == "ACTIVE";
-        if exists
-            && list(&described["GlobalSecondaryIndexes"]).iter().any(is_active)
-            && !remains.unindexed.contains(&name)
-        {
+        if exists && list(&described["GlobalSecondaryIndexes"]).iter().any(is_active) {
             let entries =
                 self.scan_copy(json!({ "TableName": name, "IndexName": GLOBAL_INDEX })).await;
             let indexed = values(items.iter().filter(|it| it.1["g"].get("S").is_some()));

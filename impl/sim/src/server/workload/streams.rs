@@ -3,6 +3,7 @@
 use super::table::{Life, Table, key_in};
 use super::validity::{IndexUse, Outcome, Premises};
 use super::{Client, list};
+use crate::server::consistency;
 use crate::server::history::Key;
 use crate::server::machine::FIRST_SECOND;
 use serde_json::{Value, json};
@@ -11,6 +12,9 @@ use std::rc::Rc;
 
 /// How far the time of a record may be from the truth: the clocks' tolerance, and their drift.
 const SKEW_SECONDS: u64 = 10;
+
+/// Records that a believed step has dated get the right time within so long after the last fault.
+const REDATING_MS: u64 = 10_000;
 
 /// The values of an item, from that before its first record on.
 type Changes = BTreeMap<Key, Vec<Option<u64>>>;
@@ -192,12 +196,19 @@ impl Client {
     }
 
     /// Checks that a record has about the true time. The records from before a jump of days have expired, except that
-    /// those which an index had not got by then are kept for another minute.
+    /// those which an index had not got by then are kept for another minute, and all while the jump is doubted.
     fn check_time(&self, table: &Table, record: &Value) {
         let has_had_index = table.index.get() != (Some(false), 1) || table.extra_indexes > 0;
-        let first =
-            FIRST_SECOND + if has_had_index { 0 } else { self.world.skipped.get().0 / 1_000 };
-        let times = first - SKEW_SECONDS..self.world.unix_seconds() + SKEW_SECONDS;
+        let (world, keeps_old) =
+            (&self.world, has_had_index || consistency::has_doubted(&self.world));
+        let first = FIRST_SECOND + if keeps_old { 0 } else { world.skipped.get().0 / 1_000 };
+        let may_be_ahead = consistency::has_believed_wrong_time(world)
+            && world.record.now_ms() < world.faults_until_ms.get() + REDATING_MS;
+        let times = first - SKEW_SECONDS..if may_be_ahead {
+            u64::MAX
+        } else {
+            world.unix_seconds() + SKEW_SECONDS
+        };
         if !record["ApproximateCreationDateTime"].as_u64().is_some_and(|it| times.contains(&it)) {
             self.world
                 .record

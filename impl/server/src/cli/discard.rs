@@ -1,0 +1,86 @@
+//! Asks the cluster whether it can do without a node's store, before a repair or a rejoin gives the store up.
+
+use crate::control::census::{Evidence, Groups};
+use crate::control::messages::{Request, Response, decode};
+use crate::control::{ASK_TIMEOUT, Registry};
+use crate::peer_service::PeerService;
+use crate::system::task::concurrently;
+use bytes::Bytes;
+use ringleader_core::history::{Ground, may_discard};
+use ringleader_core::host::NodeId;
+use ringleader_node::Node;
+use ringleader_state::NodeState;
+use ringleader_wire::cluster::FeatureLevel;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long a node may take to accept a connection and to answer.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// What a cluster says about the store of a node that is stopped.
+pub(super) enum Need {
+    /// Every group works without the store.
+    None,
+    /// The cluster runs an earlier release, which may be unable to tell.
+    Unchecked,
+    /// Why the store must stay.
+    Kept(String),
+}
+
+/// Returns the id of a node's store, if the node answers.
+pub(super) async fn probe(client: Node<NodeState>, node: NodeId) -> Option<(NodeId, u64)> {
+    let asking = async {
+        while !client.is_reachable(node) {
+            sleep(POLL_INTERVAL).await;
+        }
+        client.call(node, PeerService::StoreId.into(), Bytes::new()).await.ok()
+    };
+    let answer = timeout(PROBE_TIMEOUT, asking).await.ok()??;
+    Some((node, decode::<Option<u64>>(&answer)??))
+}
+
+/// Returns the groups that do not work without a node, unless the control plane does not say.
+async fn groups_in_need(registry: &Registry, node: NodeId) -> Option<Groups> {
+    registry.refresh().await.then_some(())?;
+    let others = registry.nodes().into_iter().filter(|it| it.id != node);
+    let probes =
+        concurrently(others.map(|it| probe(registry.node().clone(), it.id)).collect()).await;
+    let evidence = Evidence {
+        prober: node,
+        answered: probes.into_iter().flatten().collect(),
+        lagging: BTreeSet::new(),
+    };
+    let Response::Census(mut census) =
+        registry.ask(&Request::Census(evidence), ASK_TIMEOUT).await?
+    else {
+        return None;
+    };
+    Some(census.nodes.remove(&node).unwrap_or_default().needed_by)
+}
+
+/// Asks once. `registry` belongs to a client that has connected to the cluster.
+pub(super) async fn need_of(registry: &Registry, node: NodeId) -> Need {
+    let level = || registry.node().cluster().identity().level;
+    if level() < FeatureLevel::THIRD {
+        return Need::Unchecked;
+    }
+    let needed_by = groups_in_need(registry, node).await;
+    match needed_by {
+        _ if may_discard(Ground::Replaced {
+            groups_in_need: needed_by.as_ref().map(|it| it.count),
+        }) =>
+        {
+            Need::None
+        }
+        Some(groups) => {
+            Need::Kept(format!("too few up-to-date replicas of {groups} answer without it"))
+        }
+        None if level() < FeatureLevel::FIFTH => Need::Unchecked,
+        None => Need::Kept(
+            "the control plane does not answer, so nobody can tell what needs it".to_owned(),
+        ),
+    }
+}

@@ -1,0 +1,245 @@
+//! Compares the machine's clock with those of some peers, and keeps the node's [`Clock`] up to date.
+
+use super::{
+    DISPUTED, clock, dispute, doubted_gap, findings, is_checked, is_settled, note_release,
+    offset_ms, offsets, own_ms, pending_step, saved, set_clock, unix_ms,
+};
+use crate::peer_service::PeerService;
+use crate::system::since_boot_ms;
+use crate::system::task::spawn_until_stopped;
+use bytes::Bytes;
+use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_node::{CallError, Node};
+use ringleader_state::NodeState;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Peers that one comparison asks.
+const PEERS_MAX: usize = 4;
+
+/// An answer that takes longer says too little about the peer's clock.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// The pauses between comparisons: until the first has succeeded, while the node's clock is off, and otherwise.
+const FIRST_INTERVAL: Duration = Duration::from_millis(10);
+const OFF_INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// What a node says about the time, in milliseconds since 1970.
+#[derive(Debug, Serialize, Deserialize)]
+struct Message {
+    /// Its machine's clock.
+    own: u64,
+    /// The time that it uses, once it has checked its clock.
+    checked: Option<u64>,
+    /// Its clock. An earlier release has none.
+    #[serde(default)]
+    clock: Option<Reading>,
+}
+
+/// A peer's [`Message`], as offsets to this node's monotonic clock. So it does not matter when it was sent.
+#[derive(Clone, Copy)]
+struct Vote {
+    own: i64,
+    checked: Option<i64>,
+    clock: Option<Clock>,
+}
+
+enum Answer {
+    Vote(Vote),
+    /// The peer does not have the service.
+    EarlierRelease,
+}
+
+/// Answers the comparisons of peers, and makes those of this node until it stops.
+pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path) {
+    findings(|it| it.is_unchecked.set(true));
+    if !node.is_client() {
+        saved::load(data_dir);
+        spawn_until_stopped(node, Box::pin(saved::keep(data_dir.to_owned())));
+    }
+    node.serve(PeerService::Clock.into(), |_, _| {
+        let clock = clock().map(|it| it.read(since_boot_ms()));
+        let message = Message { own: own_ms(), checked: is_checked().then(unix_ms), clock };
+        let answer = serde_json::to_vec(&message).expect("numbers are JSON");
+        Box::pin(std::future::ready(answer.into()))
+    });
+    spawn_until_stopped(node, Box::pin(watch(node.clone())));
+}
+
+fn is_off() -> bool {
+    offset_ms().unsigned_abs() > SKEW_MAX_MS
+}
+
+async fn watch(node: Node<NodeState>) {
+    let (mut due, mut was_off, mut was_settled) = (Instant::now(), false, true);
+    for turn in 0.. {
+        if !is_checked() || is_off() || pending_step().is_some() || Instant::now() >= due {
+            compare(&node, turn).await;
+            due = Instant::now() + INTERVAL;
+            if std::mem::replace(&mut was_off, is_off()) != was_off {
+                report(was_off);
+            }
+            if is_checked() && std::mem::replace(&mut was_settled, is_settled()) {
+                pending_step().or_else(doubted_gap).inspect(|it| tracing::warn!("{it}"));
+            }
+        }
+        sleep(if is_checked() || dispute().is_some() { OFF_INTERVAL } else { FIRST_INTERVAL })
+            .await;
+    }
+}
+
+fn report(is_off: bool) {
+    if is_off {
+        let ahead_ms = offset_ms();
+        tracing::warn!(
+            ahead_ms,
+            "this node's clock differs from its cluster's; it uses the cluster's time"
+        );
+    } else {
+        tracing::info!("this node's clock agrees with its cluster's again");
+    }
+}
+
+/// Takes in the clocks of some peers. If none answers, the node's clock just runs on.
+async fn compare(node: &Node<NodeState>, turn: usize) {
+    let mut peers = node.peers();
+    let is_alone = peers.is_empty();
+    findings(|it| it.earlier_peers.borrow_mut().retain(|peer| peers.contains(peer)));
+    peers.retain(|&peer| node.is_reachable(peer));
+    if peers.is_empty() {
+        let status = node.report(GroupId(0)).map(|it| it.status);
+        let is_only_voter = status.is_some_and(|it| it.voters.size() == 1)
+            && node.leader(GroupId(0)) == Some(node.id());
+        if is_alone && !node.is_client() || is_only_voter {
+            observe(own_offset(), &[]);
+        }
+        return;
+    }
+    let mut asking = JoinSet::new();
+    for &peer in peers.iter().cycle().skip(turn % peers.len()).take(PEERS_MAX.min(peers.len())) {
+        asking.spawn_local(ask(node.clone(), peer));
+    }
+    let (mut votes, before) = (Vec::new(), offsets(|it| it.used.get()));
+    while let Some(answer) = asking.join_next().await {
+        match answer.ok().flatten() {
+            Some(Answer::Vote(vote)) => votes.push(vote),
+            Some(Answer::EarlierRelease) => findings(|it| it.is_unchecked.set(false)),
+            None => continue,
+        }
+        // A peer that hangs must not delay the first write.
+        if !is_checked() {
+            adopt(node, &votes, before);
+        }
+    }
+    adopt(node, &votes, before);
+}
+
+/// `before` is the offset that the node used before this comparison.
+fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
+    let mut shown: Vec<_> = votes.iter().map(|it| it.own).collect();
+    let checked: Vec<_> = votes.iter().filter_map(|it| it.checked).collect();
+    let median = if node.is_client() && !checked.is_empty() {
+        // A stand-alone router takes the time that the nodes use.
+        median(shown, before).inspect(|&offset| offsets(|it| it.shown.set(offset)));
+        median(checked, before)
+    } else if !node.is_client() && !votes.is_empty() {
+        shown.push(own_offset());
+        median(shown, before.or(checked.first().copied()))
+    } else {
+        return;
+    };
+    if !findings(|it| it.is_disputed.replace(median.is_none())) && median.is_none() {
+        tracing::warn!("{DISPUTED}");
+    }
+    if let Some(offset) = median.filter(|_| node.is_client()) {
+        offsets(|it| it.used.set(offset));
+        findings(|it| it.is_unchecked.set(false));
+    } else if let Some(shown) = median {
+        observe(shown, &votes.iter().filter_map(|it| it.clock).collect::<Vec<_>>());
+    }
+}
+
+/// Passes the offset that most machines show, and the clocks of peers, to the node's clock.
+fn observe(shown: i64, peers: &[Clock]) {
+    let now = since_boot_ms();
+    let after_boot = || {
+        let stored = findings(|it| it.before_boot.get());
+        stored.map_or(Clock::new(shown), |it| Clock::after_outage(it, shown, now))
+    };
+    let mut clock = clock().or(peers.first().copied()).unwrap_or_else(after_boot);
+    clock.align(peers, shown, now);
+    clock.observe(shown, now);
+    set_clock(clock);
+    offsets(|it| it.shown.set(shown));
+    findings(|it| it.is_unchecked.set(false));
+}
+
+async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
+    let sent = since_boot_ms();
+    let answer = match timeout(ANSWER_MAX, node.call(peer, PeerService::Clock.into(), Bytes::new()))
+        .await
+        .ok()?
+    {
+        Err(CallError::NotSent) if node.is_reachable(peer) => {
+            note_release(peer, true);
+            return Some(Answer::EarlierRelease);
+        }
+        answer => answer.ok()?,
+    };
+    note_release(peer, false);
+    let Message { own, checked, clock } = serde_json::from_slice(&answer).ok()?;
+    let at = sent.midpoint(since_boot_ms());
+    let (checked, clock) =
+        (checked.map(|it| offset_of(it, at)), clock.map(|it| Clock::resume(it, at)));
+    Some(Answer::Vote(Vote { own: offset_of(own, at), checked, clock }))
+}
+
+fn own_offset() -> i64 {
+    offset_of(own_ms(), since_boot_ms())
+}
+
+fn offset_of(unix_ms: u64, since_boot_ms: i64) -> i64 {
+    i64::try_from(unix_ms).unwrap_or(i64::MAX).saturating_sub(since_boot_ms)
+}
+
+/// An even number of votes gets one more. Without that, there is no median if the two middle votes disagree.
+fn median(mut votes: Vec<i64>, tie_breaker: Option<i64>) -> Option<i64> {
+    votes.extend(tie_breaker.filter(|_| votes.len().is_multiple_of(2)));
+    votes.sort_unstable();
+    let (lower, upper) = (*votes.get(votes.len().checked_sub(1)? / 2)?, votes[votes.len() / 2]);
+    (lower.abs_diff(upper) <= SKEW_MAX_MS).then_some(lower)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const YEAR: i64 = 365 * 86_400_000;
+
+    #[test]
+    fn one_wrong_clock_is_outvoted_and_a_majority_is_followed() {
+        for wrong in [YEAR, -YEAR] {
+            assert_eq!(median(vec![wrong, 0, 0], Some(wrong)), Some(0));
+            assert_eq!(median(vec![wrong, 0], Some(0)), Some(0), "the third node is down");
+            assert_eq!(median(vec![wrong, wrong, 0], Some(0)), Some(wrong));
+        }
+        assert_eq!(
+            [YEAR, -YEAR, 7].map(|other| median(vec![other, 0], None)),
+            [None, None, Some(0)]
+        );
+    }
+
+    #[test]
+    fn a_clock_is_used_only_near_the_reference() {
+        for (behind, is_used) in [(1_000, true), (YEAR, false), (-YEAR, false)] {
+            offsets(|it| it.used.set(own_offset() - behind));
+            let own = own_ms();
+            assert_eq!((own..own + 600_000).contains(&unix_ms()), is_used, "{behind}");
+        }
+    }
+}

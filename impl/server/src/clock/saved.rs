@@ -1,0 +1,66 @@
+//! `clock.json`: the last time that a node went by, with which it checks the machine's clock at its next start.
+
+use super::{clock, findings, is_checked, set_clock};
+use crate::system::{Work, blocking, boot_id, files, since_boot_ms};
+use ringleader_core::clock::{Clock, Reading, agree};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::time::sleep;
+
+pub(crate) const FILE: &str = "clock.json";
+
+/// How often the file is written while the time just passes.
+const INTERVAL_MS: i64 = 60_000;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Saved {
+    /// Within one boot, the monotonic clock tells how old the reading is.
+    boot: Option<String>,
+    since_boot_ms: i64,
+    reading: Reading,
+}
+
+/// Takes up the stored time. Without a readable file, the node trusts the machines' clocks.
+pub(super) fn load(data_dir: &Path) {
+    let bytes = files().read(&data_dir.join(FILE)).unwrap_or_default();
+    let Ok(saved) = serde_json::from_slice::<Saved>(&bytes) else { return };
+    if saved.boot.is_some()
+        && saved.boot == boot_id()
+        && (0..=since_boot_ms()).contains(&saved.since_boot_ms)
+    {
+        set_clock(Clock::resume(saved.reading, saved.since_boot_ms));
+    } else {
+        findings(|it| it.before_boot.set(Some(saved.reading)));
+    }
+}
+
+/// Keeps the file up to date, for ever.
+pub(super) async fn keep(data_dir: PathBuf) {
+    let mut last: Option<(i64, Clock)> = None;
+    loop {
+        let now = since_boot_ms();
+        let is_stored = |clock: &Clock| {
+            last.is_some_and(|(at, stored)| {
+                now - at < INTERVAL_MS
+                    && agree(stored.offset(), clock.offset())
+                    && stored.doubted_gap().is_some() == clock.doubted_gap().is_some()
+            })
+        };
+        if let Some(clock) = clock().filter(|it| is_checked() && !is_stored(it)) {
+            last = Some((now, clock));
+            let saved = Saved { boot: boot_id(), since_boot_ms: now, reading: clock.read(now) };
+            let (draft, path) = (data_dir.join(format!("{FILE}.new")), data_dir.join(FILE));
+            let write = move || {
+                files().write(&draft, &serde_json::to_vec(&saved)?)?;
+                files().rename(&draft, &path)
+            };
+            if let Err(error) = blocking(Work::Write, write).await {
+                tracing::warn!(%error, "cannot write {FILE}");
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

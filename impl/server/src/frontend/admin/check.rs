@@ -1,0 +1,49 @@
+//! `POST /ringleader/check` begins a check, with `?table=NAME` of one table. `GET` returns its progress.
+
+use crate::check;
+use crate::service::Service;
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use ringleader_item::TableName;
+use serde_json::json;
+
+pub(super) async fn answer(
+    service: &Service,
+    request: &Parts,
+    authorized: Result<(), String>,
+) -> (StatusCode, String) {
+    let answering = async {
+        authorized.map_err(|it| (StatusCode::FORBIDDEN, it))?;
+        let progress = if request.method == Method::GET {
+            check::progress(service).await
+        } else {
+            let name = |query: &str| TableName::new(query.strip_prefix("table=")?).ok();
+            let refusal = || {
+                (
+                    StatusCode::BAD_REQUEST,
+                    "the only query is table=NAME, with the name of a table".to_owned(),
+                )
+            };
+            let table = request
+                .uri
+                .query()
+                .filter(|it| !it.is_empty())
+                .map(|it| name(it).ok_or_else(refusal));
+            check::begin(service, table.transpose()?).await
+        };
+        progress.map_err(|it| {
+            let status = if it.status() < 500 {
+                StatusCode::BAD_REQUEST
+            } else {
+                StatusCode::SERVICE_UNAVAILABLE
+            };
+            (status, it.message().to_owned())
+        })
+    };
+    let (status, mut document) = match answering.await {
+        Ok(progress) => (StatusCode::OK, json!(progress)),
+        Err((status, reason)) => (status, json!({ "reason": reason })),
+    };
+    document["version"] = 1.into();
+    (status, document.to_string())
+}

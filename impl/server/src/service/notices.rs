@@ -1,0 +1,53 @@
+//! Conditions that a task of this node has found, and that the health report shows while they last.
+
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+
+/// The names are sent to other nodes, and are those of the health report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Condition {
+    ClockStep,
+    ClockDoubted,
+    ReplicaLost,
+    StoreKept,
+    ArchiveShared,
+    /// One that only a later release knows.
+    #[serde(other)]
+    Other,
+}
+
+type Described = (Condition, String);
+
+/// Keeps a condition in the report until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Notice(
+    #[expect(dead_code, reason = "the list holds only a weak reference")] Rc<Described>,
+);
+
+/// Clones are the same list.
+#[derive(Clone, Default)]
+pub(crate) struct Notices(Rc<RefCell<Vec<Weak<Described>>>>);
+
+impl Notices {
+    pub(crate) fn post(&self, condition: Condition, message: String) -> Notice {
+        let (described, mut all) = (Rc::new((condition, message)), self.0.borrow_mut());
+        all.retain(|it| it.strong_count() > 0);
+        all.push(Rc::downgrade(&described));
+        Notice(described)
+    }
+
+    /// Returns the first notice of each condition, and what the clock reports.
+    pub(crate) fn current(&self) -> Vec<Described> {
+        let mut current =
+            Vec::from_iter(crate::clock::pending_step().map(|it| (Condition::ClockStep, it)));
+        current.extend(crate::clock::doubted_gap().map(|it| (Condition::ClockDoubted, it)));
+        for described in self.0.borrow().iter().filter_map(Weak::upgrade) {
+            if current.iter().all(|it| it.0 != described.0) {
+                current.push(Described::clone(&described));
+            }
+        }
+        current
+    }
+}

@@ -1,0 +1,159 @@
+//! `ringleader check` finds one item that was changed behind the server's back.
+
+use crate::cluster::{Cluster, Node, eventually, until};
+use crate::regions;
+use ringleader_storage::engine::{Engine, Snapshot};
+use ringleader_storage::store::{Store, StoreOptions};
+use serde_json::{Value, json};
+
+/// In the order of a group's keys, the text of an item comes first, and then that of its index entry.
+const ITEM: usize = 0;
+const INDEX_ENTRY: usize = 1;
+
+/// Changes one occurrence of the text `original` in group 0 of a stopped node. All checksums stay valid.
+fn tamper(cluster: &Cluster, id: usize, occurrence: usize) {
+    let store =
+        Store::open_lsm(&cluster.path(format!("data-{id}")), StoreOptions::new(64 << 20, 0))
+            .unwrap();
+    store.blocking(|| {
+        let mut view = store.view(0);
+        let applied = view.checkpoint().unwrap();
+        let mut bytes = view.snapshot().unwrap().part(None, 1 << 20).unwrap().bytes;
+        let at = (0..bytes.len())
+            .filter(|&it| bytes[it..].starts_with(b"original"))
+            .nth(occurrence)
+            .unwrap();
+        bytes[at..at + 8].copy_from_slice(b"tampered");
+        view.stage(0, &bytes).unwrap();
+        view.finish_staging(applied).unwrap();
+        view.install(applied).unwrap();
+    });
+}
+
+fn marked_song() -> Value {
+    json!({"TableName": "songs", "Item": {"id": {"S": "marked"}, "tag": {"S": "t"}, "note": {"S": "original"}}})
+}
+
+/// Runs the command until it has compared everything, and demands its exit code and some of its words.
+pub(crate) fn check(cluster: &Cluster, code: i32, words: &[&str]) {
+    let (found, said) =
+        eventually(|| match cluster.run(&format!("check --endpoint {}", cluster.endpoint(0))) {
+            (3, said) => Err(said),
+            ended => Ok(ended),
+        });
+    assert!(found == code && words.iter().all(|it| said.contains(it)), "exit code {found}: {said}");
+}
+
+fn index_has(cluster: &Cluster, id: usize, text: &str) -> bool {
+    cluster
+        .call(id, "Scan", &json!({"TableName": "songs", "IndexName": "tags"}))
+        .to_string()
+        .contains(text)
+}
+
+/// A cluster whose table has an index, twenty items, and the marked one.
+fn start(count: usize) -> (Cluster, Vec<Node>) {
+    let cluster = Cluster::new(count, "election_timeout_ms = 500");
+    let nodes = (0..count).map(|id| cluster.start(id, &["--bootstrap"])).collect();
+    eventually(|| cluster.route(0, "GET /ringleader/partitions"));
+    let key = |name| json!([{"AttributeName": name, "KeyType": "HASH"}]);
+    let attributes = ["id", "tag"].map(|it| json!({"AttributeName": it, "AttributeType": "S"}));
+    let table = json!({
+        "TableName": "songs", "BillingMode": "PAY_PER_REQUEST", "KeySchema": key("id"), "AttributeDefinitions": attributes,
+        "GlobalSecondaryIndexes": [{"IndexName": "tags", "KeySchema": key("tag"), "Projection": {"ProjectionType": "ALL"}}]
+    });
+    until(|| {
+        cluster.ask(0, "CreateTable", &table).err().is_none_or(|it| it.contains("ResourceInUse"))
+    });
+    for number in 0..20 {
+        cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": {"id": {"S": number.to_string()}, "tag": {"S": "t"}}}));
+    }
+    cluster.call(0, "PutItem", &marked_song());
+    check(&cluster, 0, &["nothing differs"]);
+    (cluster, nodes)
+}
+
+/// Restarts a node with a changed store, while the others keep the cluster running.
+fn restart_tampered(cluster: &Cluster, node: Node, id: usize, occurrence: usize) -> Node {
+    eventually(|| cluster.route(id, "GET /ringleader/safe-to-stop"));
+    node.stop();
+    tamper(cluster, id, occurrence);
+    let node = cluster.start(id, &[]);
+    eventually(|| cluster.route(id, "GET /ringleader/partitions"));
+    node
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_changed_replica_is_named_until_it_is_repaired() {
+    let (cluster, mut nodes) = start(3);
+    let changed = restart_tampered(&cluster, nodes.remove(2), 2, ITEM);
+    check(
+        &cluster,
+        1,
+        &["group 0 differ on node 2: 1 difference,", "marked", "differences remain"],
+    );
+    cluster.await_health(1, "replicas_differ");
+    changed.stop();
+    cluster.expect("repair --config 2.toml", 0, "nothing needs it");
+    let _repaired = cluster.start(2, &[]);
+    eventually(|| cluster.route(2, "GET /ringleader/safe-to-stop"));
+    check(&cluster, 0, &["nothing differs"]);
+    cluster.await_health(1, "\"healthy\"");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_changed_index_entry_is_named_and_mended() {
+    let (cluster, nodes) = start(3);
+    let restart = |(id, node)| restart_tampered(&cluster, node, id, INDEX_ENTRY);
+    let _nodes: Vec<_> = nodes.into_iter().enumerate().map(restart).collect();
+    assert!(index_has(&cluster, 0, "tampered"));
+    check(
+        &cluster,
+        1,
+        &[
+            "the index tags differs from table songs: 1 difference,",
+            "marked",
+            "all differences were mended",
+        ],
+    );
+    until(|| (0..3).all(|id| index_has(&cluster, id, "original")));
+    check(&cluster, 0, &["nothing differs"]);
+}
+
+#[test]
+fn after_a_stop_of_all_nodes_an_index_is_mended_without_an_operator() {
+    let (cluster, mut nodes) = start(1);
+    nodes.remove(0).stop();
+    tamper(&cluster, 0, INDEX_ENTRY);
+    let _node = cluster.start(0, &[]);
+    cluster.await_health(
+        0,
+        "the index tags differs from table songs: 1 difference, and all were mended",
+    );
+    assert!(index_has(&cluster, 0, "original"));
+    cluster.expect(
+        &format!("check --table absent --endpoint {}", cluster.endpoint(0)),
+        2,
+        "not found",
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_changed_item_of_a_region_is_named_until_it_is_written_again() {
+    let ([east, west], [_first, second]) = regions::start();
+    east.call(0, "PutItem", &marked_song());
+    until(|| regions::has(&west, "marked"));
+    check(&east, 0, &["nothing differs"]);
+    second.stop();
+    tamper(&west, 0, ITEM);
+    let _second = west.start(0, &[]);
+    check(&east, 1, &["table songs differs from its replica in west: 1 difference,", "marked"]);
+    for region in [&east, &west] {
+        region.await_health(0, "regions_differ");
+    }
+    east.call(0, "PutItem", &marked_song());
+    check(&east, 0, &["nothing differs"]);
+}

@@ -1,0 +1,127 @@
+//! Runs `ringleader check`, and waits for what the cluster does by itself after a rollback or a gap in time.
+//!
+//! * `CHECK-1` a check finds no difference unless a disaster has struck. After one, the cluster mends all.
+
+use super::connection::Connections;
+use super::plan::Fault;
+use super::record::Record;
+use super::settle::Pending;
+use super::world::{World, sleep_ms};
+use crate::random::Random;
+use serde_json::Value;
+use std::rc::Rc;
+use std::time::Duration;
+
+const ROUTE: &str = "/ringleader/check";
+
+/// What a node logs for each finding.
+pub(super) const FOUND: &str = "a check has found differences";
+
+pub(super) const EVENTS: [&str; 3] = [
+    "check: copies are equal",
+    "check: copies are compared under faults",
+    "operator: a wait for the end of a doubt",
+];
+
+/// This is longer than any doubt, and than the life of a stream record.
+const BEYOND_DOUBT: Duration = Duration::from_hours(48);
+
+/// The beginning of what a node logs when it follows a gap in time with doubt, and the name of that event.
+pub(super) const JUMPED: (&str, &str) = ("the time has jumped", "log: the time has jumped");
+
+/// Whether the cluster has taken its machines' time after an outage of all of them, and lets nothing expire by that time.
+pub(super) fn has_doubted(world: &World) -> bool {
+    let counts = world.record.counts();
+    counts.contains_key(JUMPED.1) && !counts.contains_key(EVENTS[2])
+}
+
+/// Whether that time was wrong.
+pub(super) fn has_believed_wrong_time(world: &World) -> bool {
+    has_doubted(world) && !world.wrong_times.borrow().is_empty()
+}
+
+/// Judges a finding that a node has logged. The checks that the cluster begins by itself count too, so that their
+/// mending hides no fault.
+pub(super) fn judge_finding(record: &Record, text: String) {
+    let counts = record.counts();
+    if ![Fault::OldDisks, Fault::LostNodes].iter().any(|it| counts.contains_key(it.name())) {
+        record.fail("CHECK-1", text);
+    }
+}
+
+async fn ask(client: &mut Connections, machine: usize, route: (&str, &str)) -> Option<Value> {
+    client.http(machine, route, &[], b"").await.filter(|it| it.status == 200).map(|it| it.body)
+}
+
+/// Begins a check now and then while the faults last, in a third of the runs.
+pub(super) async fn watch(world: Rc<World>, end_ms: u64) {
+    let mut client = Connections::new(&world, "monitor".to_owned());
+    let mut random = Random::fork(world.setup.seed, 41);
+    let is_checked = random.below(3) == 0;
+    while is_checked && world.record.now_ms() < end_ms {
+        sleep_ms(random.between(500, 3_000)).await;
+        let machines = world.machines();
+        let Some(machine) = machines.get(random.index(machines.len().max(1))) else { return };
+        let begun = ask(&mut client, machine.number, ("POST", ROUTE)).await;
+        world.record.add(EVENTS[1], begun.is_some().into());
+    }
+}
+
+/// Checks a settled cluster until one check has compared everything.
+pub(super) async fn check(world: &Rc<World>, report: impl Fn(Pending)) {
+    let (mut client, at) = (Connections::new(world, "monitor".to_owned()), world.nodes()[0].number);
+    loop {
+        let mut progress = ask(&mut client, at, ("POST", ROUTE)).await.unwrap_or_default();
+        let is_new = progress["steps"] == 0;
+        loop {
+            report(("CHECK-1", format!("no check has compared everything: {progress}")));
+            sleep_ms(200).await;
+            if progress["state"] != "running" {
+                break;
+            }
+            progress = ask(&mut client, at, ("GET", ROUTE)).await.unwrap_or_default();
+        }
+        if is_new && progress["state"] == "done" && progress["not_compared"][0].is_null() {
+            if !progress["findings"][0].is_null() {
+                world
+                    .record
+                    .fail("CHECK-1", format!("a settled cluster has {}", progress["findings"]));
+            }
+            return world.record.count(EVENTS[0]);
+        }
+    }
+}
+
+/// Returns the health report of a running node, as text.
+async fn health(world: &Rc<World>, report: &impl Fn(Pending)) -> String {
+    let mut client = Connections::new(world, "monitor".to_owned());
+    loop {
+        let reply =
+            client.http(world.nodes()[0].number, ("GET", "/ringleader/health"), &[], b"").await;
+        if let Some(reply) = reply.filter(|it| it.body["status"].is_string()) {
+            return reply.body.to_string();
+        }
+        report(("LIVENESS", "the first node does not report its health".to_owned()));
+        sleep_ms(500).await;
+    }
+}
+
+/// Waits until the cluster no longer says that it rebuilds its indexes.
+pub(super) async fn await_rebuilding(world: &Rc<World>, report: impl Fn(Pending)) {
+    while let text = health(world, &report).await
+        && text.contains("\"rebuilding\"")
+    {
+        report(("LIVENESS", format!("the cluster still rebuilds: {text}")));
+        sleep_ms(500).await;
+    }
+}
+
+/// Lets two days pass whenever the cluster doubts the days that have passed while it was off. Nothing expires before.
+pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
+    while world.skipped.get().0 > 0 && health(world, &report).await.contains("\"clock_doubted\"") {
+        report(("CLOCK", "the cluster doubts the time for ever".to_owned()));
+        world.record.count(EVENTS[2]);
+        world.skip(BEYOND_DOUBT);
+        sleep_ms(super::plan::CLOCK_SETTLING_MS).await;
+    }
+}

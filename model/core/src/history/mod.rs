@@ -1,0 +1,155 @@
+//! The identity of a history, which makes positions comparable. This module is no part of the stable interface.
+//!
+//! A position, such as a log index, a revision or a sequence number, means something only within one history. A
+//! restored disk or a recovery starts another history that uses the same positions again. So a log keeps its
+//! [`Runs`], whoever relies on the log keeps a [`Mark`] of it, and a log that does not cover a mark has gone back.
+//!
+//! Nodes apply this to each other's logs, in [`crate::host::witness`]. A whole cluster applies it to the revisions
+//! of its control plane, as a [`History`]. Each recovery, and each rollback that a mark reveals, begins a new
+//! [`Era`] of the cluster. An era has positions of its own, and what was derived in an earlier era is rebuilt.
+//!
+//! * `HISTORY-1` a cache that has just been refreshed holds exactly what its cluster holds.
+//! * `HISTORY-2` an era begins only after a recovery or a rollback.
+//! * `HISTORY-3` data is [discarded](may_discard) only if it is replaced, or unwanted within its own history.
+//! * `HISTORY-4` another cluster's word is taken only within the history that has been relied on.
+//! * `FOUND-1` racing initiators [found](founding) at most one cluster.
+
+mod discard;
+pub mod founding;
+mod runs;
+
+pub use discard::{Ground, may_discard};
+pub use runs::{Mark, Runs};
+
+use crate::control::{Counters, Record, State, Update, Value};
+use alloc::vec::Vec;
+
+/// An era has so many bits of each position to itself.
+const POSITION_BITS: u32 = 40;
+
+/// A lost history may have given out node ids that this one does not know. A new era skips at least so many.
+const UNKNOWN_NODES_MAX: u64 = 32;
+
+/// The number of a stretch of a cluster's history in which nothing is known to have gone back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Era(pub u64);
+
+impl Era {
+    /// The era to which a revision, a sequence number or the number of a series belongs.
+    #[must_use]
+    pub const fn of(position: u64) -> Self {
+        Self(position >> POSITION_BITS)
+    }
+
+    /// The era after this one.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+
+    /// The position below all positions of this era, and above all of earlier eras.
+    #[must_use]
+    pub const fn floor(self) -> u64 {
+        self.0.saturating_mul(1 << POSITION_BITS)
+    }
+
+    /// The same for the ids of partitions, which operators read.
+    #[must_use]
+    pub const fn group_floor(self) -> u64 {
+        self.0.saturating_mul(1_000_000)
+    }
+
+    /// The update that moves the control plane's state into this era. It gives every value a new version, so that
+    /// nobody mistakes a value for one of the lost history.
+    #[must_use]
+    pub fn begin(self, state: &State) -> Update {
+        let Counters { revision: expected, next_node, next_group } = state.counters;
+        let revision = self.floor().max(expected) + 1;
+        let counters = Counters {
+            revision,
+            next_node: (next_node + UNKNOWN_NODES_MAX).next_multiple_of(100),
+            next_group: next_group.max(self.group_floor()),
+        };
+        let mut records = Vec::from([Record::Counters(counters)]);
+        records.extend(state.values.iter().map(|(key, value)| {
+            Record::Value(key.clone(), Value { version: revision, bytes: value.bytes.clone() })
+        }));
+        Update { expected, records }
+    }
+}
+
+impl Mark {
+    /// The era of a cluster's mark.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn era(self) -> Era {
+        Era(self.epoch)
+    }
+}
+
+/// The history of a cluster. The control plane stores it, and each of its leaders adds a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct History {
+    /// The id of the era's first run. It tells apart two copies of a cluster that have begun the same era.
+    pub branch: u64,
+    /// The id of the last run that began after all nodes had stopped. They may have come back from old disks that
+    /// no mark contradicts.
+    pub cold_start: u64,
+    runs: Runs,
+}
+
+impl History {
+    /// The present era.
+    #[must_use]
+    pub const fn era(&self) -> Era {
+        Era(self.runs.epoch)
+    }
+
+    /// Adds the run of a new leader, which has a random id and finds the state at `revision`.
+    pub fn begin_run(&mut self, id: u64, revision: u64, is_cold_start: bool) {
+        if Era::of(revision) > self.era() {
+            self.runs = self.runs.renewed(Era::of(revision).0);
+        }
+        if self.runs.mark(revision).is_none() {
+            self.branch = id;
+        }
+        if is_cold_start {
+            self.cold_start = id;
+        }
+        self.runs.begin(id, revision);
+    }
+
+    /// The mark for someone who has seen the state at `revision`, which held this history.
+    #[must_use]
+    pub fn mark(&self, revision: u64) -> Option<Mark> {
+        self.runs.mark(revision)
+    }
+
+    /// Returns the era that must begin if a mark shows that the state, which is at `revision`, has gone back.
+    #[must_use]
+    pub fn judge(&self, revision: u64, mark: Mark) -> Option<Era> {
+        (!self.runs.covers(revision, mark)).then(|| self.era().max(mark.era()).next())
+    }
+}
+
+/// What one cluster remembers of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Acquaintance {
+    /// The other cluster's id, folded to 64 bits.
+    pub cluster: u64,
+    /// How far its history had come.
+    pub mark: Mark,
+}
+
+impl Acquaintance {
+    /// Whether an answer comes from the history that this one remembers (`HISTORY-4`). The answering cluster must
+    /// have [judged](History::judge) the remembered mark first.
+    #[must_use]
+    pub fn is_continued_by(self, answer: Self) -> bool {
+        self.cluster == answer.cluster && self.mark.era() == answer.mark.era()
+    }
+}
