@@ -16,6 +16,7 @@ mod schedule;
 
 pub(crate) use pass::{Progress, Stage};
 
+use crate::backup::Backups;
 use crate::global::Global;
 use crate::service::Service;
 use crate::service::comparison::unavailable;
@@ -31,6 +32,7 @@ use std::rc::Rc;
 struct Checker {
     service: Rc<Service>,
     global: Rc<Global>,
+    backups: Rc<Backups>,
     /// The last check that an operator has asked this node for.
     requested: RefCell<Option<Rc<Pass>>>,
     /// The global tables that must be compared again, because another region was still mending itself.
@@ -38,10 +40,11 @@ struct Checker {
 }
 
 /// Lets a node answer for its replicas, and run checks whenever it leads the control group.
-pub(crate) fn start(service: &Rc<Service>, global: &Rc<Global>) {
+pub(crate) fn start(service: &Rc<Service>, global: &Rc<Global>, backups: &Rc<Backups>) {
     let checker = Rc::new(Checker {
         service: Rc::clone(service),
         global: Rc::clone(global),
+        backups: Rc::clone(backups),
         requested: RefCell::default(),
         deferred: RefCell::default(),
     });

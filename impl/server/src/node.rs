@@ -84,7 +84,7 @@ pub(crate) fn start(
     let kv = Kv::start(&service.node, &service.registry, config)?;
     let backups = Backups::start(config, &service, &settings, admission.clone())?;
     let global = Global::start(config, &service, &settings, admission.clone())?;
-    check::start(&service, &global);
+    check::start(&service, &global, &backups);
     let woken = Rc::clone(&global);
     spawn(maintenance::run(service.router.clone(), schedule, move |group| woken.wake(group)));
     Ok((

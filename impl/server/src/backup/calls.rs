@@ -40,6 +40,8 @@ pub(super) enum Request {
     Report,
     Revive(Revival),
     Upload(Upload),
+    /// The table may have journals that the ledger does not know. It needs feature level 6.
+    Forgotten(TableId, TableName),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -106,6 +108,18 @@ impl Backups {
     /// Begins or finds the restore of a source in the archive, and describes its job in JSON.
     pub(crate) async fn revive(&self, request: Revival) -> Result<String, ApiError> {
         self.ask_coordinator(&Request::Revive(request)).await
+    }
+
+    /// Has the coordinator end the journals of a table that a rollback has left open. They would only grow.
+    pub(crate) async fn close_forgotten_journals(
+        &self,
+        table: TableId,
+        name: &TableName,
+    ) -> Result<(), ApiError> {
+        if self.archive.is_some() {
+            self.ask_coordinator(&Request::Forgotten(table, name.clone())).await?;
+        }
+        Ok(())
     }
 
     /// Waits briefly for a deletion that waits for the archive. The coordinator would find it later by itself.

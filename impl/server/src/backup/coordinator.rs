@@ -138,6 +138,10 @@ impl Coordinator {
                 .await;
                 Ok(String::new())
             }
+            Request::Forgotten(id, name) => match self.close_forgotten(id, &name).await {
+                Ok(None) => Ok(String::new()),
+                Ok(Some(failure)) | Err(failure) => Err(super::unavailable(failure)),
+            },
             Request::Report => Ok(self.report().to_string()),
             Request::Revive(request) => self.revive(&request).await.map(|it| it.to_string()),
             Request::Upload(_) => Err(crate::router::encoding::not_understood()),
@@ -204,6 +208,7 @@ impl Coordinator {
             started_ms,
             ended_ms: None,
             failure: None,
+            writer: self.backups.writer(),
         }
     }
 }

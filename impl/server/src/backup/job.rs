@@ -277,7 +277,7 @@ impl Coordinator {
                     schema: job.table.clone(),
                     unix_ms,
                     expiry_unix_ms: job.expiry_ms(),
-                    writer: self.backups.writer(),
+                    writer: job.writer.clone(),
                     files,
                     items,
                     bytes,

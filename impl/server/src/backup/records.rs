@@ -3,6 +3,7 @@
 
 use crate::archive::export::Export;
 use crate::archive::import::Format;
+use crate::archive::manifest::Writer;
 use crate::archive::manifest::{Round, Window};
 use crate::archive::snapshot::{Cursor, Point};
 use ringleader_core::backup::Timeline;
@@ -199,6 +200,9 @@ pub(super) struct Job {
     pub(super) ended_ms: Option<u64>,
     /// A code and a message.
     pub(super) failure: Option<(String, String)>,
+    /// It is fixed with the job, so that every attempt writes the same manifest.
+    #[serde(default)]
+    pub(super) writer: Option<Writer>,
 }
 
 impl Job {

@@ -257,12 +257,22 @@ impl Coordinator {
         .await
     }
 
-    /// Ends the journals of a table that the ledger has lost in a recovery. They would only grow, and make a deletion
-    /// wait for ever.
-    pub(super) async fn close_forgotten(&self, id: TableId, name: &TableName) -> Result<(), Error> {
+    /// Ends the journals of a table that the ledger does not know to be open, because one of the two has gone back.
+    /// They would only grow, and make a deletion wait for ever. Returns why some groups were not asked, if so.
+    pub(super) async fn close_forgotten(
+        &self,
+        id: TableId,
+        name: &TableName,
+    ) -> Result<Option<Error>, Error> {
         let backups = &*self.backups;
-        if backups.archive.is_none() || self.ledger.table(id).is_some() {
-            return Ok(());
+        let is_known = |documents: &Documents| {
+            documents
+                .tables
+                .get(&id)
+                .is_some_and(|it| it.guard.is_some() || wants_rounds(documents, it))
+        };
+        if backups.archive.is_none() || is_known(&self.ledger.documents()) {
+            return Ok(None);
         }
         let walk = backups
             .walk(name, &|group| Box::pin(backups.status(group, id, Consistency::Eventual)))
@@ -270,20 +280,24 @@ impl Coordinator {
         if walk
             .groups
             .values()
-            .all(|it| it.journal.phase == Phase::Closed && !it.journal.is_deleting)
+            .any(|it| it.journal.phase != Phase::Closed || it.journal.is_deleting)
         {
-            return Ok(());
+            // A new number, so that the files of the forgotten series stay in the archive.
+            let update = self.ledger.update(|documents, changes| {
+                if !is_known(documents) {
+                    let (series, new) = (
+                        next_series(documents, id, &walk, self.era()),
+                        Archived::new(id, name.clone()),
+                    );
+                    let table = changes.table(documents.tables.get(&id).unwrap_or(&new));
+                    table.series =
+                        Some(Series { is_closing: true, ..Series::new(series, self.era()) });
+                    table.guard = Some(series);
+                }
+            });
+            update.await?;
         }
-        // A new number, so that the files of the forgotten series stay in the archive.
-        let update = self.ledger.update(|documents, changes| {
-            if !documents.tables.contains_key(&id) {
-                let series = next_series(documents, id, &walk, self.era());
-                let table = changes.table(&Archived::new(id, name.clone()));
-                table.series = Some(Series { is_closing: true, ..Series::new(series, self.era()) });
-                table.guard = Some(series);
-            }
-        });
-        Ok(update.await?)
+        Ok(walk.failure)
     }
 
     async fn begin_series(&self, id: TableId, walk: &Walk) -> Result<(), Error> {

@@ -88,6 +88,21 @@ impl<'r> Index<'r> {
         Ok(None)
     }
 
+    /// Repeats the reports of the partitions that have filled a new index. A home group that has gone back would
+    /// wait for those for ever.
+    pub(super) async fn repeat_reports(&self) -> Result<(), ApiError> {
+        let subject = &self.derived.subject;
+        for (group, _) in self.router.partitions(&subject.name, None).await? {
+            let found = self.derived.read_in(group, Read::Reported(subject.clone())).await?;
+            if let Some(Found::Reported(Some((index, range)))) = found {
+                let filled =
+                    request::Operation::Changes(changes::Operation::Filled { index, range });
+                self.router.write_in(self.router.home(&subject.name), filled).await?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn compare(&self, mends: bool) -> Result<Differences, ApiError> {
         let (mut sums, mut differences) = (vec![0_u64; BUCKETS.into()], Differences::default());
         for (side, sign) in [(&self.derived, 1), (&self.stored, u64::MAX)] {

@@ -260,15 +260,19 @@ impl Checker {
         for (index_name, is_global) in
             global.chain(description.definition.local_indexes.iter().map(|it| (&it.name, false)))
         {
+            let index = Index::new(router, description, index_name, &pass.pace);
             let status = table.report.indexes.get(index_name).map(|it| it.status);
             match status {
                 Some(TableStatus::Deleting) => continue,
                 Some(TableStatus::Creating) if is_global => {
+                    if registry.may_have_gone_back() {
+                        index.repeat_reports().await?;
+                    }
                     return Err(unavailable(format!("the index {index_name} is being filled")));
                 }
                 Some(_) | None => {}
             }
-            let index = Index::new(router, description, index_name, &pass.pace);
+
             if is_global && let Some(lost) = index.lost_era().await? {
                 registry.end_era(lost.max(era)).await;
                 return Err(unavailable(format!(
@@ -294,6 +298,9 @@ impl Checker {
                 (&format!("the index {index_name} differs from table {name}"), advice),
             );
         }
+        if registry.may_have_gone_back() {
+            Box::pin(self.backups.close_forgotten_journals(description.id, name)).await?;
+        }
         Ok(())
     }
 
@@ -311,7 +318,7 @@ impl Checker {
         };
         for pair in &pairs {
             // Two regions that have both gone back must not wait for each other.
-            if pair.is_comparing && registry.checked().covers == registry.to_be_covered() {
+            if pair.is_comparing && !registry.may_have_gone_back() {
                 defer(&pair.region);
                 continue;
             }

@@ -193,7 +193,10 @@ async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
     };
     note_release(peer, false);
     let Message { own, checked, clock } = serde_json::from_slice(&answer).ok()?;
-    let at = sent.midpoint(since_boot_ms());
+    // Timers stand still while the machine is suspended.
+    let received =
+        Some(since_boot_ms()).filter(|it| it.abs_diff(sent) <= 2_000 * ANSWER_MAX.as_secs())?;
+    let at = sent.midpoint(received);
     let (checked, clock) =
         (checked.map(|it| offset_of(it, at)), clock.map(|it| Clock::resume(it, at)));
     Some(Answer::Vote(Vote { own: offset_of(own, at), checked, clock }))

@@ -83,6 +83,11 @@ impl Registry {
         (self.era(), self.recorded().history.cold_start)
     }
 
+    /// Whether indexes and regions have not been compared since the last rollback or stop of all nodes.
+    pub(crate) fn may_have_gone_back(&self) -> bool {
+        self.checked().covers != self.to_be_covered()
+    }
+
     /// Whether the cluster has gone back, and its indexes and regions have not been rebuilt yet.
     pub(crate) fn is_rebuilding(&self) -> bool {
         self.has_history() && self.checked().covers.0 < self.era()

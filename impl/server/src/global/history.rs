@@ -47,8 +47,7 @@ impl Global {
     }
 
     fn is_comparing(&self) -> bool {
-        let registry = &self.service.registry;
-        registry.checked().covers != registry.to_be_covered()
+        self.service.registry.may_have_gone_back()
     }
 
     /// Has the control plane judge what another region remembers of this cluster, and returns the present state.

@@ -100,6 +100,10 @@ impl Router {
         if is_strong && !matches!(answer, Ok(Ok(_))) {
             answer = ask(Consistency::Eventual).await;
         }
+        if answer.is_err() {
+            // The replicas may have moved, and the search for them may take longer than this waits.
+            self.look_up(&source.0);
+        }
         let silent =
             |_| ApiError::new(ErrorKind::ServiceUnavailable, "a partition does not answer");
         Ok(answer.map_err(silent)??.ok_or(Refusal::TableNotFound(source.0))?)

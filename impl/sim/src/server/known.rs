@@ -72,6 +72,12 @@ const KNOWN: &[Known] = &[
         mentions: "The restore has failed",
         properties: &["VALID-1"],
     },
+    Known {
+        kind: WRONG_ANSWERS,
+        after: &[EMPTY_REPLY],
+        mentions: "is damaged: it has no header",
+        properties: &["VALID-1"],
+    },
     // A restore that fails discards its table.
     Known {
         kind: WRONG_ANSWERS,

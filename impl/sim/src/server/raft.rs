@@ -26,6 +26,9 @@ const NEVER_SECOND: u64 = super::machine::FIRST_SECOND + 100 * 86_400;
 const REPETITIONS_MAX: u32 = 12;
 const PAUSE_MS: u64 = 200;
 
+/// The steps of a task look alike, and one over the largest items takes a step for each item.
+const TASK_STEPS_MAX: u32 = 48;
+
 type Checked = Result<(), (&'static str, String)>;
 
 /// What was seen so far of all groups.
@@ -272,7 +275,8 @@ impl Raft {
             let (last_ms, count) = seen.background.entry(format!("{operation:?}")).or_default();
             *count =
                 if std::mem::replace(last_ms, now_ms) + PAUSE_MS > now_ms { *count + 1 } else { 1 };
-            if *count > REPETITIONS_MAX {
+            let is_task = matches!(operation, Operation::Advance { .. });
+            if *count > if is_task { TASK_STEPS_MAX } else { REPETITIONS_MAX } {
                 return Err(("QUIET", format!("it appends {count} times {operation:?}")));
             }
         }

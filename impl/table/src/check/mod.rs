@@ -87,6 +87,7 @@ impl<E: Engine> Tables<E> {
                 let noted = self.fingerprints.iter().find(|it| it.0 == *id);
                 Ok(noted.map_or(Found::NotYet, |it| Found::Fingerprints(it.1.clone())))
             }
+            Read::Reported(subject) => Ok(Found::Reported(self.reported(subject))),
             Read::Describe(key) => self.describe_record(key).map(Found::Description),
         }
     }

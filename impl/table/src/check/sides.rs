@@ -5,6 +5,7 @@ use super::{
     digest,
 };
 use crate::index::entry::Version;
+use crate::request::changes::IndexId;
 use crate::request::partition::{Source, token_of};
 use crate::state::changes::{Backfill, damaged, decode, watermarks_prefix};
 use crate::state::floors::Queue;
@@ -222,6 +223,14 @@ impl<E: Engine> Tables<E> {
             && !self.is_filling(table.id, index)
             && feed.is_none_or(|it| it.backfill == Backfill::Done)
             && self.changes.head(table.id).log.has_delivered(since.sequence))
+    }
+
+    pub(super) fn reported(&self, subject: &Subject) -> Option<(IndexId, KeyRange)> {
+        let Side::Derived(name) = &subject.side else { return None };
+        let feed = self.changes.readers.get(&subject.table)?.feeds.get(name)?;
+        let index = IndexId { table: subject.table, name: name.clone(), serial: feed.serial };
+        let range = self.placement(&Source::table(subject.table)).owned?.range;
+        (feed.backfill == Backfill::Done).then_some((index, range))
     }
 
     pub(super) fn watermarks(

@@ -3,9 +3,10 @@
 //!
 //! New variants are added at the end: the order is the wire form.
 
+use super::changes::IndexId;
 use ringleader_core::global::Version;
 use ringleader_core::host::GroupId;
-use ringleader_core::keyspace::range::Token;
+use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{IndexName, PackedItem, TableId, TableName};
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +96,8 @@ pub enum Read {
     Fingerprints(u64),
     /// What the record with this engine key is, in words.
     Describe(Vec<u8>),
+    /// Whether a table partition has told its home group that it has filled the index of a derived side.
+    Reported(Subject),
 }
 
 /// The result of a read.
@@ -124,6 +127,8 @@ pub enum Found {
     Fingerprints(Vec<Option<u64>>),
     /// For [`Read::Describe`].
     Description(String),
+    /// The index and the range that the partition has reported, if it has.
+    Reported(Option<(IndexId, KeyRange)>),
 }
 
 /// A command. Each may be repeated or arrive late.

@@ -16,6 +16,7 @@ use super::validity::Outcome;
 use super::{Client, list};
 use crate::oracle::Violation;
 use crate::server::connection::Reply;
+use crate::server::consistency;
 use crate::server::history::{Finding, History, Key, Snapshot};
 use crate::server::plan::{AMPLE_BACKLOG_BYTES, Job};
 use crate::server::world::{World, sleep_ms};
@@ -60,6 +61,11 @@ impl Archive {
             history.check_prefix(snapshot, &is_undated).map_err(violation)
         };
         for (&(table, unix_ms), values) in self.times.borrow().iter() {
+            // A time that only a wrong clock has reached is no moment of the run.
+            if consistency::has_believed_wrong_time(world) && unix_ms / 1_000 > world.unix_seconds()
+            {
+                continue;
+            }
             let (values, span) = (values.clone(), world.moments_around(unix_ms));
             check(&format!("the time {unix_ms}"), &Snapshot { table, values, span })?;
         }
@@ -176,7 +182,7 @@ impl Client {
     pub(super) fn may_have_gaps(&self) -> bool {
         self.world.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES)
             || self.world.has_rewound.get()
-            || crate::server::consistency::has_believed_wrong_time(&self.world)
+            || consistency::has_believed_wrong_time(&self.world)
     }
 
     pub(super) async fn toggle_recovery(&mut self, table: &Table) {
