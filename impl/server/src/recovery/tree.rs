@@ -173,7 +173,13 @@ impl<'s> Trees<'s> {
             && self.attempt.rewound.contains(&home)
             && !is_taken
         {
-            self.add(home, Fix::Restore(Restore::Define(schema.clone())));
+            // A home group gives away no table while it waits for a backfill. The partitions go on filling the
+            // index, and the rebuild after the recovery compares it.
+            let mut schema = schema.clone();
+            for added in schema.options.added_indexes.values_mut() {
+                added.active_since.get_or_insert(0);
+            }
+            self.add(home, Fix::Restore(Restore::Define(schema)));
         }
     }
 }

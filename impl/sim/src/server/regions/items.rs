@@ -165,10 +165,14 @@ impl Client {
         body: &Value,
         writes: &[Write],
     ) -> bool {
-        let is_drained = replica.is_drained.get();
+        let was_leaving = replica.life.get() == Life::Leaving;
         let Some(mut reply) = self.attempt(replica, name, body).await else { return false };
         // After the removal, the request may have reached the region's next table.
-        if is_drained && reply.outcome() == Outcome::Done && replica.life.get() == Life::Leaving {
+        if was_leaving
+            && replica.is_drained.get()
+            && reply.outcome() == Outcome::Done
+            && replica.life.get() == Life::Leaving
+        {
             let detail = format!("a replica that has sent its last records acknowledges {name}");
             self.run.record.fail_later("DRAINED-1", detail);
             // The other checks would find that write lost.

@@ -223,6 +223,13 @@ impl Client {
         let is_same =
             |it: &Stream| it.since == stream.since && !self.world.has_jumped_since(stream.opened);
         self.stream_of(&stream.table).filter(is_same)?;
+        // An iterator ends by the cluster's time, also if that is wrong.
+        let has_expired = reply.body["__type"]
+            .as_str()
+            .is_some_and(|it| it.ends_with("ExpiredIteratorException"));
+        if has_expired && consistency::has_believed_wrong_time(&self.world) {
+            return None;
+        }
         (self.judge(name, &premises, &reply) == Outcome::Done).then_some(reply.body)
     }
 
