@@ -212,7 +212,7 @@ pub(super) const LOGGED: [&str; 26] = [
     "log: the disk hangs, so this node lets others lead its groups",
     "log: the disk has room again",
     "log: the disk is full: writes that add data are refused",
-    "log: this node's clock agrees with its peers' again",
+    "log: this node's clock agrees with its cluster's again",
     "log: this node's clock differs from its cluster's; it uses the cluster's time",
     "log: transferring leadership",
     "log: trimmed the log",

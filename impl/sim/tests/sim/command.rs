@@ -41,7 +41,7 @@ fn a_run_of_servers_is_reported_and_drawn() {
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stdout));
     let document: Value = serde_json::from_slice(&output.stdout).expect("one JSON document");
     assert_eq!(document["events"]["log: leading the control plane"]["seeds"], 1);
-    assert!(document["diagram"].as_str().unwrap().contains("client 99 sends"), "{document}");
+    assert!(document["diagram"].as_str().unwrap().contains("monitor sends GET"), "{document}");
     assert_eq!(simulate(&["server", "--seeds", "0"]).status.code(), Some(2));
 }
 
