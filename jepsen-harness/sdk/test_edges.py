@@ -39,14 +39,20 @@ def test_a_query_ends_at_the_last_key_that_it_allows(wire, shop):
         assert wire.refusal("Query", {**query, "ExclusiveStartKey": KEY}).code == "ValidationException"
 
 
-def test_refusals(wire, shop):
-    table = {"TableName": shop}
+def test_refusals(wire, shop, make):
+    table, other, mistyped = {"TableName": shop}, make("pk", "sk:N"), {**KEY, "hall": {"N": "1"}}
     unused = {"UpdateExpression": "SET c = if_not_exists(c, :v)", **values(v="x" * 409_600)}
     wire.PutItem(**table, Item={**KEY, "c": {"S": "small"}})
     for operation, request, ending in [
         ("UpdateItem", {**table, "Key": KEY, **unused}, "to update has exceeded the maximum allowed size"),
         ("PutItem", {**table, "Item": {**KEY, "d": nested(100)}}, "nested levels beyond supported limit"),
-        ("PutItem", {**table, "Item": {**KEY, "hall": {"N": "1"}}}, "IndexName: wide"),
+        ("PutItem", {**table, "Item": mistyped}, "IndexName: wide"),
+        ("TransactWriteItems", {"TransactItems": [{"Put": {**table, "Item": mistyped}}]}, "IndexName: wide"),
+        (
+            "BatchWriteItem",
+            {"RequestItems": {shop: [{"PutRequest": {"Item": mistyped}}], other: [{"PutRequest": {"Item": KEY}}]}},
+            "IndexName: wide",
+        ),
         ("PutItem", {**table, "Item": KEY, **values(v=1)}, "only be specified when using expressions"),
         (
             "PutItem",

@@ -258,7 +258,8 @@ impl<'t> Parser<'t> {
                 all.extend(self.separated(|it| {
                     let path = it.path()?;
                     it.require_sign("=")?;
-                    Ok((path, Some(it.sum()?)))
+                    let value = it.assigned_value(&path)?;
+                    Ok((path, Some(value)))
                 })?);
             } else if self.accept("REMOVE") {
                 all.extend(self.separated(|it| Ok((it.path()?, None)))?);

@@ -105,30 +105,16 @@ fn program(assignments: Vec<(Path, Option<Expression>)>) -> Result<UpdateProgram
 }
 
 fn action(path: Path, value: Option<Expression>) -> Result<Action, ApiError> {
-    use AttributeValue::{Bs, Ns, Ss};
     let Some(value) = value else { return Ok(Action::Remove { path }) };
+    // The parser has checked the operands of these two functions.
     if let Expression::Call(name, operands) = &value
-        && matches!(name.as_str(), "set_add" | "set_delete")
+        && let [_, Expression::Value(set)] = operands.as_slice()
     {
-        return match operands.as_slice() {
-            [Expression::Path(same), Expression::Value(value)] if *same == path => match value {
-                Ss(_) | Ns(_) | Bs(_) if name == "set_add" => {
-                    Ok(Action::Add { path, value: value.clone() })
-                }
-                Ss(_) | Ns(_) | Bs(_) => Ok(Action::Delete { path, value: value.clone() }),
-                AttributeValue::S(_)
-                | AttributeValue::N(_)
-                | AttributeValue::B(_)
-                | AttributeValue::Bool(_)
-                | AttributeValue::Null
-                | AttributeValue::M(_)
-                | AttributeValue::L(_) => Err(wrong_type(name, value)),
-            },
-            [_, _] => Err(ApiError::validation(format!(
-                "The first argument to {name} must be the path that is set, and the second a set"
-            ))),
-            _ => Err(wrong_call(name, operands.len())),
-        };
+        match name.as_str() {
+            "set_add" => return Ok(Action::Add { path, value: set.clone() }),
+            "set_delete" => return Ok(Action::Delete { path, value: set.clone() }),
+            _ => {}
+        }
     }
     let mut steps = Vec::new();
     push_value(&mut steps, value)?;

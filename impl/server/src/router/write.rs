@@ -16,9 +16,12 @@ use ringleader_core::host::GroupId;
 use ringleader_core::resend::{Delivery, Failure, Next};
 use ringleader_item::key::KeyError;
 use ringleader_item::{IndexName, Refusal, Rejection, SourceKind};
+use ringleader_item::{TableName, TransactPart};
 use ringleader_node::{Handle, Outcome};
 use ringleader_table::request::{Answer, Operation, Session};
+use ringleader_table::two_phase;
 use ringleader_wire::Command;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// A command on its way to a group.
@@ -165,7 +168,8 @@ impl Router {
                     let mut answer =
                         workers::run(bytes.len(), move || encoding::answer(&bytes)).await?;
                     if let Some((attribute, index)) = bad_index_key(&mut answer)
-                        && let Some(global) = Box::pin(self.global_index_on(sent, attribute)).await
+                        && let Some(global) =
+                            Box::pin(self.global_index_on(sent, attribute, index)).await
                     {
                         *index = global;
                     }
@@ -218,20 +222,24 @@ impl Router {
 
     /// A global index of a command's table that has a key attribute. `DynamoDB` names such an index before a local one
     /// when it refuses a value. The tables do the opposite, and their answers are part of the log's history.
-    async fn global_index_on(&self, sent: &Sent, attribute: &str) -> Option<IndexName> {
-        let operation = operation_of(sent).await.ok()?;
-        let table = if let Operation::WriteBatch(batch) = &operation {
-            batch.tables.keys().next().filter(|_| batch.tables.len() == 1)?
-        } else {
-            Target::of_write(&operation)?.table
-        };
-        let schema = self.schema_at_home(table).await.ok()?;
-        let mut indexes = schema.description.definition.index_layouts(&schema.options);
-        let (index, _) = indexes.find(|(_, layout)| {
-            layout.kind() == SourceKind::Global
-                && layout.attributes().any(|it| it.name == attribute)
-        })?;
-        Some(index.clone())
+    async fn global_index_on(
+        &self,
+        sent: &Sent,
+        attribute: &str,
+        named: &IndexName,
+    ) -> Option<IndexName> {
+        for table in tables_written_by(&operation_of(sent).await.ok()?) {
+            let Ok(schema) = self.schema_at_home(table).await else { continue };
+            let indexes = schema.description.definition.index_layouts(&schema.options);
+            let indexes: Vec<_> = indexes
+                .filter(|(_, layout)| layout.attributes().any(|it| it.name == attribute))
+                .collect();
+            if indexes.iter().any(|(index, _)| *index == named) {
+                let global = indexes.iter().find(|(_, it)| it.kind() == SourceKind::Global);
+                return global.map(|(index, _)| (*index).clone());
+            }
+        }
+        None
     }
 
     fn learn_from(&self, group: GroupId, answer: Answer) -> Result<Option<Answer>, ApiError> {
@@ -257,6 +265,19 @@ async fn encode(
     Ok(Sent { guard, entry, has_session: encoder.has_session() })
 }
 
+/// The tables whose items a command writes.
+fn tables_written_by(operation: &Operation) -> BTreeSet<&TableName> {
+    if let Operation::WriteBatch(batch) = operation {
+        batch.tables.keys().collect()
+    } else if let Operation::Transact { write, .. }
+    | Operation::TwoPhase(two_phase::Operation::Prepare { write, .. }) = operation
+    {
+        write.parts.iter().map(TransactPart::table).collect()
+    } else {
+        Target::of_write(operation).map(|it| it.table).into_iter().collect()
+    }
+}
+
 fn item_of(operation: &Operation) -> Target<'_> {
     Target::of_write(operation).expect("the caller passes a put, an update or a delete")
 }
@@ -267,7 +288,7 @@ async fn operation_of(sent: &Sent) -> Result<Operation, ApiError> {
     workers::run(entry.len(), move || encoding::operation(&entry)).await
 }
 
-fn missing_table(answer: &Answer) -> Option<&ringleader_item::TableName> {
+fn missing_table(answer: &Answer) -> Option<&TableName> {
     if let Answer::Rejected(Rejection::Refused(Refusal::TableNotFound(table))) = answer {
         Some(table)
     } else {

@@ -7,7 +7,7 @@ use crate::partiql::lexer::Token;
 use crate::partiql::syntax::{Expression, malformed};
 use crate::value::{NO_NUMBER, ValueReader};
 use ringleader_item::limits::{NESTING_MAX, OPERATORS_MAX};
-use ringleader_item::{AttributeValue, Comparator, Number, PathElement, UpdateError};
+use ringleader_item::{AttributeValue, Comparator, Number, Path, PathElement, UpdateError};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Expressions inside each other, at most: enough for an item of the deepest nesting in a condition.
@@ -39,6 +39,10 @@ const TYPES: [(&str, &str); 11] = [
 ];
 
 type Parsed = Result<Expression, ApiError>;
+
+fn changes_a_set(function: &str) -> bool {
+    ["set_add", "set_delete"].iter().any(|it| function.eq_ignore_ascii_case(it))
+}
 
 impl Parser<'_> {
     fn count_operator(&mut self) -> Result<(), ApiError> {
@@ -176,13 +180,55 @@ impl Parser<'_> {
                     "Unrecognized function: {name} at {span}"
                 )));
             }
-            self.next += 2;
-            self.count_operator()?;
-            let operands = self.separated(Self::expression)?;
-            self.require_sign(")")?;
-            return Ok(Expression::Call(name, operands));
+            if changes_a_set(&name) {
+                return Err(self.misused(
+                    &name,
+                    self.next,
+                    "must be the whole value of a SET clause",
+                ));
+            }
+            return Ok(Expression::Call(name, self.operands()?));
         }
         self.path().map(Expression::Path)
+    }
+
+    /// The operands of the call that begins at the next token.
+    fn operands(&mut self) -> Result<Vec<Expression>, ApiError> {
+        self.next += 2;
+        self.count_operator()?;
+        let operands = self.separated(Self::expression)?;
+        self.require_sign(")").map(|()| operands)
+    }
+
+    /// The value that a `SET` clause gives to `path`. Only here may `set_add` and `set_delete` stand.
+    pub(super) fn assigned_value(&mut self, path: &Path) -> Parsed {
+        use AttributeValue::{Bs, Ns, Ss};
+        let start = self.next;
+        let opened = self.tokens[start..].iter().take_while(|it| matches!(it.1, Token::Sign("(")));
+        let (depth, at) = (opened.clone().count(), start + opened.count());
+        let name = match self.tokens[at..] {
+            [(_, Token::Word(name)), (_, Token::Sign("(")), ..] if changes_a_set(name) => name,
+            _ => return self.sum(),
+        };
+        self.next = at;
+        let (name, operands) = (name.to_ascii_lowercase(), self.operands()?);
+        (0..depth).try_for_each(|_| self.require_sign(")"))?;
+        let fault = match &operands[..] {
+            _ if matches!(self.peek(), Some(Token::Sign("+" | "-"))) => {
+                "must be the whole value of a SET clause"
+            }
+            [Expression::Path(same), Expression::Value(Ss(_) | Ns(_) | Bs(_))] if same == path => {
+                return Ok(Expression::Call(name, operands));
+            }
+            [Expression::Path(same), _] if same == path => "needs a set as its second argument",
+            [_, _] => "needs the path that is set as its first argument",
+            _ => "needs two arguments",
+        };
+        Err(self.misused(&name, at, fault))
+    }
+
+    fn misused(&self, function: &str, at: usize, fault: &str) -> ApiError {
+        ApiError::validation(format!("The function {function} {fault} at {}", self.span(at)))
     }
 
     /// An expression that must be a value.
