@@ -16,6 +16,7 @@ pub(crate) mod seeds;
 mod threads;
 pub(crate) mod tls;
 pub(crate) mod toml_format;
+pub(crate) mod web;
 
 use crate::auth::credentials::Credentials;
 use crate::auth::signature::Verifier;

@@ -20,6 +20,12 @@ from typing import Any
 
 WAIT_SECONDS = 60.0
 
+# Where pip puts programs. It is read once, because `sysconfig` is not safe for threads.
+SCRIPTS = [
+    sysconfig.get_path("scripts", scheme)
+    for scheme in (sysconfig.get_default_scheme(), sysconfig.get_preferred_scheme("user"))
+]
+
 
 class RingleaderError(RuntimeError):
     """The cluster did not do what it was asked to do."""
@@ -27,9 +33,8 @@ class RingleaderError(RuntimeError):
 
 def program() -> str:
     """The path of the server: `$RINGLEADER`, or the program of this wheel, or the one in the PATH."""
-    schemes = [sysconfig.get_default_scheme(), sysconfig.get_preferred_scheme("user")]
-    folders = [sysconfig.get_path("scripts", it) for it in schemes] + os.get_exec_path()
-    found = os.environ.get("RINGLEADER") or shutil.which("ringleader", path=os.pathsep.join(folders))
+    folders = os.pathsep.join(SCRIPTS + os.get_exec_path())
+    found = os.environ.get("RINGLEADER") or shutil.which("ringleader", path=folders)
     if not found:
         raise RingleaderError("the program `ringleader` is not installed, and $RINGLEADER is not set")
     return found
@@ -43,7 +48,7 @@ def _until(what: str, is_true: Callable[[], bool]) -> None:
         time.sleep(0.01)
 
 
-def _start(arguments: Sequence[str]) -> tuple[subprocess.Popen[bytes], str]:
+def _start(arguments: Sequence[str], log: Path | None = None) -> tuple[subprocess.Popen[bytes], str]:
     """Starts the server, and returns it with its first line. It stops when this process ends."""
     # Settings that are meant for a real node must not reach this one.
     environment = {
@@ -51,7 +56,8 @@ def _start(arguments: Sequence[str]) -> tuple[subprocess.Popen[bytes], str]:
         for name, value in os.environ.items()
         if not name.startswith("RINGLEADER_") or name == "RINGLEADER_LOG"
     }
-    with tempfile.TemporaryFile() as errors:
+    with log.open("a+b") if log else tempfile.TemporaryFile() as errors:
+        start = errors.tell()
         process = subprocess.Popen(
             [program(), *arguments, "--stop-with-stdin"],
             stdin=subprocess.PIPE,
@@ -65,7 +71,7 @@ def _start(arguments: Sequence[str]) -> tuple[subprocess.Popen[bytes], str]:
         if output.poll(WAIT_SECONDS * 1000) and (line := process.stdout.readline()):
             return process, line.decode()
         _stop(process)
-        errors.seek(0)
+        errors.seek(start)
         raise RingleaderError(errors.read().decode(errors="replace").strip() or "the server did not start")
 
 
@@ -123,8 +129,8 @@ class Node:
 
     def _is_listening(self) -> bool:
         host, _, port = self.endpoint.removeprefix("http://").rpartition(":")
-        with socket.socket() as probe:
-            return probe.connect_ex((host, int(port))) == 0
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+            return probe.connect_ex((host.strip("[]"), int(port))) == 0
 
 
 class Cluster:
@@ -187,7 +193,7 @@ class Cluster:
         node = self.nodes[number]
         if node.process is not None:
             raise RingleaderError(f"node {number} runs")
-        process, _ = _start(["serve", "--stand-in", f"--config={node.config}"])
+        process, _ = _start(["serve", "--stand-in", f"--config={node.config}"], node.log)
         self._processes.append(process)
         node.process = process.pid
         voters = [it for it in self.nodes if it.region == node.region][:3]

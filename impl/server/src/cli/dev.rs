@@ -165,8 +165,15 @@ impl Arguments {
     }
 }
 
-fn in_data(data: &Path, action: &str, error: impl std::fmt::Display) -> Failure {
-    Failure::Configuration(format!("{}: {action}: {error}", data.display()))
+fn in_data(data: &Path, action: &str, error: impl std::fmt::Display + 'static) -> Failure {
+    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+    let message = format!("{}: {action}: {error}", data.display());
+    let cause = (&error as &dyn std::any::Any).downcast_ref().map(std::io::Error::kind);
+    if matches!(cause, Some(StorageFull | QuotaExceeded)) {
+        Failure::Storage(message)
+    } else {
+        Failure::Configuration(message)
+    }
 }
 
 /// The file with a shared secret, which is made at the first start that needs it.

@@ -232,8 +232,7 @@ impl Refusal {
                 (status, "invalid-request", message)
             }
             Self::ForeignOrigin => {
-                let message =
-                    "Web pages of this origin may not use this node: add it to allowed_origins";
+                let message = "Web pages of this origin may not use this node: add it to allowed_origins, or to -cors of `ringleader local`";
                 (StatusCode::FORBIDDEN, "access-denied", message.to_owned())
             }
         };

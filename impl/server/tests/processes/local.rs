@@ -26,7 +26,11 @@ fn command(directory: &Path, arguments: &str) -> Command {
 
 impl Local {
     fn start(directory: &Path, arguments: &str) -> Self {
-        let mut process = command(directory, arguments).spawn().unwrap();
+        Self::of(&mut command(directory, arguments))
+    }
+
+    fn of(command: &mut Command) -> Self {
+        let mut process = command.spawn().unwrap();
         let line = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
         Self { process, address: line.split_once("http://").unwrap().1.to_owned() }
     }
@@ -157,4 +161,50 @@ fn a_flag_that_cannot_be_honoured_is_named() {
         let said = String::from_utf8(ended.stderr).unwrap();
         assert!(ended.status.code() == Some(2) && said.contains(named), "{arguments}: {said}");
     }
+}
+
+#[test]
+fn a_restart_after_a_kill_serves_no_older_data() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || Local::start(directory.path(), "local -sharedDb");
+    let mut local = start();
+    local.call(ANN, "CreateTable", TABLE);
+    for round in 0..3 {
+        let item = format!(r#"{{"id":{{"S":"round {round}"}}}}"#);
+        local.call(ANN, "PutItem", &format!(r#"{{"TableName":"songs","Item":{item}}}"#));
+        let own = local.process.id();
+        let children = std::fs::read_to_string(format!("/proc/{own}/task/{own}/children")).unwrap();
+        assert!(
+            Command::new("kill")
+                .arg("-9")
+                .args(children.split_whitespace())
+                .status()
+                .unwrap()
+                .success()
+        );
+        local.stop();
+        local = start();
+        let found = local.call(ANN, "GetItem", &format!(r#"{{"TableName":"songs","Key":{item}}}"#));
+        assert!(found.contains(&format!("round {round}")), "{found}");
+    }
+    let endpoints = local.call(ANN, "DescribeEndpoints", "{}");
+    assert!(endpoints.contains("access-control-allow-origin: https://shop.example"), "{endpoints}");
+    local.stop();
+}
+
+#[test]
+fn idle_connections_make_room_for_a_new_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let line =
+        "ulimit -n 600; exec \"$0\" local -inMemory -port 0 -host 127.0.0.1 --stop-with-stdin";
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", line, env!("CARGO_BIN_EXE_ringleader")])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
+    let local = Local::of(shell.current_dir(&directory));
+    let idle: Vec<_> = (0..300).map(|_| TcpStream::connect(&local.address).unwrap()).collect();
+    assert!(!local.has_table(ANN));
+    drop(idle);
+    local.stop();
 }

@@ -37,6 +37,8 @@ const ATTEMPTS: usize = 4;
 pub(in crate::cli) struct Cluster {
     pub(super) data: PathBuf,
     pub(super) nodes: Vec<Node>,
+    /// The position of the first node that served at the start.
+    pub(super) first: usize,
     /// Each task ends with its node's position in `nodes`. Dropping a task kills the node.
     running: JoinSet<(usize, io::Result<ExitStatus>)>,
     /// Closing a node's standard input tells it to stop, and so does our own end, however it comes.
@@ -112,6 +114,9 @@ impl Cluster {
                 self.stdins.extend(child.stdin.take());
                 self.running.spawn(async move { (at, child.wait().await) });
             }
+        }
+        if clusters.iter().any(|it| it.2) {
+            self.first = await_replay(&self.nodes).await;
         }
         for (site, _, is_known) in clusters {
             if nodes > NODES || site.region.is_some() {
@@ -193,6 +198,28 @@ async fn start(
     let last = fs::read_to_string(&log_file).unwrap_or_default();
     let last = last.lines().last().unwrap_or("it said nothing");
     Err(failed(&format!("does not start: {last} (more in {})", log_file.display())))
+}
+
+/// Waits a while until each node has applied its log or has ended, so that no read after a crash finds older data than
+/// one before it. Returns the position of the first node that runs: one that a recovery has given up ends at once.
+async fn await_replay(nodes: &[Node]) -> usize {
+    let mut first = None;
+    let all_replay = async {
+        for (at, node) in nodes.iter().enumerate() {
+            while let Ok(status) = endpoint::plain_status(&node.endpoint.to_string()).await {
+                // A node that has joined holds no home group, and names no role.
+                if status["role"].is_null()
+                    || (status["leader"].is_u64() && status["applied"] == status["last"])
+                {
+                    first.get_or_insert(at);
+                    break;
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        }
+    };
+    let _ = timeout(STOP_TIMEOUT, all_replay).await;
+    first.unwrap_or_default()
 }
 
 /// Waits a while until the control plane knows every node, so that the first partitions may use all.

@@ -4,7 +4,7 @@ use super::in_data;
 use crate::exit::Failure;
 use crate::system::files;
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 use tempfile::TempDir;
 
@@ -27,6 +27,12 @@ pub(in crate::cli) struct Memory {
 
 impl Memory {
     pub(in crate::cli) fn new() -> Result<Self, Failure> {
+        let parent = Self::sweep();
+        Self::within(&parent).map_err(|error| in_data(&parent, "make a directory", error))
+    }
+
+    /// Removes the directories of killed processes, and returns where a new one goes.
+    pub(in crate::cli) fn sweep() -> PathBuf {
         remove_abandoned(MEMORY.as_ref());
         let has_room =
             files().volume(MEMORY.as_ref()).space().is_ok_and(|it| it.free_bytes >= FREE_BYTES_MIN);
@@ -34,7 +40,7 @@ impl Memory {
         if !has_room {
             remove_abandoned(&parent);
         }
-        Self::within(&parent).map_err(|error| in_data(&parent, "make a directory", error))
+        parent
     }
 
     fn within(parent: &Path) -> io::Result<Self> {

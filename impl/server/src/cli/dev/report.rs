@@ -15,7 +15,7 @@ impl Report {
             return greet(cluster);
         }
         let nodes: Vec<_> = cluster.nodes.iter().map(described).collect();
-        let (endpoint, data) = (&nodes[0]["endpoint"], cluster.data.to_string_lossy());
+        let (endpoint, data) = (&nodes[cluster.first]["endpoint"], cluster.data.to_string_lossy());
         say(format_args!(
             "{}",
             json!({ "event": "ready", "endpoint": endpoint, "data": data, "nodes": nodes })
@@ -69,7 +69,7 @@ fn greet(cluster: &Cluster) {
     for Node { name, endpoint, process, .. } in &cluster.nodes {
         say(format_args!("{name}  http://{endpoint}  (process {process})"));
     }
-    let mut firsts: Vec<_> = cluster.nodes.iter().collect();
+    let mut firsts: Vec<_> = cluster.nodes[cluster.first..].iter().collect();
     firsts.dedup_by_key(|it| &it.config.region);
     let (endpoint, region) = (format!("http://{}", firsts[0].endpoint), &firsts[0].config.region);
     say(format_args!("data in {}", cluster.data.display()));

@@ -57,6 +57,9 @@ impl Databases {
         origins: Vec<String>,
     ) -> Result<Self, Failure> {
         let directory = directory.map(claim).transpose()?;
+        if directory.is_none() {
+            Memory::sweep();
+        }
         Ok(Self {
             directory,
             memories: RefCell::default(),
@@ -64,6 +67,11 @@ impl Databases {
             origins,
             running: Mutex::default(),
         })
+    }
+
+    /// Whether a web page with this `Origin` header may use the databases.
+    pub(super) fn allows(&self, origin: &str) -> bool {
+        crate::config::web::allows_origin(&self.origins, origin)
     }
 
     /// Returns the database of an access key and a region, and starts it if it does not run.

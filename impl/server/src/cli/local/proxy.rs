@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Either, Full};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use hyper::header::{ACCESS_CONTROL_ALLOW_ORIGIN, AUTHORIZATION, CONTENT_TYPE, ORIGIN, VARY};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
@@ -21,8 +21,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::spawn_local;
+use tokio::time::timeout;
 
 /// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_mins(5);
@@ -40,19 +41,28 @@ struct Client {
     upstream: RefCell<Option<Upstream>>,
 }
 
-/// Serves so many connections at one time. Further ones wait.
+/// Serves so many connections at one time. A further one has the oldest closed, once that is idle.
 pub(super) async fn serve(
     listener: TcpListener,
     connections: usize,
     databases: &Rc<Databases>,
 ) -> Result<(), Failure> {
-    let slots = Arc::new(Semaphore::new(connections));
+    let (slots, crowded) = (Arc::new(Semaphore::new(connections)), Rc::new(Notify::new()));
     loop {
-        let slot = Arc::clone(&slots).acquire_owned().await.expect("it is never closed");
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        let slot = loop {
+            if slots.available_permits() == 0 {
+                crowded.notify_one();
+            }
+            // The oldest connection may be busy, so the next one is asked after a while.
+            if let Ok(slot) = timeout(ACCEPT_PAUSE, Arc::clone(&slots).acquire_owned()).await {
+                break slot.expect("it is never closed");
+            }
+        };
+        let crowded = Rc::clone(&crowded);
         let client =
             Rc::new(Client { databases: Rc::clone(databases), upstream: RefCell::default() });
         let answer = service_fn(move |request| Rc::clone(&client).answer(request));
@@ -60,7 +70,16 @@ pub(super) async fn serve(
             let _ = stream.set_nodelay(true);
             let mut http = http1::Builder::new();
             http.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).half_close(true);
-            let _ = http.serve_connection(TokioIo::new(stream), answer).await;
+            let mut connection =
+                std::pin::pin!(http.serve_connection(TokioIo::new(stream), answer));
+            tokio::select! {
+                biased;
+                _ = connection.as_mut() => {}
+                () = crowded.notified() => {
+                    connection.as_mut().graceful_shutdown();
+                    let _ = connection.await;
+                }
+            }
             drop(slot);
         });
     }
@@ -72,9 +91,16 @@ impl Client {
         request: Request<Incoming>,
     ) -> Result<Response<impl Body<Data = Bytes, Error = Box<dyn Error + Send + Sync>>>, Infallible>
     {
+        let origin = request.headers().get(ORIGIN);
+        let origin =
+            origin.filter(|it| it.to_str().is_ok_and(|it| self.databases.allows(it))).cloned();
         let own = |status: u16, body: Vec<u8>| {
-            let response =
+            let mut response =
                 Response::builder().status(status).header(CONTENT_TYPE, header::CONTENT_TYPE);
+            if let Some(origin) = &origin {
+                response =
+                    response.header(ACCESS_CONTROL_ALLOW_ORIGIN, origin).header(VARY, "Origin");
+            }
             response
                 .body(Either::Right(Full::from(body)))
                 .expect("the status and the header are valid")

@@ -6,6 +6,7 @@
 
 use crate::config::Config;
 use crate::config::tls::host_of;
+use crate::config::web::is_loopback;
 use std::net::IpAddr;
 
 pub(crate) struct Origins {
@@ -22,9 +23,7 @@ impl Origins {
 
     /// Whether a page with this `Origin` header may use the node without a signature.
     pub(super) fn allows(&self, origin: &str) -> bool {
-        let is_listed = self.listed.iter().any(|it| it == "*" || it.eq_ignore_ascii_case(origin));
-        let authority = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
-        is_listed || authority.is_some_and(|it| is_loopback(host_of(it)))
+        crate::config::web::allows_origin(&self.listed, origin)
     }
 
     /// Whether no stranger can have pointed the name in this `Host` header at the node. A page that does so
@@ -36,12 +35,6 @@ impl Origins {
             || is_loopback(host)
             || host.eq_ignore_ascii_case(&self.own_host)
     }
-}
-
-fn is_loopback(host: &str) -> bool {
-    let last_label = host.rsplit('.').next().unwrap_or_default();
-    last_label.eq_ignore_ascii_case("localhost")
-        || host.parse::<IpAddr>().is_ok_and(|it| it.to_canonical().is_loopback())
 }
 
 #[cfg(test)]
