@@ -70,7 +70,9 @@ impl Store {
                     if let Some(empty) = empty {
                         layers.gaps.borrow_mut().insert(space, empty, true);
                     }
-                    let (mut queues, span) = (self.0.queues.borrow_mut(), piece.clone());
+                    // The fetch goes on past the next gap. Each put into a gap splits it, so a fetch that ended
+                    // there might bring a single key.
+                    let mut queues = self.0.queues.borrow_mut();
                     let range = WantedRange { space, span, direction, bytes: wanted };
                     self.count_effort(0, queues.misses.want_range(range));
                     return Err(queues.pending());

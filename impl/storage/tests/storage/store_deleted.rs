@@ -5,7 +5,7 @@ use std::ops::Bound::{Included, Unbounded};
 use ringleader_storage::engine::{Engine, Snapshot};
 use ringleader_storage::store::{Job, JobKind, Store, StoreError, View};
 
-use crate::stores::{Backend, Place, delete, fill, put};
+use crate::stores::{Backend, Place, contents, delete, fill, put};
 
 const KEYS: u32 = 2_000;
 
@@ -131,4 +131,30 @@ fn absent_long_keys_do_not_outgrow_the_cache() {
     }
     attempts(&store, || keys.iter().try_for_each(|key| view.get(key).map(drop)));
     assert!(store.stats().cache_bytes < 4 << 20, "{:?}", store.stats());
+}
+
+#[test]
+fn a_deleted_range_that_is_filled_again_takes_no_fetch_for_each_key() {
+    for place in [Backend::BTree, Backend::Lsm].map(Place::new) {
+        fill(&mut place.open(1 << 24).unwrap().view(0), KEYS, b"old");
+        let store = place.open(1 << 24).unwrap();
+        let mut view = store.view(0);
+        let deletes: Vec<_> = (0..KEYS).map(delete).collect();
+        view.apply(view.applied() + 1, &deletes).unwrap();
+        // This scan records the gap that the puts then split.
+        assert!(contents(&view).unwrap().is_empty());
+        fill(&mut view, KEYS, &[1; 200]);
+        let (mut attempts, mut found) = (0, 0);
+        while found < KEYS {
+            (attempts, found) = (attempts + 1, 0);
+            let _ = view.scan((Unbounded, Unbounded), &mut |_, _| {
+                found += 1;
+                true
+            });
+            while let Some(job) = store.take_job() {
+                store.complete(job.run()).unwrap();
+            }
+            assert!(attempts <= 10, "{found} keys after {attempts} attempts");
+        }
+    }
 }

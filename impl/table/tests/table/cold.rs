@@ -541,3 +541,19 @@ fn the_attempts_of_an_operation_do_not_follow_the_number_of_its_keys() {
 fn the_memory_of_an_operation_does_not_follow_the_size_of_the_items_that_it_replaces() {
     run_everything(&LARGE);
 }
+
+/// A table's records lie in nine ranges, and one step may empty all of them.
+#[test]
+fn emptying_a_deleted_table_fetches_its_ranges_together() {
+    let shape = Shape { items: 3, padding_bytes: 10, indexes: 1 };
+    let mut cold = shape.created();
+    shape.fill(&mut cold, 0);
+    cold.run(Operation::DeleteTable(table()));
+    let mut most = 0;
+    while let Found::Maintenance(Some(step)) = cold.read(&Read::Maintenance { now_unix_ms: NOW_MS })
+    {
+        cold.run(step);
+        most = most.max(cold.attempts);
+    }
+    assert!((1..=4).contains(&most), "a step took {most} attempts");
+}

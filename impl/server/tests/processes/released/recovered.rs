@@ -73,6 +73,12 @@ fn they_do_so_at_feature_level_7() {
     opens_and_goes_on("v7");
 }
 
+/// The pair `v7` was written before the last additions to that level.
+#[test]
+fn they_do_so_with_all_of_feature_level_7() {
+    opens_and_goes_on("v7-final");
+}
+
 fn opens_and_goes_on(release: &str) {
     let [east, west] = &["east", "west"].map(|it| Region::unpack(&format!("{release}-{it}")));
     let [to_east, to_west] = [east, west].map(|it| it.cluster.endpoint(0));

@@ -25,6 +25,8 @@ pub(super) struct Cold {
     pub(super) groups: Groups,
     /// The kinds of the commands and reads so far.
     pub(super) kinds: BTreeSet<String>,
+    /// The attempts of the last one.
+    pub(super) attempts: u64,
 }
 
 /// The name of a variant, without formatting its content.
@@ -68,7 +70,7 @@ fn kind_of_read(read: &Read) -> String {
 
 impl Cold {
     pub(super) fn new() -> Self {
-        Self { groups: Groups::new(), kinds: BTreeSet::new() }
+        Self { groups: Groups::new(), kinds: BTreeSet::new(), attempts: 0 }
     }
 
     /// Repeats a call after each job of the store, as a node does.
@@ -107,6 +109,7 @@ impl Cold {
             "{cost}"
         );
         self.kinds.insert(kind);
+        self.attempts = attempts;
         result
     }
 
