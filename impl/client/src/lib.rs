@@ -1,5 +1,19 @@
 //! Clients of Ringleader that report the exact outcome of every attempt.
 //!
+//! ```no_run
+//! use ringleader_client::item::{Item, PackedItem, Put, TableName};
+//! use ringleader_client::Cluster;
+//! use std::time::Duration;
+//!
+//! # async fn put() -> Result<(), Box<dyn std::error::Error>> {
+//! let cluster = Cluster::new(vec!["127.0.0.1:8000".parse()?], Duration::from_secs(5));
+//! let item = PackedItem::pack(&Item::from([("id", "a".into())]));
+//! let outcome = cluster.put(Put::new(TableName::new("orders")?, item)).await;
+//! println!("{outcome:?}"); // Ok, ConditionFailed, Refused or Unknown
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! An SDK retries and reports the last error, but a history needs to know whether *each* attempt took
 //! effect. [`Client`] therefore sends each request once, over one keep-alive connection, and returns
 //! one of four outcomes ([`Outcome`]): done, condition failed, certainly without effect, or unknown.

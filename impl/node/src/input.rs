@@ -2,7 +2,7 @@
 
 use crate::outcome::{ChangeOutcome, Outcome};
 use ringleader_core::group::Change;
-use ringleader_core::host::{GroupId, NodeId, PeerList};
+use ringleader_core::host::{GroupId, NodeId, PeerId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::recovery::Force;
 use ringleader_replica::host::AssignRefusal;
@@ -42,6 +42,10 @@ pub(crate) enum Input {
     Transfer { group: GroupId, to: ReplicaId, reply: oneshot::Sender<ChangeOutcome> },
     /// Any other replica is to lead a group. `done` is dropped when this one leads no more, or must go on.
     HandOver { group: GroupId, done: oneshot::Sender<()> },
+    /// These are a group's lasting learners.
+    Learners { group: GroupId, learners: Vec<PeerId> },
+    /// A group's replica is to take a checkpoint.
+    Checkpoint(GroupId),
     /// A recovery forces a configuration on a group.
     Force { group: GroupId, force: Force },
     /// A recovery starts a group again, with a peer list of this version.

@@ -1,7 +1,45 @@
-//! A node: the threads, sockets and timers around one [`ringleader_replica::host::Host`], which holds the
-//! node's replicas of any number of replication groups.
+//! A durable replicated state machine over TCP, with Raft, snapshots and retries that apply once.
 //!
-//! **To replicate a state machine of your own, start with [`embed`].**
+//! ```
+//! use ringleader_node::embed::{BoxError, Config, Member, StateMachine};
+//!
+//! #[derive(Default)]
+//! struct Text(Vec<u8>);
+//!
+//! impl StateMachine for Text {
+//!     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+//!         self.0.extend(command);
+//!         Vec::new()
+//!     }
+//!     fn query(&self, _query: &[u8]) -> Vec<u8> {
+//!         self.0.clone()
+//!     }
+//!     fn snapshot(&self) -> Vec<u8> {
+//!         self.0.clone()
+//!     }
+//!     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+//!         self.0 = snapshot.to_vec();
+//!         Ok(())
+//!     }
+//! }
+//!
+//! // A cluster of one. A real one lists three founders, and starts each in a process of its own.
+//! # let directory = tempfile::tempdir()?;
+//! let config = Config::new("text", ["127.0.0.1:26999"], 0, directory.path());
+//! config.init()?; // once in a member's life
+//! let member = Member::start(config, Text::default())?;
+//! member.apply("hello").wait()?; // or `.await`, on any runtime
+//! assert_eq!(member.query("").wait()?, b"hello");
+//! # Ok::<(), BoxError>(())
+//! ```
+//!
+//! **Most programs need only [`embed`].** The Cargo features `tls` and `btree` are on by default; without them the crate
+//! builds neither rustls nor a storage engine.
+//!
+//! # Many groups on one node
+//!
+//! A [`Node`] is the threads, sockets and timers around one [`ringleader_replica::host::Host`], which holds the
+//! node's replicas of any number of replication groups.
 //!
 //! ```text
 //!  Node, Handle, Pipe ──┐                       ┌─▶ log thread ──▶ write-ahead log
@@ -20,27 +58,27 @@
 //! request to the leader over its link. As long as nothing was sent, or the leader's node said that
 //! it does not lead, the request may be sent again or refused for good; after that its outcome is
 //! what the leader's node answers, or *unknown*.
-//!
-//! Each module imports only from those above it:
-//!
-//! | Module | Contents |
-//! |---|---|
-//! | [`limits`], `clock`, `error`, `outcome`, `input`, `tasks` | bounds and shared types |
-//! | `system` | clocks, random numbers, sockets, files and threads, which a simulator replaces |
-//! | `local` | the host, as the driver shares it with readers |
-//! | `peer` | addresses, the handshake, links and detours, the listener and discovery |
-//! | `founding` | how one of several empty nodes comes to found a cluster |
-//! | `wal` | the log thread, trimming and [`Journal`]s |
-//! | `services` | calls and one-way messages between nodes |
-//! | `space` | free disk space, and the nodes that lack it |
-//! | `client` | [`Handle`], [`Reader`] and [`Pipe`] |
-//! | `driver` | the loop, request forwarding, the disk threads and the grades of the disk |
-//! | `node` | [`Node`] |
-//! | [`repair`] | a copy of a group's state for a damaged node |
-//! | [`machine`] | any other machine on the same links, log thread and clock |
-//! | `start` | starting a node or a client |
-//! | [`embed`] | a node on its own thread, for an application's state machine |
-//! | `compat` | superseded ways to start a node |
+
+// Each module imports only from those above it:
+//
+// | Module | Contents |
+// |---|---|
+// | `limits`, `clock`, `error`, `outcome`, `input`, `tasks` | bounds and shared types |
+// | `system` | clocks, random numbers, sockets, files and threads, which a simulator replaces |
+// | `local` | the host, as the driver shares it with readers |
+// | `peer` | addresses, the handshake, links and detours, the listener and discovery |
+// | `founding` | how one of several empty nodes comes to found a cluster |
+// | `wal` | the log thread, trimming and `Journal`s |
+// | `services` | calls and one-way messages between nodes |
+// | `space` | free disk space, and the nodes that lack it |
+// | `client` | `Handle`, `Reader` and `Pipe` |
+// | `driver` | the loop, request forwarding, the disk threads and the grades of the disk |
+// | `node` | `Node` |
+// | `repair` | a copy of a group's state for a damaged node |
+// | `machine` | any other machine on the same links, log thread and clock |
+// | `start` | starting a node or a client |
+// | `embed` | a node on its own thread, for an application's state machine |
+// | `compat` | superseded ways to start a node |
 
 #![forbid(unsafe_code)]
 
@@ -53,6 +91,7 @@ mod error;
 #[doc(hidden)]
 pub mod founding;
 mod input;
+#[doc(hidden)]
 pub mod limits;
 mod local;
 pub mod machine;
@@ -60,6 +99,7 @@ mod node;
 mod outcome;
 mod peer;
 mod recovery;
+#[doc(hidden)]
 pub mod repair;
 mod services;
 mod space;
@@ -70,6 +110,7 @@ mod tasks;
 mod wal;
 
 pub use client::{Handle, Hosted, Pipe, Reader};
+#[doc(hidden)]
 pub use clock::Skew;
 #[doc(hidden)]
 pub use compat::{Started, start, start_in_cluster};
@@ -81,7 +122,10 @@ pub use error::NodeError;
 pub use node::{Node, ReplicaReport};
 pub use outcome::{CallError, ChangeOutcome, Outcome, RefusedBecause};
 pub use peer::{Cluster, PeerTls};
+#[doc(hidden)]
 pub use space::DiskReport;
 pub use start::{NodeOptions, Options, Running};
+#[doc(hidden)]
 pub use tasks::LocalBoxFuture;
+#[doc(hidden)]
 pub use wal::{Journal, JournalError};

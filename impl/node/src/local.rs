@@ -10,7 +10,7 @@ use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState, Status};
 use ringleader_wire::Command;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tokio::sync::Notify;
@@ -34,6 +34,8 @@ pub(crate) struct Local<S: ReplicatedState> {
     woken: Notify,
     /// A job of the store has completed.
     progress: Notify,
+    /// The driver has ended a turn, and whether anybody waits for that.
+    turn: (Notify, Cell<bool>),
     pub(crate) space: Space,
     pub(crate) open_commit: OpenCommit,
     /// What the driver has found at its last tick.
@@ -64,6 +66,7 @@ impl<S: ReplicatedState> Local<S> {
             observers,
             woken,
             progress,
+            turn: Default::default(),
             space,
             open_commit: OpenCommit::default(),
             impairments: RefCell::default(),
@@ -180,6 +183,18 @@ impl<S: ReplicatedState> Local<S> {
     pub(crate) fn store_progress(&self) -> Notified<'_> {
         self.wake_driver();
         self.progress.notified()
+    }
+
+    /// Waits until the driver has ended its next turn, in which it may have applied entries.
+    pub(crate) fn next_turn(&self) -> Notified<'_> {
+        self.turn.1.set(true);
+        self.turn.0.notified()
+    }
+
+    pub(crate) fn end_turn(&self) {
+        if self.turn.1.take() {
+            self.turn.0.notify_waiters();
+        }
     }
 
     pub(crate) fn report_progress(&self) {

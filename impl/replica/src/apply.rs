@@ -84,6 +84,7 @@ impl<S: ReplicatedState> Replica<S> {
             }
             let upto = self.applied;
             let peers = self.group.voters().iter().chain(self.group.learner());
+            let peers = peers.chain(self.group.lasting_learners().iter());
             let matched = peers.filter_map(|peer| Some(self.group.progress(peer)?.matched));
             self.stored.held_by_all(matched.min().unwrap_or(upto));
             self.feed(now, Input::Told(Told::Applied(upto)))?;

@@ -1,6 +1,21 @@
 //! The effect interpreter: it runs the core's Raft machine over a log and a state machine, without doing
 //! any I/O itself. Events go in and actions come out. The driver owns disk, network and clock.
 //!
+//! A driver of your own for the bare core is tested with [`conformance`], and `ringleader-node` is a finished one. A state
+//! with storage of its own implements [`ReplicatedState`], and says that it must wait for its disk like this:
+//!
+//! ```
+//! use ringleader_replica::StateError;
+//! use std::collections::BTreeMap;
+//!
+//! fn cached(cache: &BTreeMap<u64, String>, key: u64) -> Result<&String, StateError> {
+//!     // The replica repeats the call once the storage has made progress.
+//!     cache.get(&key).ok_or_else(StateError::pending)
+//! }
+//!
+//! assert!(cached(&BTreeMap::new(), 7).is_err_and(|error| error.is_pending()));
+//! ```
+//!
 //! ```text
 //!  driver                        Replica                            core
 //!  Event ───────────────▶ one input; consecutive
@@ -22,13 +37,13 @@
 //! | `relocation` | copies an idle log to the end of the shared one |
 //! | `snapshots` | checkpoints, snapshot transfers and stalled receivers |
 //! | `write_pause` | lets a membership change begin under steady writes |
-//! | `layout`, `base`, [`stored`] | where entries are in the log, which records may be deleted, reading entries back |
-//! | [`recovery`], [`repair`] | starting from a disk; restoring a damaged replica |
-//! | [`flight`] | the flight recorder |
-//! | [`timers`], [`group_commit`] | helpers that all drivers share |
-//! | [`embed`] | a state machine of four methods, with snapshots and client sessions |
+//! | `layout`, `base`, `stored` | where entries are in the log, which records may be deleted, reading entries back |
+//! | `recovery`, `repair` | starting from a disk; restoring a damaged replica |
+//! | `flight` | the flight recorder |
+//! | `timers`, `group_commit` | helpers that all drivers share |
+//! | [`embed`] | an application's state machine, with snapshots and client sessions |
 //! | [`conformance`] | a test suite for your own driver |
-//! | [`interpreter`] | the interpreter for any other machine |
+//! | `interpreter` | the interpreter for any other machine |
 
 #![forbid(unsafe_code)]
 
@@ -38,21 +53,29 @@ mod barrier;
 mod base;
 pub mod conformance;
 pub mod embed;
+#[doc(hidden)]
 pub mod flight;
+#[doc(hidden)]
 pub mod group_commit;
 pub mod host;
+#[doc(hidden)]
 pub mod interpreter;
 mod layout;
+#[doc(hidden)]
 pub mod limits;
 mod log_batch;
 mod outbox;
+#[doc(hidden)]
 pub mod recovery;
 mod relocation;
+#[doc(hidden)]
 pub mod repair;
 mod replica;
 mod snapshots;
 pub mod state;
+#[doc(hidden)]
 pub mod stored;
+#[doc(hidden)]
 pub mod timers;
 mod write_pause;
 

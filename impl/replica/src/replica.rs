@@ -125,6 +125,8 @@ pub struct Replica<S: ReplicatedState> {
     actions: Vec<Action>,
     /// Host responses that the machine has yet to get.
     pub(crate) told: VecDeque<Told>,
+    /// Whether the driver has named lasting learners, of which this replica may be one.
+    has_learners: bool,
     halted: Option<&'static str>,
     flight: Flight,
 }
@@ -199,6 +201,7 @@ impl<S: ReplicatedState> Replica<S> {
             log_batch: LogBatch::default(),
             actions: Vec::new(),
             told: VecDeque::new(),
+            has_learners: false,
             halted: None,
         };
         replica.tell_members();
@@ -233,6 +236,13 @@ impl<S: ReplicatedState> Replica<S> {
             self.flush_writes(now)?;
         }
         match event {
+            Event::Timer(timer @ Timer::Election)
+                if self.has_learners && !self.group.may_be_voter() =>
+            {
+                // A learner does not campaign (`LEARNER-1`). The next append arms the timer again.
+                self.actions.push(Action::Disarm { timer });
+                Ok(())
+            }
             Event::Timer(timer) => {
                 if timer == Timer::Heartbeat && self.halted.is_none() {
                     self.pause.on_heartbeat(&self.group);
@@ -264,6 +274,36 @@ impl<S: ReplicatedState> Replica<S> {
             Event::Durable { io, positions } => self.on_durable(now, io, &positions),
         }?;
         self.resume_writes(now)
+    }
+
+    /// Names the lasting learners: see [`Group::set_lasting_learners`].
+    pub(crate) fn set_learners(
+        &mut self,
+        now: Tick,
+        learners: ReplicaSet,
+    ) -> Result<(), StateError> {
+        self.has_learners = true;
+        self.flush_writes(now)?;
+        if self.halted.is_none() && self.group.set_lasting_learners(learners, &mut self.effects) {
+            // The call is no input that a recording could replay, so the recording starts over.
+            self.flight = Flight::new(self.group.clone(), self.tuning.replay);
+            self.carry_out_all()?;
+        }
+        self.tell(now)
+    }
+
+    /// The last entry that this replica has durably trimmed from its log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn durable_start(&self) -> LogIndex {
+        self.layout.start
+    }
+
+    /// The last entry that a restart would not apply again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checkpointed(&self) -> LogIndex {
+        self.snapshots.checkpointed()
     }
 
     /// The state machine, if it shows every write that was answered before `now`, a clock reading

@@ -197,6 +197,11 @@ impl<N> Snapshots<N> {
         self.told
     }
 
+    /// Makes a checkpoint due.
+    pub(crate) fn request(&mut self, checkpoint_bytes: usize) {
+        self.unbegun_bytes = self.unbegun_bytes.max(checkpoint_bytes);
+    }
+
     /// A checkpoint is begun.
     pub(crate) fn begin(&mut self) {
         (self.unbegun_bytes, self.has_begun) = (0, true);
@@ -283,7 +288,9 @@ impl<S: ReplicatedState> Replica<S> {
         let voters = if trims { group.members().storage_voters() } else { ReplicaSet::default() };
         let behind = voters.without(group.id()).iter().filter(|it| group.checkpoint_of(*it) < told);
         let behind: ReplicaSet = behind.collect();
-        let peers: ReplicaSet = receivers.chain(group.learner()).chain(behind.iter()).collect();
+        let reserves = |it: &ReplicaId| group.log_reserved_for(*it).is_some_and(|it| it < told);
+        let learners = group.lasting_learners().iter().filter(reserves).chain(group.learner());
+        let peers: ReplicaSet = receivers.chain(learners).chain(behind.iter()).collect();
         self.snapshots.last_progress.retain(|&peer, _| peers.contains(peer));
         for peer in peers.iter() {
             let Some(progress) = self.group.progress(peer) else { continue };

@@ -148,6 +148,12 @@ pub trait ReplicatedState:
     /// When the storage below has failed.
     fn snapshot(&self) -> Result<Self::Snapshot, StateError>;
 
+    /// Whether there is room for a further part of a snapshot. Otherwise the host drops the part, and the leader
+    /// sends it again.
+    fn has_room_for_part(&self) -> bool {
+        true
+    }
+
     /// Stages a part of another replica's snapshot after the earlier ones; part 0 starts over. The
     /// state in use does not change.
     ///

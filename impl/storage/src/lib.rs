@@ -1,5 +1,20 @@
 //! A node's durable storage: a write-ahead log and an ordered key-value engine, over a [`disk::Disk`].
 //!
+//! ```
+//! use ringleader_storage::disk::{Disk, SimulatedDisk};
+//! use ringleader_storage::wal::{Options, Wal};
+//! use std::sync::Arc;
+//!
+//! let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new()); // or a `DirectoryDisk`
+//! let mut log = Wal::create(&disk, Options::new(1))?;
+//! log.append(0, b"a record");
+//! log.commit()?;
+//! drop(log);
+//! let (_, found) = Wal::open(&disk, Options::new(1))?;
+//! assert_eq!(found.records().count(), 1);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
 //! This crate stores bytes and makes them survive crashes. The crates above it decide what a record or a
 //! value means.
 //!
@@ -11,6 +26,12 @@
 //!
 //! `docs/format.md` in this crate describes every file byte by byte.
 
+#![cfg_attr(
+    not(all(feature = "btree", feature = "lsm")),
+    allow(dead_code, unused_imports, reason = "the store keeps what only an engine uses")
+)]
+
+#[cfg(feature = "btree")]
 mod compat;
 pub mod disk;
 #[doc(hidden)]

@@ -1,6 +1,11 @@
 //! The models of Ringleader's protocols. The checker explores every execution of the state machines of
 //! [`ringleader_core`] within stated bounds. Every model is a stateright `Model`.
 //!
+//! ```
+//! let models = ringleader_checker::models::all();
+//! assert!(models.iter().any(|model| model.name() == "member-table"));
+//! ```
+//!
 //! To check a protocol of your own, depend on [`ringleader_engine`] or [`ringleader_world`] instead. They contain no
 //! model, and this crate re-exports them under its released paths.
 //!

@@ -20,6 +20,7 @@ mod forgetting;
 mod founding;
 mod global;
 mod history;
+mod member_table;
 mod partition;
 mod production;
 mod rebuild;
@@ -56,6 +57,7 @@ pub fn all() -> Vec<Spec> {
         backup::specs,
         global::specs,
         partition::specs,
+        member_table::specs,
         sleep::specs,
         transaction::specs,
         admission::specs,

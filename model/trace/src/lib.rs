@@ -1,6 +1,15 @@
 //! Traces: what happened to a few nodes, step by step, in words that both a person and a program
 //! can read back.
 //!
+//! ```
+//! use ringleader_trace::{Trace, diagram};
+//!
+//! let trace = Trace::from_json(r#"{"version": 1, "model": "echo", "nodes": 2, "property": "silence",
+//!     "steps": [{"node": 1, "from": 0, "what": "ping"}]}"#)?;
+//! assert!(diagram::text(&trace).contains("ping"));
+//! # Ok::<(), ringleader_trace::TraceError>(())
+//! ```
+//!
 //! A trace is a JSON document. A checker writes one when it finds a counterexample; replaying it
 //! means looking up, at each step, the action with that name among those that are possible.
 //! [`diagram`] draws it as a sequence diagram in text, [`html`] as a page.

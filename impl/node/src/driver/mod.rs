@@ -377,6 +377,12 @@ impl<S: ReplicatedState> Driver<S> {
             Input::Change { group, change, reply } => self.begin_change(group, change, reply)?,
             Input::Transfer { group, to, reply } => self.begin_transfer(group, to, reply)?,
             Input::HandOver { group, done } => self.begin_hand_over(group, done)?,
+            Input::Learners { group, learners } => {
+                self.step(|host, now| host.set_learners(now, group, &learners))?;
+            }
+            Input::Checkpoint(group) => {
+                self.step(|host, now| host.request_checkpoint(now, group))?
+            }
             Input::Force { group, force } => {
                 self.step(|host, now| host.force(now, group, force))?;
             }
@@ -547,6 +553,7 @@ impl<S: ReplicatedState> Driver<S> {
         if !self.reported.is_empty() {
             self.local.wake_driver();
         }
+        self.local.end_turn();
         Ok(())
     }
 

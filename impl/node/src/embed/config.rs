@@ -1,11 +1,12 @@
 //! The settings of an embedded member, with their defaults and checks.
 
+use super::directory;
 use super::error::Error;
-use super::{directory, tls};
 use crate::limits::ADDRESS_LENGTH_MAX;
-use crate::peer::{Cluster, PeerTls};
+use crate::peer::{Cluster, FIRST_CLIENT, PeerTls};
 use crate::start::{NodeOptions, Options};
 use ring::digest::{Context, SHA256};
+use ringleader_core::host::NodeId;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Tuning;
@@ -30,9 +31,11 @@ const SNAPSHOT_INTERVALS: RangeInclusive<usize> = 1 << 10..=1 << 30;
 pub struct Config {
     name: String,
     founders: Vec<String>,
-    pub(super) id: u8,
+    pub(super) id: u64,
+    /// Whether it was made by [`Config::joining`].
+    joins: bool,
     directory: PathBuf,
-    addresses: BTreeMap<u8, String>,
+    addresses: BTreeMap<u64, String>,
     listen: Option<String>,
     secret: Option<Vec<u8>>,
     tls: Option<Result<PeerTls, String>>,
@@ -46,7 +49,7 @@ impl Config {
     ///
     /// `founders` are the `HOST:PORT` addresses of the first members, whose ids count from 0. The name and
     /// the founders identify the cluster: every member gives the same ones for ever, whoever joins or
-    /// leaves. A member that joins later also needs its own [`Config::address`].
+    /// leaves. For a member that joins later, use [`Config::joining`].
     pub fn new(
         name: impl Into<String>,
         founders: impl IntoIterator<Item = impl Into<String>>,
@@ -56,7 +59,8 @@ impl Config {
         Self {
             name: name.into(),
             founders: founders.into_iter().map(Into::into).collect(),
-            id,
+            id: id.into(),
+            joins: false,
             directory: directory.into(),
             addresses: BTreeMap::new(),
             listen: None,
@@ -68,10 +72,24 @@ impl Config {
         }
     }
 
-    /// Says where a member is, this one included. It overrides the address of a founder, and the one that
-    /// the member was added with.
+    /// A member that is no founder, and that the others reach at `address`. Its id is any number below 2^63 that the
+    /// cluster has never used. It waits until a member calls [`add_voter`](super::Member::add_voter) or
+    /// [`add_learner`](super::Member::add_learner) for it.
+    pub fn joining(
+        name: impl Into<String>,
+        founders: impl IntoIterator<Item = impl Into<String>>,
+        id: u64,
+        address: impl Into<String>,
+        directory: impl Into<PathBuf>,
+    ) -> Self {
+        let addresses = [(id, address.into())].into();
+        Self { id, addresses, joins: true, ..Self::new(name, founders, 0, directory) }
+    }
+
+    /// Says where a member with an id below 64 is, this one included. It overrides the address of a founder, and the
+    /// one that the member was added with. A member with a higher id tells the others its address by itself.
     pub fn address(mut self, id: u8, address: impl Into<String>) -> Self {
-        self.addresses.insert(id, address.into());
+        self.addresses.insert(id.into(), address.into());
         self
     }
 
@@ -88,13 +106,14 @@ impl Config {
 
     /// Encrypts all connections, and accepts only members with a certificate from `authority`. The arguments
     /// are PEM text. The certificate must name the host of this member's address.
+    #[cfg(feature = "tls")]
     pub fn tls(
         self,
         authority: impl AsRef<[u8]>,
         certificate: impl AsRef<[u8]>,
         key: impl AsRef<[u8]>,
     ) -> Self {
-        let tls = tls::from_pem(authority.as_ref(), certificate.as_ref(), key.as_ref());
+        let tls = super::tls::from_pem(authority.as_ref(), certificate.as_ref(), key.as_ref());
         Self { tls: Some(tls.map_err(|error| format!("TLS: {error}"))), ..self }
     }
 
@@ -131,14 +150,25 @@ impl Config {
         if !(1..=ReplicaSet::IDS.into()).contains(&self.founders.len()) {
             return Err(format!("a cluster has 1 to {} founders", ReplicaSet::IDS));
         }
-        for (id, address) in &addresses {
-            check_member(id.0, address)?;
+        for (&id, address) in &addresses {
+            check_member(id, address)?;
             if !seen.insert(address) {
                 return Err(format!("two members have the address {address}"));
             }
+            if id != self.id && NodeId(id).configured().is_none() {
+                return Err(format!(
+                    "member {id} tells its address by itself, because its id is not below 64"
+                ));
+            }
         }
-        if !addresses.contains_key(&ReplicaId(self.id)) {
+        if !addresses.contains_key(&self.id) {
             return Err(format!("member {} is no founder, so it needs an address", self.id));
+        }
+        if self.joins && self.id < self.founders.len() as u64 {
+            return Err(format!(
+                "{} is the id of a founder, so no member can join with it",
+                self.id
+            ));
         }
         if self.secret.as_ref().is_some_and(|secret| secret.len() < SECRET_BYTES_MIN) {
             return Err(format!("the secret has fewer than {SECRET_BYTES_MIN} bytes"));
@@ -152,13 +182,21 @@ impl Config {
         self.tls.clone().transpose().map(drop)
     }
 
-    fn all_addresses(&self) -> BTreeMap<ReplicaId, String> {
-        let founders = (0..=u8::MAX).zip(self.founders.iter().cloned());
-        founders.chain(self.addresses.clone()).map(|(id, it)| (ReplicaId(id), it)).collect()
+    /// The addresses of the founders and those that were given. A joining member may have the address of a founder
+    /// that it replaces.
+    fn all_addresses(&self) -> BTreeMap<u64, String> {
+        let is_replaced = |it: &String| self.joins && self.addresses.get(&self.id) == Some(it);
+        let founders = (0..).zip(self.founders.iter().cloned()).filter(|(_, it)| !is_replaced(it));
+        founders.chain(self.addresses.clone()).collect()
+    }
+
+    /// The slots of the founders.
+    pub(super) fn founders(&self) -> ReplicaSet {
+        (0..ReplicaSet::IDS).take(self.founders.len()).map(ReplicaId).collect()
     }
 
     /// A hash of the name and the founders. Members that disagree on these never talk to each other.
-    fn cluster_id(&self) -> [u8; 16] {
+    pub(super) fn cluster_id(&self) -> [u8; 16] {
         let mut hash = Context::new(&SHA256);
         for text in std::iter::once(&self.name).chain(&self.founders) {
             hash.update(&(text.len() as u64).to_le_bytes());
@@ -177,7 +215,7 @@ impl Config {
     /// Opens the peer port. The settings must have passed [`Config::check`].
     pub(super) fn bind(&self) -> Result<tokio::net::TcpListener, Error> {
         let address = self.listen.clone();
-        let address = address.unwrap_or_else(|| self.all_addresses()[&ReplicaId(self.id)].clone());
+        let address = address.unwrap_or_else(|| self.all_addresses()[&self.id].clone());
         let failed = |error| Error::Failed(format!("cannot listen at {address}: {error}"));
         let resolved: Vec<_> =
             std::net::ToSocketAddrs::to_socket_addrs(&address).map_err(failed)?.collect();
@@ -193,12 +231,18 @@ impl Config {
 
     /// The node's options. The settings must have passed [`Config::check`].
     pub(super) fn node_options(&self, incarnation: u64) -> NodeOptions {
-        let founders = (0..ReplicaSet::IDS).take(self.founders.len()).map(ReplicaId).collect();
+        let (id, mut addresses) = (NodeId(self.id), self.all_addresses());
+        let joined = id.configured().is_none().then(|| addresses.remove(&self.id)).flatten();
+        let configured = |(id, address)| Some((NodeId(id).configured()?, address));
         let micros = u64::try_from(self.election_timeout.as_micros()).expect("at most a minute");
         let (interval, default) = (self.snapshot_interval, Tuning::default());
         let options = Options {
-            group: group_config(ReplicaId(self.id), founders, Tick(micros)),
-            peers: self.all_addresses(),
+            group: group_config(
+                id.configured().unwrap_or(ReplicaId(0)),
+                self.founders(),
+                Tick(micros),
+            ),
+            peers: addresses.into_iter().filter_map(configured).collect(),
             tls: self.tls.clone().and_then(Result::ok),
             tuning: Tuning {
                 checkpoint_bytes: interval,
@@ -209,25 +253,25 @@ impl Config {
             skew: None,
             evidence: Some(self.directory.clone()),
         };
-        let id = ClusterId::from_bytes(self.cluster_id());
-        let identity = Identity::new(Some(id), FeatureLevel::THIRD);
-        NodeOptions::new(options, Cluster::fixed(identity, self.secret.as_deref()))
+        let identity =
+            Identity::new(Some(ClusterId::from_bytes(self.cluster_id())), FeatureLevel::THIRD);
+        let options = NodeOptions::new(options, Cluster::fixed(identity, self.secret.as_deref()));
+        NodeOptions { joined: joined.map(|address| (id, address)), ..options }
     }
 }
 
-pub(super) fn check_id(id: u8) -> Result<ReplicaId, String> {
-    let ids = ReplicaSet::IDS;
-    if id < ids { Ok(ReplicaId(id)) } else { Err(format!("member id {id} is not below {ids}")) }
-}
-
-pub(super) fn check_member(id: u8, address: &str) -> Result<ReplicaId, String> {
+pub(super) fn check_member(id: u64, address: &str) -> Result<(), String> {
     let is_valid = |(host, port): (&str, &str)| {
         !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
     };
     if address.len() > ADDRESS_LENGTH_MAX || !address.rsplit_once(':').is_some_and(is_valid) {
         return Err(format!("the address `{address:.300}` is not of the form HOST:PORT"));
     }
-    check_id(id)
+    if NodeId(id) < FIRST_CLIENT {
+        Ok(())
+    } else {
+        Err(format!("member id {id} is not below 2^63"))
+    }
 }
 
 /// It leaves out the secret.

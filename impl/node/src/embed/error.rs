@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 /// Why a call failed, or a member did not start or has ended.
 ///
-/// A command that fails has had no effect and will have none, except with [`Error::Unknown`] and
-/// [`Error::AnswerTooLong`].
+/// A command that fails has had no effect and will have none, except with [`Error::Unknown`],
+/// [`Error::AnswerTooLong`] and [`Error::AnswerLost`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -23,6 +23,10 @@ pub enum Error {
     /// The command was applied, or the query has run, but its answer of this length is dropped.
     #[error("the request was carried out, but its answer of {0} bytes exceeds {BYTES_MAX}")]
     AnswerTooLong(u64),
+    /// The command was applied. Its answer did not arrive, and the retry reached a member that has restored its
+    /// [`DiskStateMachine`](super::DiskStateMachine) since, or has had to drop the answer.
+    #[error("the command was applied, but its answer is lost")]
+    AnswerLost,
     /// This member has stopped. [`Member::stopped`](super::Member::stopped) says why.
     #[error("this member has stopped")]
     Stopped,
@@ -41,8 +45,8 @@ pub enum Error {
     /// The directory is in use, belongs to another member or cluster, or cannot be read.
     #[error("data directory {}: {}", .0.display(), .1)]
     Directory(PathBuf, String),
-    /// The member could not start or go on: its port is taken, its disk has failed, or its state machine
-    /// has panicked.
+    /// The member could not start or go on: its port is taken, its disk has failed, its state machine
+    /// has failed, or a recovery has given it up.
     #[error("the member failed: {0}")]
     Failed(String),
 }

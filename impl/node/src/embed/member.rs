@@ -1,36 +1,20 @@
-//! [`Member`]: the handle of an embedded member, and the thread that runs its node.
+//! [`Member`]: the handle of an embedded member.
 
 use super::config::Config;
 use super::error::Error;
 use super::pending::Pending;
-use super::service::{Service, Status};
-use crate::node::Node;
-use ring::rand::{SystemRandom, generate};
-use ringleader_replica::embed::{BYTES_MAX, Embedded, Limits, StateMachine};
+use super::report::{Peer, Report, Status, short_id};
+use super::thread::{Channels, Job, Reply, in_memory, on_disk};
+use ringleader_replica::embed::{BYTES_MAX, DiskStateMachine, StateMachine};
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
-use tokio::task::{LocalSet, spawn_local};
 
 /// The open calls of a member. A call counts once more for each [`CALL_BYTES`] that it carries, so together
 /// they hold at most 256 MiB.
 const CALLS_MAX: usize = 4096;
 const CALL_BYTES: usize = 64 << 10;
-
-type Reply<T> = oneshot::Sender<Result<T, Error>>;
-
-/// A call on its way to the node's thread.
-enum Job {
-    Apply(Vec<u8>, Reply<Vec<u8>>),
-    Query(Vec<u8>, Reply<Vec<u8>>),
-    QueryStale(Vec<u8>, Reply<Vec<u8>>),
-    Add(u8, String, Reply<()>),
-    Remove(u8, Reply<()>),
-    Members(Reply<BTreeMap<u8, String>>),
-    Status(Reply<Status>),
-}
 
 /// A running member of a cluster. Every call works on every member, which forwards it to the leader.
 ///
@@ -45,6 +29,7 @@ struct Shared {
     jobs: mpsc::UnboundedSender<(Job, OwnedSemaphorePermit)>,
     permits: Arc<Semaphore>,
     stop: Arc<Notify>,
+    reports: watch::Receiver<Report>,
     /// How the member has ended. It is set once the port and the directory are free.
     ended: watch::Receiver<Option<Result<(), Error>>>,
     thread: Option<JoinHandle<()>>,
@@ -63,21 +48,34 @@ impl Member {
         config: Config,
         machine: impl StateMachine + Send + 'static,
     ) -> Result<Self, Error> {
+        Self::spawn(config, |config, channels| in_memory(config, machine, channels))
+    }
+
+    /// [`Member::start`] for a state on disk. The member applies only the commands above
+    /// [`DiskStateMachine::applied`], which must be 0 at its first start.
+    ///
+    /// # Errors
+    /// Those of [`Member::start`]. [`Error::Failed`] also says that `machine` has lost commands that it had synced, or
+    /// holds commands that this member has never had.
+    pub fn start_on_disk(config: Config, machine: impl DiskStateMachine) -> Result<Self, Error> {
+        Self::spawn(config, |config, channels| on_disk(config, Box::new(machine), channels))
+    }
+
+    fn spawn(
+        config: Config,
+        run: impl FnOnce(&Config, Channels) -> Result<(), Error> + Send + 'static,
+    ) -> Result<Self, Error> {
         config.check().map_err(Error::Config)?;
         let ((jobs, queued), (end, ended)) = (mpsc::unbounded_channel(), watch::channel(None));
         let (stop, (started, has_started)) = (Arc::new(Notify::new()), std::sync::mpsc::channel());
-        let stopping = Arc::clone(&stop);
-        let thread =
-            thread::Builder::new().name(format!("member-{}", config.id)).spawn(move || {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-                let result = runtime.map_err(Error::failed).and_then(|runtime| {
-                    let member = run(&config, machine, started, queued, &stopping);
-                    LocalSet::new().block_on(&runtime, member)
-                });
-                end.send_replace(Some(result));
-            });
+        let (publisher, reports) = watch::channel(Report::default());
+        let channels =
+            Channels { started, jobs: queued, stop: Arc::clone(&stop), reports: publisher };
+        let thread = thread::Builder::new().name(format!("member-{}", config.id));
+        let thread = thread.spawn(move || drop(end.send_replace(Some(run(&config, channels)))));
         let (permits, thread) = (Semaphore::new(CALLS_MAX).into(), thread.map_err(Error::failed)?);
-        let member = Self(Arc::new(Shared { jobs, permits, stop, ended, thread: Some(thread) }));
+        let member =
+            Self(Arc::new(Shared { jobs, permits, stop, reports, ended, thread: Some(thread) }));
         match has_started.recv() {
             Ok(()) => Ok(member),
             Err(_) => member.stopped().wait().and(Err(Error::Stopped)),
@@ -98,35 +96,126 @@ impl Member {
         self.submit(query.len(), Error::Stopped, |reply| Job::Query(query, reply))
     }
 
-    /// Reads this member's own copy, which needs no leader and may be arbitrarily old. A member that does
-    /// not vote asks another.
+    /// A linearizable read that runs on this member's own copy. The leader only confirms how far that copy must have
+    /// caught up, so costly queries can be spread over followers and learners.
+    pub fn query_local(&self, query: impl Into<Vec<u8>>) -> Pending<Vec<u8>> {
+        let query = query.into();
+        self.submit(query.len(), Error::Stopped, |reply| Job::QueryLocal(query, reply))
+    }
+
+    /// Reads this member's own copy, which needs no leader and may be arbitrarily old. A member that is still joining,
+    /// or was removed, asks another.
     pub fn query_stale(&self, query: impl Into<Vec<u8>>) -> Pending<Vec<u8>> {
         let query = query.into();
         self.submit(query.len(), Error::Stopped, |reply| Job::QueryStale(query, reply))
+    }
+
+    /// What this member knows, without asking another. A change of role, term or leader shows at once, and the other
+    /// fields are up to 50 ms old.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        self.0.reports.borrow().clone()
+    }
+
+    /// Waits for a [`Report`] that meets a condition, which may be the present one. It has no timeout, and fails with
+    /// [`Error::Stopped`] if the member stops first.
+    ///
+    /// A report that is soon replaced may be missed. So to notice the end of a leadership, wait until
+    /// [`Report::leads`] fails for its term.
+    pub fn wait_for(
+        &self,
+        mut condition: impl FnMut(&Report) -> bool + Send + 'static,
+    ) -> Pending<Report> {
+        let mut reports = self.0.reports.clone();
+        Pending::new(async move {
+            loop {
+                // A copy, so that a slow condition does not hold up the member.
+                let report = reports.borrow_and_update().clone();
+                if condition(&report) {
+                    return Ok(report);
+                }
+                reports.changed().await.map_err(|_| Error::Stopped)?;
+            }
+        })
     }
 
     /// Adds the member that was started with this unused id and this address. It catches up first, and
     /// votes when the call returns.
     ///
     /// After [`Error::Unknown`] it may still be catching up, which delays other changes. Repeat the call to
-    /// go on waiting, or cancel it with [`Member::remove_member`].
-    pub fn add_member(&self, id: u8, address: impl Into<String>) -> Pending<()> {
-        let address = address.into();
-        self.submit(address.len(), Error::Unknown, |reply| Job::Add(id, address, reply))
+    /// go on waiting, or cancel it with [`Member::remove`]. If the state is large, add a learner and promote it.
+    pub fn add_voter(&self, id: u64, address: impl Into<String>) -> Pending<()> {
+        self.admit_member(id, Some(address.into()), true)
     }
 
-    /// Removes a member, running or not. Its id cannot be used again. After [`Error::Unknown`], repeat the
+    /// Adds a member that receives every command and takes every call, but neither votes nor leads. The call returns
+    /// before the learner has caught up; the leader's [`Peer::lag`] shows how far it is.
+    pub fn add_learner(&self, id: u64, address: impl Into<String>) -> Pending<()> {
+        self.admit_member(id, Some(address.into()), false)
+    }
+
+    /// Makes a learner a voter, once it has caught up. After [`Error::Unknown`], repeat the call.
+    pub fn promote(&self, id: u64) -> Pending<()> {
+        self.admit_member(id, None, true)
+    }
+
+    fn admit_member(&self, id: u64, address: Option<String>, votes: bool) -> Pending<()> {
+        let bytes = address.as_ref().map_or(0, String::len);
+        self.submit(bytes, Error::Unknown, |reply| Job::Admit { id, address, votes, reply })
+    }
+
+    /// Removes a voter or a learner, running or not. Its id cannot be used again. After [`Error::Unknown`], repeat the
     /// call.
-    pub fn remove_member(&self, id: u8) -> Pending<()> {
+    pub fn remove(&self, id: u64) -> Pending<()> {
         self.submit(0, Error::Unknown, |reply| Job::Remove(id, reply))
     }
 
-    /// The ids and addresses of the voting members, by a linearizable read.
-    pub fn members(&self) -> Pending<BTreeMap<u8, String>> {
-        self.submit(0, Error::Stopped, Job::Members)
+    /// All members by id, by a linearizable read.
+    pub fn membership(&self) -> Pending<BTreeMap<u64, Peer>> {
+        self.submit(0, Error::Stopped, Job::Membership)
     }
 
-    /// What this member knows, without asking another.
+    /// Has this voter lead, and returns once it does. Commands wait meanwhile, and none is lost.
+    pub fn transfer_leadership(&self, id: u64) -> Pending<()> {
+        self.submit(0, Error::Unknown, |reply| Job::Transfer(id, reply))
+    }
+
+    /// Takes a snapshot of this member's state now, and returns the index of its last command once it is durable. The
+    /// log is trimmed as far as every voter has a snapshot.
+    pub fn take_snapshot(&self) -> Pending<u64> {
+        self.submit(0, Error::Stopped, Job::Snapshot)
+    }
+
+    /// After a majority is lost for good, makes this member the only one. **Commands that only the others hold are
+    /// lost, even if they were answered.** So call it on the survivor with the greatest [`Report::last_entry`], and
+    /// only once no other member runs. Then add new members.
+    ///
+    /// It is refused while the cluster has a leader. A former member that starts again stops as soon as it reaches the
+    /// recovered cluster, and keeps its data. After [`Error::Unknown`], repeat the call.
+    pub fn recover_alone(&self) -> Pending<()> {
+        self.submit(0, Error::Unknown, Job::Recover)
+    }
+
+    /// [`Member::add_voter`] for an id below 256.
+    pub fn add_member(&self, id: u8, address: impl Into<String>) -> Pending<()> {
+        self.add_voter(id.into(), address)
+    }
+
+    /// [`Member::remove`] for an id below 256.
+    pub fn remove_member(&self, id: u8) -> Pending<()> {
+        self.remove(id.into())
+    }
+
+    /// The ids and addresses of the voters in [`Member::membership`]. It is refused if an id is above 255.
+    pub fn members(&self) -> Pending<BTreeMap<u8, String>> {
+        let membership = self.membership();
+        Pending::new(async move {
+            let voters = membership.await?.into_iter().filter(|(_, peer)| peer.votes);
+            voters.map(|(id, peer)| Ok((short_id(id)?, peer.address))).collect()
+        })
+    }
+
+    /// A part of [`Member::report`]. It is refused if an id is above 255.
     pub fn status(&self) -> Pending<Status> {
         self.submit(0, Error::Stopped, Job::Status)
     }
@@ -184,58 +273,5 @@ impl Drop for Shared {
             // The panic hook has reported a panic.
             let _ = thread.join();
         }
-    }
-}
-
-/// Starts the node, reports that to `started`, and serves calls until the node has ended.
-async fn run<M: StateMachine + 'static>(
-    config: &Config,
-    machine: M,
-    started: std::sync::mpsc::Sender<()>,
-    mut jobs: mpsc::UnboundedReceiver<(Job, OwnedSemaphorePermit)>,
-    stop: &Notify,
-) -> Result<(), Error> {
-    let random = generate(&SystemRandom::new()).map_err(|_| Error::failed("no random numbers"))?;
-    let incarnation = u64::from_le_bytes(random.expose());
-    let (wal, recovered, store) = config.data_directory().open()?;
-    let states = Embedded::states(machine, store, Limits::default());
-    let options = config.node_options(incarnation);
-    let (node, mut running) =
-        Node::start(options, wal, &recovered, states, config.bind()?).map_err(Error::failed)?;
-    drop(recovered);
-    let service = Rc::new(Service::new(node.clone(), incarnation, config.timeout));
-    // `Member::start` waits for it.
-    let _ = started.send(());
-    let serve = async {
-        while let Some((job, permit)) = jobs.recv().await {
-            spawn_local(carry_out(Rc::clone(&service), job, permit));
-        }
-    };
-    let result = tokio::select! {
-        ended = &mut running => return ended.map_err(Error::failed),
-        error = service.supervise() => Err(error),
-        () = stop.notified() => Ok(()),
-        () = serve => Ok(()),
-    };
-    jobs.close();
-    node.hand_over().await;
-    node.stop().await;
-    running.await.map_err(Error::failed).and(result)
-}
-
-/// The caller may have dropped its [`Pending`], so no reply is checked.
-async fn carry_out<M: StateMachine + 'static>(
-    service: Rc<Service<M>>,
-    job: Job,
-    _permit: OwnedSemaphorePermit,
-) {
-    match job {
-        Job::Apply(command, reply) => drop(reply.send(service.apply(&command).await)),
-        Job::Query(query, reply) => drop(reply.send(service.query(&query).await)),
-        Job::QueryStale(query, reply) => drop(reply.send(service.query_stale(&query).await)),
-        Job::Add(id, address, reply) => drop(reply.send(service.add(id, &address).await)),
-        Job::Remove(id, reply) => drop(reply.send(service.remove(id).await)),
-        Job::Members(reply) => drop(reply.send(service.members().await)),
-        Job::Status(reply) => drop(reply.send(service.status())),
     }
 }

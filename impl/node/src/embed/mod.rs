@@ -20,24 +20,26 @@
 //! }
 //! ```
 //!
-//! | Module | Contents |
-//! |---|---|
-//! | `error`, `pending` | how a call ends, and how to wait for that |
-//! | `config`, `tls`, `directory` | settings, certificates, and the data directory |
-//! | `service` | the calls and their retries, on the node's thread |
-//! | `member` | the handle, and the thread behind it |
+//! For a state that does not fit in memory, implement [`DiskStateMachine`] and call [`Member::start_on_disk`], as
+//! `examples/redb_store.rs` does.
 
+// `changes` and `upkeep` extend `service`, which runs on the thread of `thread`. `member` is the handle of that thread.
+mod changes;
 mod config;
 mod directory;
 mod error;
 mod member;
 mod pending;
+mod report;
 mod service;
+mod thread;
+#[cfg(feature = "tls")]
 mod tls;
+mod upkeep;
 
 pub use config::Config;
 pub use error::Error;
 pub use member::Member;
 pub use pending::Pending;
-pub use ringleader_replica::embed::{BYTES_MAX, BoxError, StateMachine};
-pub use service::Status;
+pub use report::{Peer, Report, Role, Status};
+pub use ringleader_replica::embed::{BYTES_MAX, BoxError, DiskStateMachine, Records, StateMachine};

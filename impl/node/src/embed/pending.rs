@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
 /// The result of a call that has begun. Block with [`Pending::wait`], or `.await` it on any runtime.
 /// Dropping it does not cancel the call.
@@ -29,6 +30,21 @@ impl<T> Pending<T> {
             match self.0.as_mut().poll(&mut Context::from_waker(&waker)) {
                 Poll::Ready(result) => return result,
                 Poll::Pending => thread::park(),
+            }
+        }
+    }
+
+    /// Blocks like [`Pending::wait`], but returns `None` after `timeout`. The call then goes on, and may be waited for
+    /// again.
+    ///
+    /// # Panics
+    /// If the result was returned before.
+    pub fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
+        let (waker, began) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now());
+        loop {
+            match self.0.as_mut().poll(&mut Context::from_waker(&waker)) {
+                Poll::Ready(result) => return Some(result),
+                Poll::Pending => thread::park_timeout(timeout.checked_sub(began.elapsed())?),
             }
         }
     }

@@ -1,93 +1,71 @@
-//! Carries out the calls of a [`Member`](super::Member) on the node's thread, and retries them.
-//!
-//! A membership change has two steps. A log entry first reserves or retires the id, so that no id is used
-//! twice and every member learns the new address. Then the leader is called to change Raft's configuration.
-//! Both steps can be repeated.
+//! Carries out the commands, queries and snapshots of a [`Member`](super::Member) on the node's thread, and retries
+//! them. The modules `changes` and `upkeep` add to [`Service`].
 
-use super::config::{check_id, check_member};
+use super::config::Config;
 use super::error::Error;
+use super::report::Report;
+use crate::input::Input;
 use crate::node::Node;
-use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
-use bytes::Bytes;
-use ringleader_core::group::{Change, ChangeRefusal};
-use ringleader_core::ids::ReplicaId;
-use ringleader_replica::embed::{
-    Call, Caller, Embedded, GROUP, Members, Request, Response, StateMachine,
-};
-use ringleader_replica::{Refusal, Role};
+use crate::outcome::{Outcome, RefusedBecause};
+use ringleader_core::ids::LogIndex;
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_replica::Replica;
+use ringleader_replica::embed::{Call, Caller, EmbeddedState, GROUP, Members, Request, Response};
 use ringleader_wire::Command;
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
-
-/// Calls to the leader: [`ADD`] or [`REMOVE`], and an id. The answer is [`CHANGED`] or empty.
-const CHANGE_SERVICE: u8 = 0;
-const ADD: u8 = 0;
-const REMOVE: u8 = 1;
-const CHANGED: &[u8] = &[1];
-
-/// One-way messages with the sender's [`Members`]. A member that was down while the leader joined must learn
-/// the leader's address before it accepts the entries that hold it.
-const ADDRESS_SERVICE: u8 = 1;
-const ADDRESS_INTERVAL: Duration = Duration::from_secs(1);
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The wait before a call is tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// What one member knows at the moment. Another member may know better.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Status {
-    /// This member.
-    pub id: u8,
-    /// The leader, if this member knows one.
-    pub leader: Option<u8>,
-    /// Raft's term.
-    pub term: u64,
-    /// The index of the last entry that this member has applied.
-    pub applied: u64,
-    /// The index of the last entry that this member has trimmed from its log.
-    pub trimmed: u64,
-    /// The other members to which a connection is open.
-    pub connected: Vec<u8>,
-    /// Why the last attempt to connect to some member failed, however long ago.
-    pub connection_error: Option<String>,
-}
-
-pub(super) struct Service<M: StateMachine> {
-    node: Node<Embedded<M>>,
+pub(super) struct Service<S: EmbeddedState> {
+    pub(super) node: Node<S>,
     caller: RefCell<Caller>,
-    timeout: Duration,
+    pub(super) timeout: Duration,
+    pub(super) cluster: [u8; 16],
+    pub(super) founders: ReplicaSet,
+    pub(super) reports: watch::Sender<Report>,
+    /// Has the upkeep run at once.
+    pub(super) changed: Notify,
+    /// The newest member table that another member has sent.
+    pub(super) offered: RefCell<Members>,
+    /// The member that has said that a recovery has given this one up.
+    pub(super) given_up_by: Cell<Option<u64>>,
 }
 
-impl<M: StateMachine + 'static> Service<M> {
-    pub(super) fn new(node: Node<Embedded<M>>, caller: u64, timeout: Duration) -> Self {
-        let leader = node.clone();
-        node.serve(CHANGE_SERVICE, move |_, request| {
-            Box::pin(change_here(leader.clone(), request))
-        });
-        let receiver = node.clone();
-        node.listen(ADDRESS_SERVICE, move |_, message| {
-            learn_addresses(&receiver, Members::decode(&message).unwrap_or_default());
-        });
-        Self { node, caller: RefCell::new(Caller::new(caller)), timeout }
+impl<S: EmbeddedState> Service<S> {
+    pub(super) fn new(
+        node: Node<S>,
+        config: &Config,
+        caller: u64,
+        reports: watch::Sender<Report>,
+    ) -> Self {
+        Self {
+            node,
+            caller: RefCell::new(Caller::new(caller)),
+            timeout: config.timeout,
+            cluster: config.cluster_id(),
+            founders: config.founders(),
+            reports,
+            changed: Notify::new(),
+            offered: RefCell::default(),
+            given_up_by: Cell::new(None),
+        }
     }
 
-    /// Spreads the addresses of added members, and returns if the replica halts.
-    pub(super) async fn supervise(&self) -> Error {
-        while self.node.report(GROUP).is_none_or(|it| it.status.role != Role::Halted) {
-            let members = applied_members(&self.node);
-            if !members.addresses.is_empty() {
-                let message = Bytes::from(members.encode());
-                for peer in self.node.peers() {
-                    self.node.send(peer, ADDRESS_SERVICE, message.clone());
-                }
-            }
-            learn_addresses(&self.node, members);
-            sleep(ADDRESS_INTERVAL).await;
-        }
-        Error::failed("an invariant of Raft is broken; the data directory holds a crash dump")
+    pub(super) fn with_replica<T>(&self, look: impl FnOnce(&Replica<S>) -> T) -> Option<T> {
+        self.node.0.local.with_replica(GROUP, look)
+    }
+
+    pub(super) fn applied_members(&self) -> Members {
+        self.with_replica(|it| it.state().members().clone()).unwrap_or_default()
+    }
+
+    /// Passes an input to the driver. A node that has stopped needs none.
+    pub(super) async fn tell(&self, input: Input) {
+        let _ = self.node.0.inputs.send(input).await;
     }
 
     pub(super) async fn apply(&self, command: &[u8]) -> Result<Vec<u8>, Error> {
@@ -130,19 +108,76 @@ impl<M: StateMachine + 'static> Service<M> {
 
     pub(super) async fn query_stale(&self, query: &[u8]) -> Result<Vec<u8>, Error> {
         let query = Request::Query(query).encode();
+        if self.is_learner() {
+            return self.read_here(&query, LogIndex::ZERO).await;
+        }
         self.read(|| self.node.read_eventual(GROUP, &[], query.clone())).await
     }
 
-    pub(super) async fn members(&self) -> Result<BTreeMap<u8, String>, Error> {
-        let answer = self.read(|| self.node.read(GROUP, &[], Request::Members.encode())).await?;
-        let members = Members::decode(&answer).ok_or(Error::Unknown)?;
-        let voters = members.voters;
-        learn_addresses(&self.node, members);
-        let address = |id: ReplicaId| self.node.address(id.into()).unwrap_or_default();
-        Ok(voters.iter().map(|id| (id.0, address(id))).collect())
+    /// A read by read index (Ongaro's dissertation, section 6.4): the leader says how far this member must have applied.
+    pub(super) async fn query_local(&self, query: &[u8]) -> Result<Vec<u8>, Error> {
+        let votes = self.with_replica(|it| self.node.0.local.is_member(GROUP, it)) == Some(true);
+        if self.node.leader(GROUP) == Some(self.node.id()) || !(votes || self.is_learner()) {
+            return self.query(query).await;
+        }
+        let index = match self.read(|| self.node.read(GROUP, &[], Request::Applied.encode())).await
+        {
+            Ok(index) => u64::from_le_bytes(index.try_into().map_err(|_| Error::Unknown)?),
+            // The leader runs an earlier release.
+            Err(Error::Refused(_)) => return self.query(query).await,
+            Err(error) => return Err(error),
+        };
+        self.read_here(&Request::Query(query).encode(), LogIndex(index)).await
     }
 
-    async fn read<F: Future<Output = Outcome>>(
+    fn is_learner(&self) -> bool {
+        let is_learner = |it: &Replica<S>| {
+            it.state().members().learners().iter().any(|own| own.slot == it.group().id())
+        };
+        self.with_replica(|it| {
+            is_learner(it) && it.state().members().member(self.node.id()).is_some()
+        }) == Some(true)
+    }
+
+    /// Reads this member's own state, once that has applied `index`.
+    async fn read_here(&self, query: &Command, index: LogIndex) -> Result<Vec<u8>, Error> {
+        let read = self.until("this member lags behind the leader", |replica| {
+            let state = replica.readable_eventually().filter(|it| it.applied() >= index)?;
+            // A read of either state fails only by being pending.
+            state.read(query).ok()
+        });
+        result_of(&read.await?)
+    }
+
+    /// Takes a snapshot of all that is applied, and returns its index.
+    pub(super) async fn take_snapshot(&self) -> Result<u64, Error> {
+        let applied = self.with_replica(|it| it.state().applied());
+        let applied =
+            applied.ok_or_else(|| Error::Refused("this member has no state".to_owned()))?;
+        self.tell(Input::Checkpoint(GROUP)).await;
+        let taken = |it: &Replica<S>| Some(it.checkpointed()).filter(|&index| index >= applied);
+        Ok(self.until("the snapshot is still being taken", taken).await?.0)
+    }
+
+    /// Looks at the replica after each turn of the driver, until `look` finds something or the call times out.
+    pub(super) async fn until<T>(
+        &self,
+        obstacle: &str,
+        look: impl Fn(&Replica<S>) -> Option<T>,
+    ) -> Result<T, Error> {
+        let found = async {
+            loop {
+                match self.with_replica(&look).flatten() {
+                    Some(found) => return found,
+                    None => self.node.0.local.next_turn().await,
+                }
+            }
+        };
+        let patience = self.timeout.max(crate::limits::REQUEST_TIMEOUT);
+        timeout(patience, found).await.map_err(|_| Error::Unavailable(obstacle.to_owned()))
+    }
+
+    pub(super) async fn read<F: Future<Output = Outcome>>(
         &self,
         attempt: impl Fn() -> F,
     ) -> Result<Vec<u8>, Error> {
@@ -159,117 +194,27 @@ impl<M: StateMachine + 'static> Service<M> {
         }
     }
 
-    pub(super) async fn add(&self, id: u8, address: &str) -> Result<(), Error> {
-        let replica = check_member(id, address).map_err(Error::Refused)?;
-        self.change(Request::Register(replica, address), [ADD, id]).await
-    }
-
-    pub(super) async fn remove(&self, id: u8) -> Result<(), Error> {
-        self.change(Request::Retire(check_id(id).map_err(Error::Refused)?), [REMOVE, id]).await
-    }
-
-    async fn change(&self, first: Request<'_>, second: [u8; 2]) -> Result<(), Error> {
-        let (began, mut is_recorded, mut is_in_doubt) = (Instant::now(), false, false);
-        loop {
-            // The entry is written again once the id is retired, so that a cancelled add is refused.
-            let is_retired = applied_members(&self.node).retired.contains(ReplicaId(second[1]));
-            let mut error = Error::Unknown;
-            if !is_recorded || (is_retired && second[0] == ADD) {
-                match self.node.write(GROUP, &[], first.encode()).await {
-                    Outcome::Done(answer) => is_recorded = result_of(&answer).map(|_| true)?,
-                    Outcome::Refused(why) => error = refused(why),
-                    Outcome::Unknown => is_in_doubt = true,
-                }
-            }
-            if is_recorded && self.call_leader(second).await {
-                return Ok(());
-            }
-            if !self.may_retry(began, &error).await {
-                return Err(if is_recorded || is_in_doubt { Error::Unknown } else { error });
-            }
-        }
-    }
-
-    /// Returns whether the leader has made the change. A member that was removed knows no leader, and asks
-    /// every peer.
-    async fn call_leader(&self, request: [u8; 2]) -> bool {
-        for node in self.node.leader(GROUP).map_or_else(|| self.node.peers(), |it| vec![it]) {
-            let answer = self.node.call(node, CHANGE_SERVICE, Bytes::copy_from_slice(&request));
-            if answer.await.is_ok_and(|answer| answer == CHANGED) {
-                return true;
-            }
-        }
-        false
-    }
-
     /// Waits before the next attempt of a call, if there is to be one.
-    async fn may_retry(&self, began: Instant, error: &Error) -> bool {
+    pub(super) async fn may_retry(&self, began: Instant, error: &Error) -> bool {
         let retries = *error != Error::Stopped && began.elapsed() < self.timeout;
         if retries {
             sleep(RETRY_DELAY).await;
         }
         retries
     }
-
-    pub(super) fn status(&self) -> Result<Status, Error> {
-        let report = self.node.report(GROUP).ok_or(Error::Stopped)?;
-        let connected = self.node.peers().into_iter().filter(|&it| self.node.is_reachable(it));
-        Ok(Status {
-            id: report.slot.0,
-            leader: report.status.leader.map(|it| it.0),
-            term: report.status.term.0,
-            applied: report.status.applied.0,
-            trimmed: report.status.start.0,
-            connected: connected.filter_map(|it| Some(it.configured()?.0)).collect(),
-            connection_error: self.node.0.network.last_failure(),
-        })
-    }
 }
 
-/// Changes Raft's configuration, if this member leads.
-async fn change_here<M: StateMachine + 'static>(node: Node<Embedded<M>>, request: Bytes) -> Bytes {
-    // After a linearizable read, the members include every entry that was answered before this call.
-    if node.leader(GROUP) != Some(node.id())
-        || !matches!(node.read(GROUP, &[], Request::Members.encode()).await, Outcome::Done(_))
-    {
-        return Bytes::new();
-    }
-    let members = applied_members(&node);
-    let change = match request[..] {
-        [_, id] if check_id(id).is_err() => return Bytes::new(),
-        [ADD, id] if !members.retired.contains(ReplicaId(id)) => Change::Add(ReplicaId(id)),
-        [REMOVE, id] => Change::Remove(ReplicaId(id)),
-        _ => return Bytes::new(),
-    };
-    let is_so = matches!(change, Change::Add(_)) == members.voters.contains(ReplicaId(request[1]));
-    learn_addresses(&node, members);
-    let outcome = node.change(GROUP, change).await;
-    let is_unchanged = outcome == ChangeOutcome::Refused(Refusal::Change(ChangeRefusal::NoChange));
-    let is_done = outcome == ChangeOutcome::Done || (is_so && is_unchanged);
-    if is_done { Bytes::from_static(CHANGED) } else { Bytes::new() }
-}
-
-fn applied_members<M: StateMachine + 'static>(node: &Node<Embedded<M>>) -> Members {
-    let members = node.with_host(|host| Some(host.replica(GROUP)?.state().members().clone()));
-    members.flatten().unwrap_or_default()
-}
-
-fn learn_addresses<M: StateMachine + 'static>(node: &Node<Embedded<M>>, members: Members) {
-    for (id, address) in members.addresses {
-        node.set_address(id.into(), address);
-    }
-}
-
-fn result_of(answer: &Command) -> Result<Vec<u8>, Error> {
+pub(super) fn result_of(answer: &Command) -> Result<Vec<u8>, Error> {
     match Response::decode(answer) {
         Some(Response::Done(answer)) => Ok(answer.to_vec()),
         Some(Response::TooLong(length)) => Err(Error::AnswerTooLong(length)),
         Some(Response::Refused(reason)) => Err(Error::Refused(reason.to_owned())),
+        Some(Response::Lost) => Err(Error::AnswerLost),
         Some(_) | None => Err(Error::Unknown),
     }
 }
 
-fn refused(why: RefusedBecause) -> Error {
+pub(super) fn refused(why: RefusedBecause) -> Error {
     if why == RefusedBecause::Stopping {
         Error::Stopped
     } else {

@@ -1,7 +1,7 @@
 //! What a node knows about its cluster: the id, the feature level, the shared secret, and which level each
 //! peer supports.
 
-use super::transport::PeerTls;
+use super::tls::PeerTls;
 use ring::hmac;
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;

@@ -15,7 +15,8 @@
 use super::addresses::Addresses;
 use super::cluster::{Cluster, OldConnection, are_foreign};
 use super::seeds::Target;
-use super::transport::{self, Connection, PeerTls};
+use super::tls::PeerTls;
+use super::transport::{self, Connection};
 use crate::limits::{COMPARE_DELAY_MAX, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, PROBE_TIMEOUT};
 use crate::system::{self, Stream};
 use bytes::BytesMut;

@@ -16,6 +16,8 @@ mod note;
 mod paths;
 mod receive;
 mod seeds;
+#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
+mod tls;
 mod transport;
 mod witness;
 
@@ -27,5 +29,5 @@ pub(crate) use inbound::{Asker, Inbound};
 pub(crate) use network::Network;
 pub(crate) use note::{Note, unwrap};
 pub(crate) use seeds::{Target, identify};
-pub use transport::PeerTls;
+pub use tls::PeerTls;
 pub(crate) use transport::{Connection, read_some};

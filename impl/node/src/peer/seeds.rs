@@ -3,7 +3,8 @@
 use super::addresses::Addresses;
 use super::cluster::Cluster;
 use super::handshake::{Established, FIRST_CLIENT, HandshakeError, Peers};
-use super::transport::{PeerTls, read_some};
+use super::tls::PeerTls;
+use super::transport::read_some;
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::system;
 use ringleader_core::host::NodeId;

@@ -162,7 +162,12 @@ pub fn simulated() -> Option<Rc<dyn System>> {
 /// A clock that is never set, and that goes on while the machine is suspended.
 #[must_use]
 pub fn since_boot() -> Duration {
-    let real = || clock_gettime(ClockId::Boottime).try_into().unwrap_or_default();
+    #[cfg(target_os = "linux")]
+    let clock = ClockId::Boottime;
+    // On macOS, this is the clock that counts a suspension.
+    #[cfg(not(target_os = "linux"))]
+    let clock = ClockId::Monotonic;
+    let real = || clock_gettime(clock).try_into().unwrap_or_default();
     simulated().map_or_else(real, |it| it.since_boot())
 }
 

@@ -2,7 +2,6 @@
 
 use super::{simulated, with_variable};
 use crate::tasks::LocalBoxFuture;
-use rustix::net::sockopt;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -126,9 +125,11 @@ impl Stream {
         }
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
+        // Other systems notice a dead connection only by their own, longer timeout.
+        #[cfg(target_os = "linux")]
         if let Some(timeout) = user_timeout {
             let timeout_ms = timeout.as_millis().try_into().unwrap_or(u32::MAX);
-            sockopt::set_tcp_user_timeout(&stream, timeout_ms)?;
+            rustix::net::sockopt::set_tcp_user_timeout(&stream, timeout_ms)?;
         }
         Ok(Self(Real(stream)))
     }

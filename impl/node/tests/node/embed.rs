@@ -2,10 +2,18 @@
 
 mod cluster;
 mod guide;
+mod large_state;
+mod leaders;
+mod locks;
+mod members;
+mod on_disk;
 mod processes;
+mod recovery;
 mod starting;
 
-use ringleader_node::embed::{BYTES_MAX, BoxError, Config, Member, StateMachine};
+use ringleader_node::embed::{
+    BYTES_MAX, BoxError, Config, Error, Member, Pending, Report, StateMachine,
+};
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -28,6 +36,7 @@ impl StateMachine for Tape {
         match query {
             b"panic" => panic!("as requested"),
             b"long" => vec![0; BYTES_MAX + 1],
+            b"thread" => std::thread::current().name().unwrap().into(),
             b"all" => self.0.clone(),
             _ => self.0.len().to_string().into_bytes(),
         }
@@ -48,7 +57,10 @@ impl StateMachine for Tape {
 fn free_address() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let [_, a, b, c] = std::process::id().to_be_bytes();
-    let next = || format!("127.{a}.{b}.{c}:{}", 27_000 + NEXT.fetch_add(1, Ordering::Relaxed));
+    // macOS has only one loopback address.
+    let host =
+        if cfg!(target_os = "linux") { format!("127.{a}.{b}.{c}") } else { "127.0.0.1".into() };
+    let next = || format!("{host}:{}", 27_000 + NEXT.fetch_add(1, Ordering::Relaxed));
     std::iter::repeat_with(next).take(100).find(|it| TcpListener::bind(it).is_ok()).unwrap()
 }
 
@@ -90,16 +102,35 @@ impl Site {
         first_start(self.config(id))
     }
 
+    /// The settings of a member that joins, at a new address.
+    fn joining(&self, id: u64) -> (Config, String) {
+        let (address, path) = (free_address(), self.directory.path().join(id.to_string()));
+        let config = Config::joining("tape", &self.addresses[..self.founders], id, &address, path);
+        (config.timeout(TIMEOUT).snapshot_interval(64 << 10), address)
+    }
+
     fn restart(&self, id: u8) -> Member {
         start(self.config(id)).unwrap()
     }
 }
 
-fn start(config: Config) -> Result<Member, ringleader_node::embed::Error> {
+fn start(config: Config) -> Result<Member, Error> {
     Member::start(config, Tape::default())
 }
 
 fn first_start(config: Config) -> Member {
     config.init().unwrap();
     start(config).unwrap()
+}
+
+/// The report of a member once it meets a condition.
+fn report_when(member: &Member, condition: impl FnMut(&Report) -> bool + Send + 'static) -> Report {
+    let waited = member.wait_for(condition).wait_timeout(TIMEOUT);
+    waited.unwrap_or_else(|| panic!("the test is stuck at {:?}", member.report())).unwrap()
+}
+
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug + Send>(call: Pending<T>, words: &str) {
+    let result = call.wait();
+    assert!(matches!(&result, Err(Error::Refused(why)) if why.contains(words)), "{result:?}");
 }

@@ -1,12 +1,12 @@
 //! The bytes of requests and responses. Logs and snapshots store them, so they never change within a
 //! version: see `impl/storage/docs/format.md`.
 
+use super::members::TableEdit;
 use crate::state::StateError;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_wire::Command;
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
-use std::collections::BTreeMap;
 
 /// The longest command, query or answer of an embedded state machine.
 pub const BYTES_MAX: usize = 4 << 20;
@@ -14,8 +14,11 @@ const _: () = assert!(BYTES_MAX + 64 <= COMMAND_LENGTH_MAX && BYTES_MAX < ANSWER
 
 /// The first byte of a request. It tells an embedded cluster's requests from those of the database.
 const MAGIC: u8 = b'E';
-/// The version of requests and snapshots.
+/// The first version of requests and snapshots. It is still written for all that it can express, so that an earlier
+/// release can share a cluster with this one.
 pub(super) const VERSION: u8 = 1;
+/// The version that adds the member table and states on disk.
+pub(super) const SECOND_VERSION: u8 = 2;
 
 /// Names a command, so that a retry is recognized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,15 +49,23 @@ pub enum Request<'a> {
     Retire(ReplicaId),
     /// Reads the state machine.
     Query(&'a [u8]),
-    /// Reads the [`Members`].
+    /// Reads the [`Members`](super::Members) in the encoding of the first version.
     Members,
+    /// Reads the same in the encoding of the second version.
+    Table,
+    /// Reads the index of the last applied command.
+    Applied,
+    /// Writes: changes the member table.
+    Edit(TableEdit<'a>),
 }
 
 impl<'a> Request<'a> {
     /// The request as a command of the host.
     #[must_use]
     pub fn encode(&self) -> Command {
-        let mut out = Writer(vec![MAGIC, VERSION]);
+        let version = if matches!(self, Self::Edit(_)) { SECOND_VERSION } else { VERSION };
+        let mut out = Writer(Vec::with_capacity(self.length_hint()));
+        out.u8(MAGIC).u8(version);
         match *self {
             Self::Apply(CommandId { session, number, first_open }, command) => {
                 out.u8(0).u64(session.caller).u64(session.since).u64(number).u64(first_open);
@@ -64,8 +75,15 @@ impl<'a> Request<'a> {
             Self::Retire(id) => out.u8(2).u8(id.0),
             Self::Query(query) => out.u8(3).rest(query),
             Self::Members => out.u8(4),
+            Self::Table => out.u8(5),
+            Self::Applied => out.u8(6),
+            Self::Edit(edit) => edit.encode(out.u8(7)),
         };
         out.0.into()
+    }
+
+    fn length_hint(&self) -> usize {
+        if let Self::Apply(_, bytes) | Self::Query(bytes) = self { 35 + bytes.len() } else { 0 }
     }
 
     /// `None` for bytes that are no request. A later version is an error: the members that understand it
@@ -73,7 +91,12 @@ impl<'a> Request<'a> {
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Option<Self>, StateError> {
         match bytes {
             [MAGIC, VERSION, body @ ..] => Ok(Self::decode_body(Reader(body))),
-            [MAGIC, version, ..] if *version > VERSION => Err(later_version("request", *version)),
+            [MAGIC, SECOND_VERSION, 7, body @ ..] => {
+                Ok(TableEdit::decode(Reader(body)).map(Self::Edit))
+            }
+            [MAGIC, version, ..] if *version > SECOND_VERSION => {
+                Err(later_version("request", *version))
+            }
             _ => Ok(None),
         }
     }
@@ -89,13 +112,17 @@ impl<'a> Request<'a> {
             2 => Self::Retire(body.id()?),
             3 => Self::Query(body.0),
             4 => Self::Members,
+            5 => Self::Table,
+            6 => Self::Applied,
             _ => return None,
         })
     }
 }
 
 pub(super) fn later_version(of: &str, found: u8) -> StateError {
-    StateError::new(format!("a {of} has format version {found}; this program reads {VERSION}"))
+    StateError::new(format!(
+        "a {of} has format version {found}; this program reads {SECOND_VERSION}"
+    ))
 }
 
 /// The result of a [`Request`].
@@ -111,6 +138,8 @@ pub enum Response<'a> {
     Expired(u64),
     /// The request has had no effect, for this reason.
     Refused(&'a str),
+    /// The command was applied before, and this member no longer has its answer.
+    Lost,
 }
 
 impl<'a> Response<'a> {
@@ -129,6 +158,7 @@ impl<'a> Response<'a> {
             Self::TooLong(length) => out.u8(1).u64(length),
             Self::Expired(index) => out.u8(2).u64(index),
             Self::Refused(reason) => out.u8(3).rest(reason.as_bytes()),
+            Self::Lost => out.u8(4),
         };
         out.0.into()
     }
@@ -142,49 +172,9 @@ impl<'a> Response<'a> {
             1 => answer.u64().map(Self::TooLong),
             2 => answer.u64().map(Self::Expired),
             3 => str::from_utf8(answer.0).ok().map(Self::Refused),
+            4 => Some(Self::Lost),
             _ => None,
         }
-    }
-}
-
-/// The members of a cluster, as of the last applied entry.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Members {
-    /// The members that vote.
-    pub voters: ReplicaSet,
-    /// The ids whose removal was requested. Raft forbids their reuse.
-    pub retired: ReplicaSet,
-    /// The addresses of the members that are no founders.
-    pub addresses: BTreeMap<ReplicaId, String>,
-}
-
-impl Members {
-    /// Their encoding, which also answers [`Request::Members`].
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::default();
-        for set in [self.voters, self.retired] {
-            out.u64(set.iter().map(|id| 1 << id.0).sum());
-        }
-        for (id, address) in &self.addresses {
-            out.u8(id.0).bytes(address.as_bytes());
-        }
-        out.0
-    }
-
-    /// The inverse of [`Members::encode`].
-    #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let set = |bits: u64| (0..ReplicaSet::IDS).filter(move |id| bits >> id & 1 == 1);
-        let mut bytes = Reader(bytes);
-        let voters = set(bytes.u64()?).map(ReplicaId).collect();
-        let retired = set(bytes.u64()?).map(ReplicaId).collect();
-        let mut addresses = BTreeMap::new();
-        while !bytes.0.is_empty() {
-            addresses.insert(bytes.id()?, str::from_utf8(bytes.bytes()?).ok()?.to_owned());
-        }
-        Some(Self { voters, retired, addresses })
     }
 }
 
@@ -193,7 +183,7 @@ impl Members {
 pub(super) struct Writer(pub(super) Vec<u8>);
 
 impl Writer {
-    fn u8(&mut self, value: u8) -> &mut Self {
+    pub(super) fn u8(&mut self, value: u8) -> &mut Self {
         self.rest(&[value])
     }
 
@@ -217,11 +207,11 @@ impl Writer {
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn u8(&mut self) -> Option<u8> {
+    pub(super) fn u8(&mut self) -> Option<u8> {
         self.0.split_off_first().copied()
     }
 
-    fn id(&mut self) -> Option<ReplicaId> {
+    pub(super) fn id(&mut self) -> Option<ReplicaId> {
         self.u8().filter(|&id| id < ReplicaSet::IDS).map(ReplicaId)
     }
 

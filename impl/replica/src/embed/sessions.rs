@@ -79,6 +79,37 @@ impl Sessions {
 
     /// Evicts sessions and answers until the table is within these bounds.
     pub(super) fn evict(&mut self, sessions_max: usize, bytes_max: usize) {
+        self.evict_sessions(sessions_max);
+        while self.bytes > bytes_max {
+            self.evict_answer();
+        }
+    }
+
+    /// The same for a state on disk. Its members may hold [`Response::Lost`] in place of different answers, so only the
+    /// number of answers may decide which commands are still accepted.
+    pub(super) fn evict_by_count(&mut self, sessions_max: usize, bytes_max: usize) {
+        self.evict_sessions(sessions_max);
+        if self.bytes <= bytes_max {
+            return;
+        }
+        let count: usize = self.by_id.values().map(|it| it.answers.len()).sum();
+        for _ in bytes_max / ANSWER_OVERHEAD..count {
+            self.evict_answer();
+        }
+        if self.bytes > 3 * bytes_max {
+            let (mut sessions, lost) =
+                (self.by_id.values_mut().collect::<Vec<_>>(), Response::Lost.encode());
+            sessions.sort_by_key(|it| it.used);
+            for answer in sessions.into_iter().flat_map(|it| it.answers.values_mut()) {
+                if self.bytes <= 2 * bytes_max {
+                    break;
+                }
+                self.bytes -= std::mem::replace(answer, lost.clone()).len() - lost.len();
+            }
+        }
+    }
+
+    fn evict_sessions(&mut self, sessions_max: usize) {
         while self.by_id.len() > sessions_max
             && let Some((&id, _)) = self.by_id.iter().min_by_key(|(_, it)| it.used)
             && let Some(session) = self.by_id.remove(&id)
@@ -86,13 +117,15 @@ impl Sessions {
             self.bytes -= session.answers.values().map(cost).sum::<usize>();
             self.evicted_upto = self.evicted_upto.max(session.used);
         }
-        while self.bytes > bytes_max {
-            let holders = self.by_id.values_mut().filter(|it| !it.answers.is_empty());
-            let oldest = holders.min_by_key(|it| it.used).expect("the bytes are those of answers");
-            if let Some((number, answer)) = oldest.answers.pop_first() {
-                oldest.first_kept = number.saturating_add(1);
-                self.bytes -= cost(&answer);
-            }
+    }
+
+    /// Evicts the oldest answer of the least recently used session that has any.
+    fn evict_answer(&mut self) {
+        let holders = self.by_id.values_mut().filter(|it| !it.answers.is_empty());
+        let oldest = holders.min_by_key(|it| it.used).expect("the bytes are those of answers");
+        if let Some((number, answer)) = oldest.answers.pop_first() {
+            oldest.first_kept = number.saturating_add(1);
+            self.bytes -= cost(&answer);
         }
     }
 

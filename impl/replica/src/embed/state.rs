@@ -1,61 +1,61 @@
-//! The adapter between a [`StateMachine`] and the host.
-//!
-//! The machine, the sessions and the members live in memory. A checkpoint encodes them as one image, and
-//! puts that into the store in chunks. The store then flushes, sends, stages and installs those rows as it
-//! does the rows of a table.
+//! The adapter between a [`StateMachine`] and the host. The machine's snapshot is part of the ledger's image.
 
-use super::StateMachine;
-use super::encoding::{Members, Reader, Request, Response, VERSION, Writer, later_version};
-use super::sessions::Sessions;
+use super::encoding::Response;
+use super::ledger::{EmbeddedState, Kind, Ledger, Limits, failed};
+use super::machine::{StateMachine, attempted, guarded};
+use super::members::Members;
 use crate::host::States;
 use crate::state::{ReplicatedState, SentState, Staging, StateError};
 use ringleader_core::group::Membership;
-use ringleader_core::ids::{LogIndex, ReplicaId};
+use ringleader_core::ids::LogIndex;
 use ringleader_core::machine;
-use ringleader_storage::engine::{Change, Engine, StageError};
-use ringleader_storage::store::{Store, StoreError, View, ViewSnapshot};
+use ringleader_storage::engine::Engine;
+use ringleader_storage::store::{Store, View, ViewSnapshot};
 use ringleader_wire::Command;
 use std::cell::Cell;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-/// The bounds of an [`Embedded`] state. Those of sessions decide what a command does, so all members need
-/// the same ones. Only a simulation changes them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Limits {
-    /// Sessions in the table. Each start of a member takes one.
-    pub sessions: usize,
-    /// Bytes of the answers that all sessions keep for retries.
-    pub answer_bytes: usize,
-    /// Bytes of one row of an image, and of one part of a snapshot transfer.
-    pub chunk_bytes: usize,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self { sessions: 1024, answer_bytes: 16 << 20, chunk_bytes: 256 << 10 }
-    }
-}
+use std::rc::Rc;
 
 /// A [`StateMachine`] as the state of a replica.
 pub struct Embedded<M> {
-    machine: M,
-    sessions: Sessions,
-    members: Members,
-    applied: LogIndex,
-    view: View,
-    /// The rows of the image in the view.
-    chunks: u64,
-    limits: Limits,
+    lent: Lent<M>,
+    ledger: Ledger,
+}
+
+/// The machine, and the place to which it returns if its replica ends without having used it. A new member with an id
+/// below 64 starts with a replica in the slot of that id, which the member table may replace.
+struct Lent<M> {
+    machine: Option<M>,
+    unused: Option<Rc<Cell<Option<M>>>>,
+}
+
+impl<M> Lent<M> {
+    fn get(&self) -> &M {
+        self.machine.as_ref().expect("only `drop` takes it")
+    }
+
+    fn get_mut(&mut self) -> &mut M {
+        self.unused = None;
+        self.machine.as_mut().expect("only `drop` takes it")
+    }
+}
+
+impl<M> Drop for Lent<M> {
+    fn drop(&mut self) {
+        if let Some(place) = &self.unused {
+            place.set(self.machine.take());
+        }
+    }
 }
 
 impl<M: StateMachine + 'static> Embedded<M> {
     /// The states of a host with this one machine. It is restored from the store, if that has a snapshot.
     pub fn states(machine: M, store: Store, limits: Limits) -> States<Self> {
-        let machine = Cell::new(Some(machine));
+        let place = Rc::new(Cell::new(Some(machine)));
         let open = move |_, view| {
-            let machine = machine.take().ok_or_else(|| StateError::new("a second group"))?;
-            Self::open(machine, view, limits)
+            let machine = place.take().ok_or_else(|| StateError::new("a second group"))?;
+            let mut state = Self::open(machine, view, limits)?;
+            state.lent.unused = (state.ledger.applied == LogIndex::ZERO).then(|| Rc::clone(&place));
+            Ok(state)
         };
         States::Stored { store, home_groups: 1, open: Box::new(open) }
     }
@@ -63,9 +63,9 @@ impl<M: StateMachine + 'static> Embedded<M> {
 
 impl<M: StateMachine> Embedded<M> {
     fn open(machine: M, view: View, limits: Limits) -> Result<Self, StateError> {
-        let (sessions, members, applied, chunks) = Default::default();
-        let mut state = Self { machine, sessions, members, applied, view, chunks, limits };
-        if state.view.applied() > 0 {
+        let lent = Lent { machine: Some(machine), unused: None };
+        let mut state = Self { lent, ledger: Ledger::new(Kind::InMemory, view, limits) };
+        if state.ledger.view.applied() > 0 {
             state.load()?;
         }
         Ok(state)
@@ -73,130 +73,41 @@ impl<M: StateMachine> Embedded<M> {
 
     /// The state machine.
     pub fn machine(&self) -> &M {
-        &self.machine
+        self.lent.get()
     }
 
     /// The members.
     pub fn members(&self) -> &Members {
-        &self.members
+        &self.ledger.members
     }
 
-    fn register(&mut self, id: ReplicaId, address: &str) -> Response<'static> {
-        let Members { voters, retired, addresses } = &mut self.members;
-        let is_other = addresses.get(&id).map_or(voters.contains(id), |known| known != address);
-        if is_other || retired.contains(id) {
-            return Response::Refused("another member has or had this id; choose an unused one");
-        }
-        addresses.insert(id, address.to_owned());
-        Response::Done(&[])
-    }
-
-    fn retire(&mut self, id: ReplicaId) -> Response<'static> {
-        let Members { voters, retired, addresses } = &mut self.members;
-        if !(voters.contains(id) || retired.contains(id) || addresses.contains_key(&id)) {
-            return Response::Refused("no member has or had this id");
-        }
-        if voters.without(id).iter().all(|other| retired.contains(other)) {
-            return Response::Refused("no member would be left");
-        }
-        *retired = retired.with(id);
-        Response::Done(&[])
-    }
-
-    /// The version, a checksum of the rest, the members, the sessions and the machine's snapshot.
-    fn image(&self) -> Result<Vec<u8>, StateError> {
-        let mut image = Writer(vec![VERSION, 0, 0, 0, 0]);
-        self.sessions.encode(image.bytes(&self.members.encode()));
-        image.rest(&guarded("snapshot", || self.machine.snapshot())?);
-        let checksum = crc32c::crc32c(&image.0[5..]);
-        image.0[1..5].copy_from_slice(&checksum.to_le_bytes());
-        Ok(image.0)
-    }
-
-    fn restore(&mut self, image: &[u8]) -> Result<(), StateError> {
-        let damaged = || StateError::new("the snapshot is damaged");
-        let (&[version, checksum @ ..], body) =
-            image.split_first_chunk::<5>().ok_or_else(damaged)?;
-        if version != VERSION {
-            return Err(later_version("snapshot", version));
-        }
-        if crc32c::crc32c(body) != u32::from_le_bytes(checksum) {
-            return Err(damaged());
-        }
-        let mut body = Reader(body);
-        self.members = body.bytes().and_then(Members::decode).ok_or_else(damaged)?;
-        self.sessions = Sessions::decode(&mut body).ok_or_else(damaged)?;
-        guarded("restore", || self.machine.restore(body.0))?.map_err(|error| {
-            StateError::new(format!("the state machine's `restore` failed: {error}"))
-        })
-    }
-
-    /// Replaces the image in the view by the current one.
     fn save(&mut self) -> Result<(), StateError> {
-        if self.applied.0 <= self.view.applied() {
+        if !self.ledger.has_changed() {
             return Ok(());
         }
-        let key = |number: u64| number.to_be_bytes().to_vec();
-        let put =
-            |(number, chunk): (u64, &[u8])| Change::Put { key: key(number), value: chunk.into() };
-        let mut changes: Vec<_> =
-            (0..).zip(self.image()?.chunks(self.limits.chunk_bytes)).map(put).collect();
-        let before = std::mem::replace(&mut self.chunks, changes.len() as u64);
-        changes.extend((self.chunks..before).map(|number| Change::Delete { key: key(number) }));
-        self.view.apply(self.applied.0, &changes).map_err(failed)
+        self.ledger.save(guarded("snapshot", || self.lent.get().snapshot())?)
     }
 
-    /// Restores the image in the view. It waits for the disk, because nothing can be applied or read
-    /// before it has ended.
     fn load(&mut self) -> Result<(), StateError> {
-        let (mut image, mut chunks) = (Vec::new(), 0_u64);
-        let read =
-            |number: u64| self.view.store().blocking(|| self.view.get(&number.to_be_bytes()));
-        while let Some(chunk) = read(chunks).map_err(failed)? {
-            image.extend(chunk);
-            chunks += 1;
-        }
-        (self.chunks, self.applied) = (chunks, LogIndex(self.view.applied()));
-        self.restore(&image)
+        self.ledger.load(|snapshot| attempted("restore", || self.lent.get_mut().restore(snapshot)))
     }
 }
 
-/// Runs a method of the state machine, and turns its panic into an error.
-fn guarded<T>(method: &str, run: impl FnOnce() -> T) -> Result<T, StateError> {
-    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
-        let formatted = panic.downcast_ref::<String>().map(String::as_str);
-        let text = formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-        StateError::new(format!("the state machine's `{method}` panicked: {text:.1000}"))
-    })
+impl<M: StateMachine + 'static> EmbeddedState for Embedded<M> {
+    fn members(&self) -> &Members {
+        &self.ledger.members
+    }
 }
-
-fn failed(error: StoreError) -> StateError {
-    if View::is_pending(&error) { StateError::pending() } else { StateError::new(error) }
-}
-
-const MALFORMED: Response<'static> = Response::Refused("the request is malformed");
 
 impl<M: StateMachine> machine::StateMachine for Embedded<M> {
     type Command = Command;
     type Answer = Result<Command, StateError>;
 
-    fn apply(&mut self, index: LogIndex, command: &Command) -> Self::Answer {
-        assert!(index > self.applied, "entry {} is applied again", index.0);
-        let response = match Request::decode(command.as_bytes())? {
-            Some(Request::Apply(id, command)) => {
-                let response = self.sessions.once(index.0, id, || {
-                    let answer = guarded("apply", || self.machine.apply(command));
-                    answer.map(|answer| Response::of_answer(&answer).encode())
-                })?;
-                self.sessions.evict(self.limits.sessions, self.limits.answer_bytes);
-                response
-            }
-            Some(Request::Register(id, address)) => self.register(id, address).encode(),
-            Some(Request::Retire(id)) => self.retire(id).encode(),
-            Some(Request::Query(_) | Request::Members) | None => MALFORMED.encode(),
-        };
-        self.applied = index;
-        Ok(response)
+    fn apply(&mut self, index: LogIndex, request: &Command) -> Self::Answer {
+        self.ledger.apply(index, request, |command| {
+            let answer = guarded("apply", || self.lent.get_mut().apply_at(index.0, command));
+            answer.map(|answer| Response::of_answer(&answer).encode())
+        })
     }
 }
 
@@ -204,60 +115,45 @@ impl<M: StateMachine> ReplicatedState for Embedded<M> {
     type Snapshot = SentState<ViewSnapshot>;
 
     fn set_members(&mut self, members: Membership) {
-        self.members.voters = members.voters;
+        self.ledger.members.voters = members.voters;
     }
 
-    fn read(&self, query: &Command) -> Result<Command, StateError> {
-        let answer = match Request::decode(query.as_bytes()) {
-            Ok(Some(Request::Query(query))) => guarded("query", || self.machine.query(query)),
-            Ok(Some(Request::Members)) => Ok(self.members.encode()),
-            Ok(_) => return Ok(MALFORMED.encode()),
-            Err(error) => Err(error),
-        };
-        Ok(match answer {
-            Ok(answer) => Response::of_answer(&answer).encode(),
-            Err(error) => Response::Refused(&error.to_string()).encode(),
-        })
+    fn read(&self, request: &Command) -> Result<Command, StateError> {
+        self.ledger.read(request, |query| guarded("query", || self.machine().query(query)))
     }
 
     fn applied(&self) -> LogIndex {
-        self.applied
+        self.ledger.applied
     }
 
     fn begin_checkpoint(&mut self) -> Result<(), StateError> {
         self.save()?;
-        self.view.begin_checkpoint().map_err(failed)
+        self.ledger.view.begin_checkpoint().map_err(failed)
     }
 
     fn checkpointed(&mut self) -> Result<LogIndex, StateError> {
-        self.view.checkpointed().map(LogIndex).map_err(failed)
+        self.ledger.view.checkpointed().map(LogIndex).map_err(failed)
     }
 
     fn checkpoint(&mut self) -> Result<(), StateError> {
         self.save()?;
-        self.view.checkpoint().map(drop).map_err(failed)
+        self.ledger.view.checkpoint().map(drop).map_err(failed)
     }
 
     fn snapshot(&self) -> Result<Self::Snapshot, StateError> {
-        let snapshot =
-            SentState::new(self.view.snapshot().map_err(failed)?, self.limits.chunk_bytes);
-        Ok(snapshot.pending_if(|error| error.downcast_ref().is_some_and(View::is_pending)))
+        self.ledger.snapshot()
     }
 
     fn stage(&mut self, part: u32, content: &Command) -> Result<Staging, StateError> {
-        match self.view.stage(part, content.as_bytes()) {
-            Ok(()) => Ok(Staging::Done),
-            Err(StageError::Part(_)) => Ok(Staging::Refused),
-            Err(StageError::Engine(error)) => Err(failed(error)),
-        }
+        self.ledger.stage(part, content.as_bytes())
     }
 
     fn finish_staging(&mut self, upto: LogIndex) -> Result<(), StateError> {
-        self.view.finish_staging(upto.0).map_err(failed)
+        self.ledger.view.finish_staging(upto.0).map_err(failed)
     }
 
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError> {
-        self.view.install(upto.0).map_err(failed)?;
+        self.ledger.view.install(upto.0).map_err(failed)?;
         self.load()
     }
 }
@@ -265,8 +161,12 @@ impl<M: StateMachine> ReplicatedState for Embedded<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::embed::{BoxError, Call, Caller};
+    use crate::embed::ledger::MALFORMED;
+    use crate::embed::{BoxError, Call, Caller, NEEDS_TABLE, Request, TableEdit};
     use machine::StateMachine as _;
+    use ringleader_core::host::NodeId;
+    use ringleader_core::host::member_table::Edit;
+    use ringleader_core::ids::ReplicaId;
     use ringleader_core::quorum::ReplicaSet;
     use ringleader_storage::disk::{Disk, SimulatedDisk};
     use ringleader_storage::store::StoreOptions;
@@ -306,14 +206,25 @@ mod tests {
     }
 
     fn write(state: &mut Embedded<Text>, request: &Command) -> Command {
-        state.apply(state.applied.next(), request).unwrap()
+        state.apply(state.applied().next(), request).unwrap()
     }
 
     /// The state that a restart would find after a checkpoint.
     fn restarted(mut state: Embedded<Text>) -> Embedded<Text> {
-        let store = state.view.store().clone();
+        let store = state.ledger.view.store().clone();
         store.blocking(|| state.checkpoint()).unwrap();
         Embedded::open(Text(Vec::new()), store.view(0), LIMITS).unwrap()
+    }
+
+    impl Embedded<Text> {
+        fn image(&self) -> Vec<u8> {
+            self.ledger.image(&self.machine().0)
+        }
+
+        fn restore(&mut self, image: &[u8]) -> Result<(), StateError> {
+            self.lent.get_mut().0 = self.ledger.restore(image)?.to_vec();
+            Ok(())
+        }
     }
 
     fn call(caller: &mut Caller, command: &[u8]) -> (Call, Command) {
@@ -330,7 +241,7 @@ mod tests {
         assert_eq!(write(&mut state, &first), Response::Done(b"ba").encode());
         let mut state = restarted(state);
         assert_eq!(write(&mut state, &second), Response::Done(b"b").encode());
-        assert_eq!(state.machine.0, b"ba");
+        assert_eq!(state.machine().0, b"ba");
     }
 
     #[test]
@@ -360,7 +271,30 @@ mod tests {
         write(&mut state, &long);
         assert_eq!(write(&mut state, &first), Response::Expired(3).encode());
         assert_eq!(write(&mut state, &long), Response::Expired(4).encode());
-        assert_eq!(state.machine.0.len(), 301);
+        assert_eq!(state.machine().0.len(), 301);
+    }
+
+    /// One member has replayed the commands without its machine, and so has other answers.
+    #[test]
+    fn members_on_disk_accept_the_same_commands_whichever_answers_they_hold() {
+        let store = empty().ledger.view.store().clone();
+        let mut caller = Caller::new(1);
+        let calls: Vec<_> = (0..9).map(|_| call(&mut caller, b"")).collect();
+        let accepted = [Response::Done(&[0; 500]), Response::Lost].map(|answer| {
+            let (mut ledger, mut accepted) =
+                (Ledger::new(Kind::OnDisk, store.new_view(), LIMITS), Vec::new());
+            for at in [1, 2, 3, 0, 5, 6, 7, 8, 4, 8] {
+                let run = |_: &[u8]| {
+                    accepted.push(at);
+                    Ok(answer.encode())
+                };
+                ledger.apply(ledger.applied.next(), &calls[at].1, run).unwrap();
+                assert!(ledger.image(&[]).len() < 4 * LIMITS.answer_bytes);
+            }
+            accepted
+        });
+        assert_eq!(accepted[0], accepted[1]);
+        assert_eq!(accepted[0][..4], [1, 2, 3, 0]);
     }
 
     #[test]
@@ -368,9 +302,9 @@ mod tests {
         let mut state = empty();
         write(&mut state, &call(&mut Caller::new(1), &[7; 300]).1);
         let mut state = restarted(state);
-        state.machine.0.clear();
+        state.lent.get_mut().0.clear();
         write(&mut state, &call(&mut Caller::new(2), b"a").1);
-        assert_eq!(restarted(state).machine.0, b"a");
+        assert_eq!(restarted(state).machine().0, b"a");
     }
 
     #[test]
@@ -395,11 +329,14 @@ mod tests {
         }
     }
 
-    /// The requests and the image of format version 1, one on each line.
+    /// The requests and the image of format version 1.
     fn fixture() -> Vec<Vec<u8>> {
+        lines_of(include_str!("fixture-v1.hex"))
+    }
+
+    fn lines_of(hex: &str) -> Vec<Vec<u8>> {
         let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
-        let lines = include_str!("fixture-v1.hex").lines();
-        lines.map(|line| line.as_bytes().chunks(2).map(byte).collect()).collect()
+        hex.lines().map(|line| line.as_bytes().chunks(2).map(byte).collect()).collect()
     }
 
     #[test]
@@ -414,10 +351,44 @@ mod tests {
             assert_eq!(request.as_bytes(), bytes);
             write(&mut state, request);
         }
-        assert_eq!(state.image().unwrap(), fixture[3]);
+        assert_eq!(state.image(), fixture[3]);
         let mut restored = empty();
         restored.restore(&fixture[3]).unwrap();
-        assert_eq!(restored.image().unwrap(), fixture[3]);
+        assert_eq!(restored.image(), fixture[3]);
+    }
+
+    /// Version 2 begins with the first edit of the member table.
+    #[test]
+    fn version_2_keeps_its_bytes() {
+        let (mut state, founders) = (empty(), ReplicaSet::first(2));
+        state.restore(&fixture()[3]).unwrap();
+        let (first, second) = (NodeId(1 << 40), NodeId(7));
+        let edits = [
+            (Edit::Admit { node: first, store: 9, votes: false }, "b:2"),
+            (Edit::Admit { node: second, store: 10, votes: true }, "c:3"),
+            (Edit::Retire(second), ""),
+            (Edit::Unlist(second), ""),
+            (Edit::Release { version: 4, upto: LogIndex(1) }, ""),
+        ];
+        let mut found = Vec::new();
+        for (edit, address) in edits {
+            let request = Request::Edit(TableEdit { founders, edit, address }).encode();
+            assert_eq!(write(&mut state, &request), Response::Done(&[]).encode());
+            found.push(request.as_bytes().to_vec());
+        }
+        let edit = Edit::KeepOnly(first);
+        found.push(
+            Request::Edit(TableEdit { founders, edit, address: "" }).encode().as_bytes().to_vec(),
+        );
+        found.push(state.image());
+        let on_disk = Ledger::new(Kind::OnDisk, state.ledger.view.store().view(1), LIMITS);
+        found.push(on_disk.image(&7_u64.to_le_bytes()));
+        assert_eq!(found, lines_of(include_str!("fixture-v2.hex")));
+        let mut restored = empty();
+        restored.restore(&state.image()).unwrap();
+        assert_eq!(restored.members(), state.members());
+        let late = write(&mut restored, &Request::Retire(ReplicaId(5)).encode());
+        assert_eq!(late, Response::Refused(NEEDS_TABLE).encode());
     }
 
     #[test]
@@ -431,6 +402,6 @@ mod tests {
             assert!(state.restore(&image[..at]).is_err());
         }
         assert_eq!(write(&mut state, &Command::new(*b"junk")), MALFORMED.encode());
-        assert!(state.apply(LogIndex(2), &Command::new([b'E', 2, 0])).is_err());
+        assert!(state.apply(LogIndex(2), &Command::new([b'E', 3, 0])).is_err());
     }
 }

@@ -36,6 +36,7 @@
 //! | `log_reads` | reading old entries for peers that lag |
 //! | `recorder` | the events of a full flight recording |
 //! | `recovery` | forcing a configuration after the loss of a majority |
+//! | `self_managed` | lasting learners, checkpoints on request, and states with their own disk threads |
 
 mod action;
 mod hosted;
@@ -45,6 +46,7 @@ mod log_space;
 mod peers;
 mod recorder;
 mod recovery;
+mod self_managed;
 mod sleep;
 mod start;
 

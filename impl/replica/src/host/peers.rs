@@ -53,10 +53,12 @@ impl<S: ReplicatedState> Host<S> {
         let limit = if is_full { UNAPPLIED_BYTES_WHILE_FULL } else { UNAPPLIED_BYTES_MAX };
         // Without committed entries to apply, waiting would free nothing.
         let lags = replica.applying.unapplied_bytes > limit && replica.applied < replica.apply_upto;
+        let drops_part = matches!(message, Message::SnapshotPart { .. })
+            && (is_full || !replica.state.has_room_for_part());
         if admission.sends_roster {
             self.send_peer_list(now, node, group);
         }
-        if !admission.delivers || (is_full && matches!(message, Message::SnapshotPart { .. })) {
+        if !admission.delivers || drops_part {
             return Ok(());
         }
         let is_wanted = self.consult(now, group, |rules, local, outputs| {

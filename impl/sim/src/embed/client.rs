@@ -2,11 +2,12 @@
 
 use super::member::failure;
 use super::oracle::{Oracle, decode, encode};
+use super::subject::Subject;
 use super::world::{Event, Input, World};
 use crate::oracle::Violation;
 use crate::plan::MS;
 use ringleader_core::ids::RequestId;
-use ringleader_replica::embed::{Call, Caller, Request, Response, StateMachine};
+use ringleader_replica::embed::{Call, Caller, Request, Response};
 use ringleader_replica::{Event as HostRequest, Outcome};
 
 /// Two clients share each caller, so that calls of one session overlap.
@@ -54,11 +55,11 @@ impl Clients {
     }
 }
 
-impl<M: StateMachine + 'static> World<'_, M> {
+impl<U: Subject> World<'_, U> {
     /// Sends the next attempt of a client's operation, or begins a new operation.
     pub(super) fn attempt(&mut self, client: usize) {
         let (id, running) = (RequestId(self.next_number()), self.running());
-        let (clients, oracle) = (&mut self.clients, self.oracle.borrow());
+        let (clients, oracle) = (&mut self.clients, self.oracle.lock());
         let (caller, slot) = (&mut clients.callers[client / 2], &mut clients.operations[client]);
         if slot.is_none() && clients.next_command == oracle.commands.len() {
             clients.finished += 1;
@@ -97,7 +98,7 @@ impl<M: StateMachine + 'static> World<'_, M> {
         let waits = |it: &Option<Operation>| it.as_ref().is_some_and(|it| it.attempt == Some(id));
         let Some(client) = clients.operations.iter().position(waits) else { return Ok(()) };
         let mut operation = clients.operations[client].take().expect("it waits");
-        let (caller, oracle) = (&mut clients.callers[client / 2], self.oracle.borrow());
+        let (caller, oracle) = (&mut clients.callers[client / 2], self.oracle.lock());
         // A real caller gives up at its timeout.
         let mut goes_on = !self.random.chance(30_000);
         let mut is_answered = false;
@@ -114,6 +115,12 @@ impl<M: StateMachine + 'static> World<'_, M> {
                 (Some(Response::Expired(index)), Some((_, call))) => {
                     self.coverage.expiries += 1;
                     goes_on &= caller.renew(call, index);
+                }
+                (Some(Response::Lost), Some((number, _))) => {
+                    let position = oracle.positions[*number].unwrap_or(usize::MAX);
+                    check_answer(&oracle, Some(*number), position, operation.seen)?;
+                    self.coverage.lost_answers += 1;
+                    (goes_on, is_answered) = (false, true);
                 }
                 (Some(Response::Refused(reason)), _) => return Err(failure(reason)),
                 (other, _) => return Err(failure(format!("the response is {other:?}"))),

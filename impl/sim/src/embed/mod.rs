@@ -1,4 +1,4 @@
-//! Runs an application's [`StateMachine`] under faults, and checks it.
+//! Runs an application's [`StateMachine`] or [`DiskStateMachine`] under faults, and checks it.
 //!
 //! Each seed runs a cluster with the real host, log, store and sessions of `ringleader_node::embed`, in
 //! virtual time. Messages and answers are lost, duplicated and delayed, the network is partitioned, members
@@ -12,29 +12,27 @@
 //! | Check | It fails if |
 //! |---|---|
 //! | `AGREEMENT` | members apply different commands, or get different results: `apply` or `query` is not deterministic |
-//! | `SNAPSHOT` | a restored member differs from the reference: `snapshot` or `restore` loses something |
+//! | `SNAPSHOT` | a restored member differs from the reference: `snapshot`, `restore` or `sync` loses something |
 //! | `ONCE` | a command is applied twice, or after it was refused, or is answered and not applied |
 //! | `LINEARIZABLE` | a query misses a command whose effect a client had seen before |
-//! | `FAILURE` | a method panics, `restore` fails, or a command or an answer is too long |
+//! | `FAILURE` | a method panics or fails, a state on disk has lost what it had synced, or a command or an answer is too long |
 //! | `LIVENESS` | the cluster does not catch up once the faults have ended |
-//!
-//! | Module | Contents |
-//! |---|---|
-//! | `oracle` | the reference copy, and the wrapper through which each member reports to it |
-//! | `member` | one member's disk and process |
-//! | `world` | the event loop and the faults |
-//! | `client` | commands and queries, with their retries |
 
 mod client;
 mod member;
+mod on_disk;
 mod oracle;
+mod subject;
 mod world;
 
 use crate::oracle::Violation;
 pub use crate::random::Random;
-use ringleader_replica::embed::StateMachine;
+use on_disk::WithFiles;
+use ringleader_replica::embed::{BoxError, DiskStateMachine, StateMachine};
 use std::fmt;
 use std::ops::Range;
+use std::path::Path;
+use subject::InMemory;
 
 /// Counters that show what the runs covered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,12 +50,16 @@ pub struct Coverage {
     pub crashes: u64,
     /// Network partitions.
     pub partitions: u64,
-    /// Snapshots that were restored after a crash.
+    /// Snapshots that were restored after a crash, or states that were found on disk.
     pub restores: u64,
     /// Snapshots that were received from a leader and restored.
     pub transfers: u64,
     /// Members that were added or removed.
     pub membership_changes: u64,
+    /// Crashes in the middle of restoring a state on disk.
+    pub interrupted_restores: u64,
+    /// Retries that were told that their command was applied, by a state on disk that no longer had the answer.
+    pub lost_answers: u64,
 }
 
 /// A check that has failed.
@@ -92,6 +94,36 @@ pub fn simulate<M: StateMachine + 'static, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
     command: impl Fn(&mut Random) -> C,
     query: impl Fn(&mut Random) -> Q,
 ) -> Result<Coverage, Failure> {
+    each_seed(seeds, command, query, |seed, inputs, coverage| {
+        world::run(seed, &InMemory(&machine), inputs, coverage)
+    })
+}
+
+/// [`simulate`] for a state on disk. `open` opens the machine in a temporary directory, which is empty at first.
+///
+/// A crash leaves the files either as they were at that moment, or as they were after the last `sync`, and some crashes
+/// come in the middle of a `restore`. The files are copied for that, so keep them small.
+///
+/// # Errors
+/// The first check that fails.
+pub fn simulate_on_disk<M: DiskStateMachine, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
+    seeds: Range<u64>,
+    open: impl Fn(&Path) -> Result<M, BoxError>,
+    command: impl Fn(&mut Random) -> C,
+    query: impl Fn(&mut Random) -> Q,
+) -> Result<Coverage, Failure> {
+    each_seed(seeds, command, query, |seed, inputs, coverage| {
+        world::run(seed, &WithFiles::new(&open)?, inputs, coverage)
+    })
+}
+
+/// Draws the commands and queries of each seed, and passes them to `run`.
+fn each_seed<C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
+    seeds: Range<u64>,
+    command: impl Fn(&mut Random) -> C,
+    query: impl Fn(&mut Random) -> Q,
+    run: impl Fn(u64, (Vec<Vec<u8>>, Vec<Vec<u8>>), &mut Coverage) -> Result<(), Violation>,
+) -> Result<Coverage, Failure> {
     const COMMANDS: usize = 120;
     const QUERIES: usize = 16;
     let mut coverage = Coverage::default();
@@ -99,7 +131,7 @@ pub fn simulate<M: StateMachine + 'static, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
         let mut random = Random::fork(seed, 0);
         let commands = (0..COMMANDS).map(|_| command(&mut random).into()).collect();
         let queries = (0..QUERIES).map(|_| query(&mut random).into()).collect();
-        world::run(seed, &machine, (commands, queries), &mut coverage)
+        run(seed, (commands, queries), &mut coverage)
             .map_err(|Violation { check, detail }| Failure { check, detail, seed })?;
     }
     Ok(coverage)

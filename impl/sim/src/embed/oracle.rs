@@ -1,11 +1,38 @@
-//! The reference copy of the state machine, and the wrapper that compares each member's copy with it.
+//! The reference copy of the state machine, with which each member's copy is compared.
 //!
 //! The log carries a command's number in place of its bytes. A *position* is a count of applied commands.
 
 use crate::oracle::Violation;
-use ringleader_replica::embed::{BYTES_MAX, BoxError, StateMachine};
-use std::cell::RefCell;
-use std::rc::Rc;
+use ringleader_replica::embed::BYTES_MAX;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// A machine of either kind. A method that fails panics.
+pub(super) trait Answering {
+    fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8>;
+    fn query(&self, query: &[u8]) -> Vec<u8>;
+}
+
+/// The oracle, as the world and all members share it. A run has one thread, but a machine on disk must be `Send`.
+pub(super) struct SharedOracle<M>(Arc<Mutex<Oracle<M>>>);
+
+impl<M> SharedOracle<M> {
+    pub(super) fn new(oracle: Oracle<M>) -> Self {
+        Self(Arc::new(Mutex::new(oracle)))
+    }
+
+    /// A panic of the application's machine is reported as a failure, so the oracle stays in use after it.
+    pub(super) fn lock(&self) -> MutexGuard<'_, Oracle<M>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<M> Clone for SharedOracle<M> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
 
 /// What the reference has answered at one position.
 struct Step {
@@ -25,7 +52,11 @@ pub(super) struct Oracle<M> {
     steps: Vec<Step>,
     /// The position after each command, once it is applied.
     pub(super) positions: Vec<Option<usize>>,
+    /// The position after each log index that holds a command.
+    pub(super) indexes: BTreeMap<u64, usize>,
+    /// Snapshots that were restored, and states that were found on disk, since the world last counted them.
     pub(super) restores: u64,
+    pub(super) reopens: u64,
     /// The first violation.
     pub(super) violation: Option<Violation>,
 }
@@ -34,13 +65,25 @@ fn show(bytes: &[u8]) -> String {
     format!("\"{:.200}\"", bytes.escape_ascii().to_string())
 }
 
-impl<M: StateMachine> Oracle<M> {
+impl<M: Answering> Oracle<M> {
     pub(super) fn new(
         [reference, twin]: [M; 2],
         (commands, queries): (Vec<Vec<u8>>, Vec<Vec<u8>>),
     ) -> Self {
         let (positions, steps) = (vec![None; commands.len()], Vec::new());
-        Self { commands, queries, reference, twin, steps, positions, restores: 0, violation: None }
+        let indexes = [(0, 0)].into();
+        Self {
+            commands,
+            queries,
+            reference,
+            twin,
+            steps,
+            positions,
+            indexes,
+            restores: 0,
+            reopens: 0,
+            violation: None,
+        }
     }
 
     /// The position of the reference.
@@ -53,8 +96,8 @@ impl<M: StateMachine> Oracle<M> {
     }
 
     /// Advances the reference by a command, or records its first answers.
-    fn advance(&mut self, number: Option<usize>) {
-        let applied = number.map(|it| (it, self.reference.apply(&self.commands[it])));
+    fn advance(&mut self, index: u64, number: Option<usize>) {
+        let applied = number.map(|it| (it, self.reference.apply(index, &self.commands[it])));
         let answers: Vec<_> = self.queries.iter().map(|it| self.reference.query(it)).collect();
         let inputs = self.queries.iter().chain(number.map(|it| &self.commands[it]));
         let outputs = answers.iter().chain(applied.iter().map(|it| &it.1));
@@ -62,7 +105,7 @@ impl<M: StateMachine> Oracle<M> {
             self.fail("FAILURE", format!("{length} bytes exceed the limit of {BYTES_MAX}"));
         }
         self.steps.push(Step { applied, answers });
-        let answer = number.map(|it| (it, self.twin.apply(&self.commands[it])));
+        let answer = number.map(|it| (it, self.twin.apply(index, &self.commands[it])));
         let answers = self.queries.iter().map(|it| self.twin.query(it)).collect();
         self.compare(self.position(), &Step { applied: answer, answers }, false);
     }
@@ -87,13 +130,16 @@ impl<M: StateMachine> Oracle<M> {
     }
 
     /// A member is about to apply a command, which leads it to `position`.
-    fn before_apply(&mut self, position: usize, number: usize) {
+    fn before_apply(&mut self, position: usize, index: u64, number: usize) {
         if position == self.steps.len() {
             if self.positions[number].replace(position).is_some() {
                 self.fail("ONCE", format!("command {number} is applied twice"));
             }
-            self.advance(Some(number));
-        } else if self.positions[number] != Some(position) {
+            self.indexes.insert(index, position);
+            self.advance(index, Some(number));
+        } else if self.positions[number] != Some(position)
+            || self.indexes.get(&index) != Some(&position)
+        {
             self.fail(
                 "AGREEMENT",
                 format!("members apply different commands as number {position}"),
@@ -104,10 +150,11 @@ impl<M: StateMachine> Oracle<M> {
 
 /// A member's copy of the machine. It answers with its position, having checked the machine's answer.
 pub(super) struct Observed<M> {
-    machine: M,
-    pub(super) position: usize,
+    pub(super) machine: M,
+    /// The world reads it too.
+    position: Arc<AtomicUsize>,
     was_restored: bool,
-    oracle: Rc<RefCell<Oracle<M>>>,
+    pub(super) oracle: SharedOracle<M>,
 }
 
 /// A number, padded to `length` so that the log grows as it would with the real command.
@@ -121,53 +168,58 @@ pub(super) fn decode(bytes: &[u8]) -> usize {
     usize::from_le_bytes(*bytes.first_chunk().expect("the simulator has encoded it"))
 }
 
-impl<M: StateMachine> Observed<M> {
-    pub(super) fn new(machine: M, oracle: &Rc<RefCell<Oracle<M>>>) -> Self {
-        Self { machine, position: 0, was_restored: false, oracle: Rc::clone(oracle) }
+impl<M: Answering> Observed<M> {
+    pub(super) fn new(machine: M, oracle: &SharedOracle<M>, position: &Arc<AtomicUsize>) -> Self {
+        position.store(0, Relaxed);
+        Self {
+            machine,
+            position: Arc::clone(position),
+            was_restored: false,
+            oracle: oracle.clone(),
+        }
+    }
+
+    pub(super) fn position(&self) -> usize {
+        self.position.load(Relaxed)
+    }
+
+    pub(super) fn set_position(&self, position: usize) {
+        self.position.store(position, Relaxed);
     }
 
     fn check(&self, applied: Option<(usize, Vec<u8>)>) {
-        let mut oracle = self.oracle.borrow_mut();
+        let mut oracle = self.oracle.lock();
         let answers = oracle.queries.iter().map(|it| self.machine.query(it)).collect();
-        oracle.compare(self.position, &Step { applied, answers }, self.was_restored);
+        oracle.compare(self.position(), &Step { applied, answers }, self.was_restored);
     }
 
     /// The first call makes the reference answer its queries, where the adapter catches a panic.
     fn begin(&self) {
-        let mut oracle = self.oracle.borrow_mut();
+        let mut oracle = self.oracle.lock();
         if oracle.steps.is_empty() {
-            oracle.advance(None);
+            oracle.advance(0, None);
         }
     }
-}
 
-impl<M: StateMachine> StateMachine for Observed<M> {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+    pub(super) fn observe_apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
         self.begin();
-        let number = decode(command);
-        self.position += 1;
-        self.oracle.borrow_mut().before_apply(self.position, number);
-        let answer = self.machine.apply(&self.oracle.borrow().commands[number]);
+        let (number, position) = (decode(command), self.position.fetch_add(1, Relaxed) + 1);
+        self.oracle.lock().before_apply(position, index, number);
+        let answer = self.machine.apply(index, &self.oracle.lock().commands[number]);
         self.check(Some((number, answer)));
-        encode(self.position, 0)
+        encode(position, 0)
     }
 
-    fn query(&self, _: &[u8]) -> Vec<u8> {
+    pub(super) fn observe_query(&self) -> Vec<u8> {
         self.begin();
         self.check(None);
-        encode(self.position, 0)
+        encode(self.position(), 0)
     }
 
-    fn snapshot(&self) -> Vec<u8> {
-        [encode(self.position, 0), self.machine.snapshot()].concat()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        self.begin();
-        self.machine.restore(&snapshot[size_of::<usize>()..])?;
-        (self.position, self.was_restored) = (decode(snapshot), true);
-        self.oracle.borrow_mut().restores += 1;
-        self.check(None);
-        Ok(())
+    /// The machine has got its state from a snapshot or from its disk.
+    pub(super) fn observe_restore(&mut self, position: usize) {
+        self.set_position(position);
+        self.was_restored = true;
+        self.observe_query();
     }
 }

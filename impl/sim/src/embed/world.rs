@@ -3,7 +3,9 @@
 use super::Coverage;
 use super::client::{CLIENTS, Clients};
 use super::member::{FOUNDERS, MEMBERS, Member, failure};
-use super::oracle::{Observed, Oracle};
+use super::on_disk::INTERRUPTED;
+use super::oracle::{Oracle, SharedOracle};
+use super::subject::Subject;
 use crate::oracle::Violation;
 use crate::plan::MS;
 use crate::queue::Queue;
@@ -12,14 +14,13 @@ use ringleader_core::group::Change;
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_replica::embed::{GROUP, Limits, StateMachine};
+use ringleader_replica::embed::{GROUP, Limits};
 use ringleader_replica::group_commit::write_groups;
 use ringleader_replica::host::HostAction;
 use ringleader_replica::{Event as Request, Outcome, Role, Status, Tuning};
 use ringleader_wire::packet::Packet;
-use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The faults end by this time, even if the clients have not finished.
 const FAULTS_END: u64 = 20_000 * MS;
@@ -34,6 +35,8 @@ pub(super) enum Input {
     /// The log write in flight ends.
     Written,
     Task(u64),
+    /// A job of a state on disk runs.
+    Job(u64),
 }
 
 pub(super) enum Event {
@@ -48,15 +51,15 @@ pub(super) enum Event {
     HealNetwork,
 }
 
-pub(super) struct World<'a, M: StateMachine> {
+pub(super) struct World<'a, U: Subject> {
     pub(super) now: u64,
     pub(super) random: Random,
-    pub(super) oracle: Rc<RefCell<Oracle<M>>>,
+    pub(super) oracle: SharedOracle<U::Machine>,
     pub(super) clients: Clients,
     pub(super) coverage: &'a mut Coverage,
     queue: Queue<Event>,
-    members: Vec<Member<M>>,
-    machine: &'a dyn Fn() -> M,
+    members: Vec<Member<U::State>>,
+    subject: &'a U,
     settings: (Tuning, Limits),
     /// The share of messages that are lost, duplicated or delayed, per million.
     loss: u32,
@@ -67,9 +70,9 @@ pub(super) struct World<'a, M: StateMachine> {
     last_number: u64,
 }
 
-pub(super) fn run<M: StateMachine + 'static>(
+pub(super) fn run(
     seed: u64,
-    machine: &dyn Fn() -> M,
+    subject: &impl Subject,
     inputs: (Vec<Vec<u8>>, Vec<Vec<u8>>),
     coverage: &mut Coverage,
 ) -> Result<(), Violation> {
@@ -88,12 +91,12 @@ pub(super) fn run<M: StateMachine + 'static>(
     limits.chunk_bytes = (machine_bytes(&inputs.0) / 8).max(200);
     let mut world = World {
         now: 0,
-        oracle: Rc::new(RefCell::new(Oracle::new([machine(), machine()], inputs))),
+        oracle: SharedOracle::new(Oracle::new(subject.references()?, inputs)),
         clients: Clients::new(),
         coverage,
         queue: Queue::default(),
         members: (0..MEMBERS).map(|_| Member::new()).collect(),
-        machine,
+        subject,
         settings: (tuning, limits),
         loss: random.pick(&[2000, 30_000]),
         retired: ReplicaSet::default(),
@@ -109,7 +112,7 @@ fn machine_bytes(commands: &[Vec<u8>]) -> usize {
     commands.iter().map(Vec::len).sum::<usize>().min(1 << 20)
 }
 
-impl<M: StateMachine + 'static> World<'_, M> {
+impl<U: Subject> World<'_, U> {
     fn run(&mut self) -> Result<(), Violation> {
         (0..FOUNDERS).for_each(|id| self.after((0, 0), Event::Start(id)));
         (0..CLIENTS).for_each(|client| self.after((0, 500 * MS), Event::Attempt(client)));
@@ -117,21 +120,27 @@ impl<M: StateMachine + 'static> World<'_, M> {
         while let Some((at, event)) = self.queue.next().filter(|&(at, _)| at < DURATION_MAX) {
             self.now = at;
             if matches!(event, Event::Fault) && self.clients.are_done() && self.has_settled() {
-                return self.clients.check_refusals(&self.oracle.borrow());
+                return self.clients.check_refusals(&self.oracle.lock());
             }
             let handled = self.handle(event);
-            self.oracle.borrow_mut().violation.take().map_or(handled, Err)?;
+            self.oracle.lock().violation.take().map_or(handled, Err)?;
         }
         Err(Violation::new("LIVENESS", "the cluster did not catch up after its faults".to_owned()))
     }
 
     fn handle(&mut self, event: Event) -> Result<(), Violation> {
         match event {
-            Event::Member(id, incarnation, input) => return self.turn(id, incarnation, input),
+            Event::Member(id, incarnation, input) => match self.turn(id, incarnation, input) {
+                Err(error) if error.detail.contains(INTERRUPTED) => {
+                    self.coverage.interrupted_restores += 1;
+                    return self.crash(id);
+                }
+                result => return result,
+            },
             Event::Start(id) => return self.start(id),
             Event::Answer(id, outcome) => return self.on_answer(id, outcome),
             Event::Attempt(client) => self.attempt(client),
-            Event::Fault => self.inject(),
+            Event::Fault => return self.inject(),
             Event::HealNetwork => self.members.iter_mut().for_each(|it| it.side = false),
         }
         Ok(())
@@ -175,10 +184,10 @@ impl<M: StateMachine + 'static> World<'_, M> {
 
     /// Whether every voter has applied everything.
     fn has_settled(&self) -> bool {
-        let position = self.oracle.borrow().position();
+        let position = self.oracle.lock().position();
         let is_current = |id: ReplicaId| {
-            let replica = self.members[usize::from(id.0)].replica();
-            replica.is_some_and(|it| it.state().machine().position == position)
+            let member = &self.members[usize::from(id.0)];
+            member.process.is_some() && member.position.load(Relaxed) == position
         };
         self.leader()
             .is_some_and(|(_, it)| it.applied == it.last && it.voters.iter().all(is_current))
@@ -187,25 +196,29 @@ impl<M: StateMachine + 'static> World<'_, M> {
     fn start(&mut self, id: u8) -> Result<(), Violation> {
         let member = &mut self.members[usize::from(id)];
         if member.process.is_none() {
-            let machine = Observed::new((self.machine)(), &self.oracle);
-            member.start((id, self.now), machine, self.settings, &mut self.random)?;
-            self.coverage.restores += std::mem::take(&mut self.oracle.borrow_mut().restores);
+            member.start(
+                (id, self.now),
+                (self.subject, &self.oracle),
+                self.settings,
+                &mut self.random,
+            )?;
+            self.coverage.restores += std::mem::take(&mut self.oracle.lock().restores);
             self.input((0, 0), id, Input::Wake);
         }
         Ok(())
     }
 
-    fn inject(&mut self) {
+    fn inject(&mut self) -> Result<(), Violation> {
         self.after((100 * MS, 900 * MS), Event::Fault);
         let (running, leader) = (self.running(), self.leader());
         if self.is_calm() || running.is_empty() {
-            return;
+            return Ok(());
         }
         let any = self.random.pick(&running);
         let victim = leader.filter(|_| self.random.chance(400_000)).map_or(any, |(id, _)| id);
         match self.random.below(10) {
-            0 => running.into_iter().for_each(|id| self.crash(id)),
-            1..=3 => self.crash(victim),
+            0 => running.into_iter().try_for_each(|id| self.crash(id))?,
+            1..=3 => self.crash(victim)?,
             4..=5 => {
                 self.members[usize::from(victim)].side = true;
                 self.coverage.partitions += 1;
@@ -213,12 +226,14 @@ impl<M: StateMachine + 'static> World<'_, M> {
             }
             _ => leader.into_iter().for_each(|(id, status)| self.change_members(id, status.voters)),
         }
+        Ok(())
     }
 
-    fn crash(&mut self, id: u8) {
-        self.members[usize::from(id)].crash(&mut self.random);
+    fn crash(&mut self, id: u8) -> Result<(), Violation> {
+        self.members[usize::from(id)].crash(id, self.subject, &mut self.random)?;
         self.coverage.crashes += 1;
         self.after((10 * MS, 1500 * MS), Event::Start(id));
+        Ok(())
     }
 
     /// Adds an unused member to a cluster of three, and removes one from a larger cluster.
@@ -261,12 +276,18 @@ impl<M: StateMachine + 'static> World<'_, M> {
                 let task = process.tasks.remove(&number).expect("a task runs once");
                 host.complete(now, task.run(&process.wal.reader())).map_err(failure)?;
             }
+            Input::Job(number) => {
+                process.jobs.remove(&number).expect("a job runs once")();
+                host.repeat_pending(GROUP);
+            }
         }
         // A time slice may end anywhere.
         host.work(now, || !self.random.chance(100_000)).map_err(failure)?;
         host.take_actions(now, &mut actions).map_err(failure)?;
-        self.coverage.transfers += std::mem::take(&mut self.oracle.borrow_mut().restores);
+        self.coverage.transfers += std::mem::take(&mut self.oracle.lock().restores);
+        self.coverage.restores += std::mem::take(&mut self.oracle.lock().reopens);
         actions.into_iter().try_for_each(|action| self.carry_out(id, action))?;
+        self.schedule_jobs(id);
         self.schedule(id);
         Ok(())
     }
@@ -307,6 +328,20 @@ impl<M: StateMachine + 'static> World<'_, M> {
         for _ in 0..=u8::from(self.is_unlucky(1)) {
             let most = if self.is_unlucky(1) { 400 * MS } else { 300 };
             self.input((200, most), to, Input::Packet(NodeId(from.into()), packet.clone()));
+        }
+    }
+
+    fn schedule_jobs(&mut self, id: u8) {
+        let member = &self.members[usize::from(id)];
+        for job in member.process.as_ref().map(|it| it.new_jobs.take()).unwrap_or_default() {
+            let number = self.next_number();
+            self.members[usize::from(id)]
+                .process
+                .as_mut()
+                .expect("it runs")
+                .jobs
+                .insert(number, job);
+            self.input((0, 40 * MS), id, Input::Job(number));
         }
     }
 

@@ -1,8 +1,8 @@
 //! A real directory, locked for this process.
 //!
-//! Durable writes go through a second descriptor opened with `O_DIRECT | O_DSYNC` (one system call,
+//! On Linux, durable writes go through a second descriptor opened with `O_DIRECT | O_DSYNC` (one system call,
 //! no copy in the page cache). Where the file system refuses direct writes (some network, overlay and
-//! memory file systems) the same bytes are written through the page cache and synced.
+//! memory file systems), and on other systems, the same bytes are written through the page cache and synced.
 //!
 //! The directory has mode 0700 and its files 0600, whatever the umask. A file from an earlier release
 //! gets that mode when it is opened; files that storage never opens are left alone.
@@ -13,10 +13,9 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, Per
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use super::{Disk, DiskFile};
+use super::{Disk, DiskFile, platform};
 
 /// Held for as long as the disk is open: two processes on one log would destroy it.
 const LOCK_NAME: &str = "lock";
@@ -75,7 +74,7 @@ impl DirectoryDisk {
         make_private(&directory, DIRECTORY_MODE)?;
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             // The directory's own name must survive a crash as well as what is in it.
-            File::open(parent)?.sync_all()?;
+            platform::sync_all(&File::open(parent)?)?;
         }
         let lock = open_private(&path.join(LOCK_NAME), OpenOptions::new().create(true))?;
         match lock.try_lock() {
@@ -127,7 +126,7 @@ impl Disk for DirectoryDisk {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.directory.sync_all()
+        platform::sync_all(&self.directory)
     }
 }
 
@@ -145,12 +144,7 @@ impl DirectoryFile {
     /// Opened at the first durable write. A file is opened under its final name before that, so the
     /// path still names it; were it gone, the fallback writes to the descriptor we hold.
     fn direct_descriptor(&self) -> Option<&File> {
-        let open = || {
-            // Not `OFlags::DSYNC`: in rustix 1.1 that is `O_SYNC`, which also waits for the file's times.
-            let flags = libc::O_DIRECT | libc::O_DSYNC;
-            OpenOptions::new().write(true).custom_flags(flags).open(&self.path).ok()
-        };
-        self.direct.get_or_init(open).as_ref()
+        self.direct.get_or_init(|| platform::open_direct(&self.path)).as_ref()
     }
 }
 
@@ -165,11 +159,7 @@ impl DiskFile for DirectoryFile {
     }
 
     fn reserve(&self, length: u64) -> io::Result<()> {
-        match fallocate(&self.file, FallocateFlags::empty(), 0, length) {
-            // Not every file system can; the writes that follow then take the space.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
-            result => Ok(result?),
-        }
+        platform::reserve(&self.file, length)
     }
 
     fn set_length(&self, length: u64) -> io::Result<()> {
@@ -185,7 +175,7 @@ impl DiskFile for DirectoryFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+        platform::sync_data(&self.file)
     }
 
     fn write_durable(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -210,6 +200,7 @@ fn is_aligned(offset: u64, bytes: &[u8]) -> bool {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

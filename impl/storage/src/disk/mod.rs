@@ -13,6 +13,7 @@ mod directory;
 mod faulty;
 mod keyed;
 mod names;
+mod platform;
 mod simulated;
 mod volume;
 

@@ -35,6 +35,7 @@ mod caught;
 pub(crate) mod checksum;
 pub(crate) mod delta;
 mod memory;
+#[cfg(feature = "btree")]
 pub(crate) mod on_disk;
 mod order;
 pub(crate) mod snapshot;
@@ -46,11 +47,13 @@ pub use memory::{MemoryEngine, MemoryError, MemorySnapshot};
 pub use snapshot::{Part, PartError};
 
 #[doc(hidden)]
+#[cfg(feature = "btree")]
 pub use crate::compat::tree::{Flushing, TreeEngine, TreeError, TreeOptions, TreeSnapshot};
 
 /// The former name of [`Flushing`]. Unlike a type alias, a re-export lets programs import the variants.
 #[deprecated(note = "renamed to `Flushing`")]
 #[doc(hidden)]
+#[cfg(feature = "btree")]
 pub use crate::compat::tree::Flushing as Folding;
 
 /// The work that an engine has done for reads since it was opened. The difference of two values is the cost of what

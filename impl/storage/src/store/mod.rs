@@ -35,12 +35,14 @@
 
 mod backend;
 mod catalog;
+#[cfg(feature = "btree")]
 mod copy;
 mod error;
 mod fetch;
 mod flush;
 mod gaps;
 mod gather;
+#[cfg(feature = "btree")]
 mod import;
 mod job;
 mod layer;
@@ -66,7 +68,10 @@ pub use options::{StoreOptions, StoreStats};
 pub use snapshot::ViewSnapshot;
 pub use view::View;
 
-use self::backend::btree::{self, BTree};
+#[cfg(feature = "btree")]
+use self::backend::btree::BTree;
+use self::backend::flat::Flat;
+#[cfg(feature = "lsm")]
 use self::backend::lsm::{self, Lsm};
 use self::backend::{Backend, Checkpoint, Shape, Write};
 use self::catalog::{CATALOG_SPACE, Catalog};
@@ -85,13 +90,18 @@ use crate::engine::Effort;
 pub const FORMAT_VERSION: u64 = 3;
 
 /// The name of the file of a store on a [`Disk`].
-pub const BTREE_FILE: &str = btree::FILE;
+pub const BTREE_FILE: &str = "store.btree";
+
+/// The name of the file of a store without an engine.
+#[doc(hidden)]
+pub const FLAT_FILE: &str = "store.flat";
 
 /// The same on a disk with a key.
 #[doc(hidden)]
-pub const ENCRYPTED_FILE: &str = btree::ENCRYPTED_FILE;
+pub const ENCRYPTED_FILE: &str = "store.encrypted";
 
 /// The name of the directory of an LSM store.
+#[cfg(feature = "lsm")]
 pub const LSM_DIRECTORY: &str = lsm::DIRECTORY;
 
 /// The data of all replicas of a node. Clones share it.
@@ -152,14 +162,26 @@ impl Store {
     ///
     /// # Errors
     /// When the file is damaged, has a later version, or cannot be read or written.
+    #[cfg(feature = "btree")]
     pub fn open_on(disk: &Arc<dyn Disk>, options: StoreOptions) -> Result<Self> {
         Self::open(options, |initial| BTree::open(disk, options.backend_bytes(), initial))
+    }
+
+    /// Opens the store in the file [`FLAT_FILE`], or creates it. It needs no engine, but keeps all rows in memory, and
+    /// each flush writes all of them.
+    ///
+    /// # Errors
+    /// When the file is damaged, has a later version, or cannot be read or written.
+    #[doc(hidden)]
+    pub fn open_flat(disk: &Arc<dyn Disk>, options: StoreOptions) -> Result<Self> {
+        Self::open(options, |initial| Flat::open(disk, initial))
     }
 
     /// Opens the LSM store in the subdirectory [`LSM_DIRECTORY`] of `parent`, or creates it.
     ///
     /// # Errors
     /// When the files are damaged, have a later version, are in use, or cannot be read or written.
+    #[cfg(feature = "lsm")]
     pub fn open_lsm(parent: &Path, options: StoreOptions) -> Result<Self> {
         Self::open_lsm_on(Volume::new(parent), options)
     }
@@ -168,6 +190,7 @@ impl Store {
     ///
     /// # Errors
     /// As for [`Store::open_lsm`].
+    #[cfg(feature = "lsm")]
     pub fn open_lsm_on(volume: Volume, options: StoreOptions) -> Result<Self> {
         Self::open(options, |initial| Lsm::open(volume, &options, initial))
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use ringleader_storage::disk::{Fault, SimulatedDisk};
 use ringleader_storage::engine::Engine;
-use ringleader_storage::store::{BTREE_FILE, LSM_DIRECTORY, Store, StoreError};
+use ringleader_storage::store::{BTREE_FILE, FLAT_FILE, LSM_DIRECTORY, Store, StoreError};
 
 use crate::stores::{Backend, Map, Place, contents, fill, put, wait};
 
@@ -39,8 +39,17 @@ fn round_of(store: &Store) -> u8 {
 
 #[test]
 fn a_b_tree_store_survives_a_crash_or_an_error_at_every_operation() {
+    survives_every_operation(Place::Disk);
+}
+
+#[test]
+fn a_flat_store_survives_a_crash_or_an_error_at_every_operation() {
+    survives_every_operation(Place::Flat);
+}
+
+fn survives_every_operation(on: fn(SimulatedDisk) -> Place) {
     let whole = SimulatedDisk::new();
-    write_rounds(&Place::Disk(whole.clone()), &mut 0).unwrap();
+    write_rounds(&on(whole.clone()), &mut 0).unwrap();
     let mut seed = 1_usize;
     let mut choose = |choices: usize| {
         seed = seed.wrapping_mul(0x9E37_79B9).wrapping_add(12_345);
@@ -54,7 +63,7 @@ fn a_b_tree_store_survives_a_crash_or_an_error_at_every_operation() {
             } else {
                 disk.crash_after(operation);
             }
-            let (place, mut durable) = (Place::Disk(disk.clone()), 0);
+            let (place, mut durable) = (on(disk.clone()), 0);
             let written = write_rounds(&place, &mut durable);
             assert!(!matches!(written, Err(StoreError::Damaged { .. })), "{written:?}");
             if loses_power {
@@ -173,6 +182,19 @@ fn stray_and_temporary_files_are_no_damage() {
 }
 
 #[test]
+fn a_flipped_bit_in_a_flat_store_is_never_returned() {
+    let disk = SimulatedDisk::new();
+    let expected = written(&Place::Flat(disk.clone()));
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storage/fixtures/store.flat");
+    assert_eq!(disk.cached_image().files_mut()[FLAT_FILE], fs::read(fixture).unwrap());
+    for byte in (0..disk.cached_image().files_mut()[FLAT_FILE].len() as u64).step_by(101) {
+        let disk = disk.copied();
+        disk.flip(FLAT_FILE, byte * 8);
+        assert!(is_damaged(&Place::Flat(disk), &expected, FLAT_FILE));
+    }
+}
+
+#[test]
 fn the_scrub_finds_damage_that_no_read_has_met() {
     for place in [Backend::BTree, Backend::Lsm].map(Place::new) {
         let store = place.open(1 << 10).unwrap();
@@ -186,6 +208,7 @@ fn the_scrub_finds_damage_that_no_read_has_met() {
                 disk.flip(BTREE_FILE, at as u64 * 8);
                 BTREE_FILE.to_owned()
             }
+            Place::Flat(_) => unreachable!("it is verified when it opens"),
             Place::Directory(parent) => {
                 let tables = fs::read_dir(parent.path().join("store.lsm/tables")).unwrap();
                 let path =

@@ -54,7 +54,7 @@ fn is_lossless_at_every_step(backend: Backend) {
         let disk = old.copied();
         let place = match backend {
             Backend::BTree => Place::Disk(disk.clone()),
-            Backend::Lsm => Place::new(backend),
+            Backend::Lsm | Backend::Flat => Place::new(backend),
         };
         disk.crash_after(operations);
         drop(import(&disk, &place));

@@ -294,4 +294,9 @@ proptest! {
     fn views_on_the_lsm_tree_behave_like_maps(memory in memory_bytes(), steps in vec(step(), 0..300)) {
         check(Backend::Lsm, memory, &steps);
     }
+
+    #[test]
+    fn views_on_a_flat_file_behave_like_maps(memory in memory_bytes(), steps in vec(step(), 0..300)) {
+        check(Backend::Flat, memory, &steps);
+    }
 }

@@ -15,6 +15,7 @@ pub(crate) type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 pub(crate) enum Backend {
     BTree,
     Lsm,
+    Flat,
 }
 
 /// In memory if possible, because these tests sync thousands of times.
@@ -26,12 +27,14 @@ pub(crate) fn temporary_directory() -> TempDir {
 pub(crate) enum Place {
     Disk(SimulatedDisk),
     Directory(TempDir),
+    Flat(SimulatedDisk),
 }
 
 impl Place {
     pub(crate) fn new(backend: Backend) -> Self {
         match backend {
             Backend::BTree => Self::Disk(SimulatedDisk::new()),
+            Backend::Flat => Self::Flat(SimulatedDisk::new()),
             Backend::Lsm => Self::Directory(temporary_directory()),
         }
     }
@@ -40,6 +43,9 @@ impl Place {
         let options = StoreOptions::new(memory_bytes, 7);
         match self {
             Self::Disk(disk) => Store::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>), options),
+            Self::Flat(disk) => {
+                Store::open_flat(&(Arc::new(disk.clone()) as Arc<dyn Disk>), options)
+            }
             Self::Directory(directory) => Store::open_lsm(directory.path(), options),
         }
     }

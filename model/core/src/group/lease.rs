@@ -114,7 +114,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Resets the check-quorum timer.
     pub(super) fn watch_quorum(&self, effects: &mut Effects<Self>) {
-        let alone = self.peers().next().is_none();
+        let alone = self.voting_peers().size() == 0;
         if let Some(delay) = self.config.timing.quorum_timeout.filter(|_| !alone) {
             effects.push(Effect::Arm { timer: Timer::Quorum, delay, jitter: Tick(0) });
         }

@@ -21,7 +21,7 @@
 //! * The learner must hold every committed entry, not just be close. Likewise, no replica is removed
 //!   while too few of the others hold them. Under steady writes that moment may never come by itself,
 //!   so a driver pauses writes briefly.
-//! * The id of a removed replica is never reused. The operator must ensure that.
+//! * The id of a removed replica is not reused while any log names it. The driver must ensure that.
 //!
 //! Invariants:
 //! * `MEMBER-1` a leader has at most one uncommitted configuration.
@@ -205,7 +205,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if from == self.config.id || from.0 >= ReplicaSet::IDS {
             return false; // Not from a correct peer.
         }
-        if self.voters().contains(from) || self.learner() == Some(from) {
+        if self.voters().contains(from) || self.progress(from).is_some() {
             return true;
         }
         match message {
@@ -276,6 +276,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     fn cancel_add(&mut self, id: RequestId, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(learner) = leader.learner.take() else { return };
+        leader.peers.remove(&learner.replica);
         leader.checkpoints.remove(&learner.replica);
         let answer = Answer::ChangeRefused(ChangeRefusal::NoChange);
         effects.push(Effect::Answer { id: learner.id, answer, after: IoNumber::NONE });
@@ -327,7 +328,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 let progress = Progress::unknown(self.log.last());
                 if let Role::Leader(leader) = &mut self.role {
                     leader.learner = Some(Learner { id, change, replica });
-                    leader.peers.insert(replica, progress);
+                    // A lasting learner keeps its progress.
+                    leader.peers.entry(replica).or_insert(progress);
                 }
                 self.start_peer(replica, effects);
                 self.promote_learner(effects);
@@ -363,17 +365,16 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     fn append_members(&mut self, id: RequestId, next: Membership, effects: &mut Effects<Self>) {
         let index = self.log.last().next();
+        let kept = self.lasting_learners().iter().fold(next.voters, ReplicaSet::with);
         self.end_lease();
         if let Role::Leader(leader) = &mut self.role {
             leader.writes.push_back((index, id));
+            leader.peers.retain(|&peer, _| kept.contains(peer));
+            leader.probes.retain(|&peer, _| kept.contains(peer));
         }
         self.write_own(Payload::Members(next), effects);
         for peer in self.peers() {
             self.send_entries(peer, effects);
-        }
-        if let Role::Leader(leader) = &mut self.role {
-            leader.peers.retain(|&peer, _| next.voters.contains(peer));
-            leader.probes.retain(|&peer, _| next.voters.contains(peer));
         }
     }
 

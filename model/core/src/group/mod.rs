@@ -37,6 +37,7 @@
 //! * `READ-2` an eventual read returns what some committed prefix of the log wrote.
 //! * `PREVOTE-1`, `PREVOTE-2` (`pre_vote`) a pre-vote precedes an election.
 //! * `LEASE-1`, `LEASE-2` (`lease`) while a lease holds, no replica leads a later term.
+//! * `LEARNER-1` to `LEARNER-3` (`learners`) a lasting learner receives the log and never leads.
 //! * `TRANSFER-1` (`transfer`) leadership is transferred only to a peer that holds the whole log,
 //!   and (`TRANSFER-2`) only when every client write is answered.
 
@@ -44,6 +45,7 @@ mod config;
 mod disk;
 mod election;
 pub mod invariant;
+mod learners;
 mod lease;
 mod log;
 mod log_replica;
@@ -395,11 +397,19 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.members().voters
     }
 
-    /// The replicas that this one sends to: the other voters and, on a leader, the learner.
+    /// The replicas that this one sends to: the other voters and, on a leader, all learners.
     fn peers(&self) -> impl Iterator<Item = ReplicaId> + use<C> {
-        let id = self.config.id;
+        let mut all = self.voters();
+        if let Role::Leader(leader) = &self.role {
+            all = leader.peers.keys().copied().fold(all, ReplicaSet::with);
+        }
+        all.without(self.config.id).iter()
+    }
+
+    /// The other voters, and the learner that is being added.
+    fn voting_peers(&self) -> ReplicaSet {
         let all = self.learner().map_or(self.voters(), |learner| self.voters().with(learner));
-        all.iter().filter(move |&peer| peer != id)
+        all.without(self.config.id)
     }
 
     /// Stops this replica. Its state is inconsistent, and continuing could spread the damage.

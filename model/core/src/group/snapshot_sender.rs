@@ -39,10 +39,12 @@ pub(super) enum Probing {
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// The entry after which this leader keeps its log for its learner, if it has one.
+    /// The entry after which this leader keeps its log for its learners, if it has any.
     #[must_use]
     pub fn log_reserved_after(&self) -> Option<LogIndex> {
-        Some(self.progress(self.learner()?)?.needs_log_after())
+        let added = self.learner().and_then(|it| self.progress(it)).map(|it| it.needs_log_after());
+        let lasting = self.lasting_learners().iter().filter_map(|it| self.log_reserved_for(it));
+        lasting.chain(added).min()
     }
 
     /// Sends the next snapshot part to a peer whose next entry is no longer in the log. Starts over
@@ -140,6 +142,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     /// The driver no longer keeps what `to` needs: entries that were trimmed, or the snapshot of an
     /// earlier checkpoint.
     pub(super) fn on_gone(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
+        if self.lasting_learners().contains(to) {
+            return self.give_up_on_learner(to, effects);
+        }
         if self.learner() == Some(to) {
             self.trim_all_to(self.trim_floor(), effects);
         } else if self.is_leader() && self.storage_voters().contains(to) {

@@ -57,7 +57,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         to: ReplicaId,
         effects: &mut Effects<Self>,
     ) {
-        let is_peer = self.peers().any(|peer| peer == to);
+        let is_peer = self.voting_peers().contains(to);
         let leader = self.leader();
         let answer = match &mut self.role {
             Role::Leader(leader) if is_peer && leader.tenure.transfer.is_none() => {

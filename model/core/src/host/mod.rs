@@ -16,6 +16,9 @@
 
 #[doc(hidden)]
 pub mod fitness;
+// For embedded clusters and their model. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod member_table;
 mod peer_list;
 mod registry;
 pub mod sleep;

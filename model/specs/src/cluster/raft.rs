@@ -53,10 +53,18 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Raft<C> {
 
     /// Takes a step and syncs its writes. Returns the other effects, without those on timers.
     pub(crate) fn step(&mut self, input: Input<Group<C>>) -> Vec<Effect<Group<C>>> {
+        self.call(|group, effects| group.step(Tick(0), input, effects))
+    }
+
+    /// The same for any method that has effects.
+    pub(crate) fn call(
+        &mut self,
+        method: impl FnOnce(&mut Group<C>, &mut Effects<Group<C>>),
+    ) -> Vec<Effect<Group<C>>> {
         let (mut effects, mut others) = (Effects::new(), Vec::new());
-        let (mut next, mut synced) = (Some(input), IoNumber::NONE);
-        while let Some(input) = next.take() {
-            self.group.step(Tick(0), input, &mut effects);
+        let (mut next, mut synced) = (None, IoNumber::NONE);
+        method(&mut self.group, &mut effects);
+        loop {
             for effect in effects.drain() {
                 if let Effect::Write { io, write } = effect {
                     Group::fold(&mut self.disk, &write);
@@ -65,6 +73,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Raft<C> {
                     others.push(effect);
                 }
             }
+            let Some(input) = next.take() else { break };
+            self.group.step(Tick(0), input, &mut effects);
         }
         self.group.rebase(Tick(0), synced);
         others

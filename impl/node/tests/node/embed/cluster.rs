@@ -112,7 +112,7 @@ fn invalid_membership_changes_are_refused_and_an_add_can_be_cancelled() {
     for (call, words) in [
         (adding, "has or had this id"),
         (member.add_member(0, site.address(2)), "has or had this id"),
-        (member.add_member(64, site.address(2)), "not below 64"),
+        (member.add_voter(1 << 63, site.address(2)), "not below 2^63"),
         (member.add_member(2, "nowhere"), "HOST:PORT"),
         (member.remove_member(2), "no member has"),
         (member.remove_member(0), "no member would be left"),

@@ -17,6 +17,8 @@ fn every_rust_block_is_part_of_a_tested_file() {
     let tested = [
         COUNTER,
         "impl/node/tests/node/embed/cluster.rs",
+        "impl/node/tests/node/embed/locks.rs",
+        "impl/node/tests/node/embed/on_disk.rs",
         "impl/sim/tests/sim/embed.rs",
         "impl/replica/tests/replica/conformance.rs",
     ];
@@ -33,4 +35,9 @@ fn every_rust_block_is_part_of_a_tested_file() {
 fn the_counter_has_at_most_60_lines_of_code() {
     let is_code = |line: &&str| !line.is_empty() && !line.starts_with("//");
     assert!(read(COUNTER).lines().map(str::trim).filter(is_code).count() <= 60);
+}
+
+#[test]
+fn the_store_on_disk_has_under_150_lines() {
+    assert!(read("impl/node/examples/redb_store.rs").lines().count() < 150);
 }

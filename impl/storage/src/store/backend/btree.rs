@@ -20,10 +20,7 @@ use crate::engine::{caught, checksum};
 use crate::store::error::{Result, StoreError};
 use crate::store::layout::Space;
 use crate::store::span::{Direction, Span};
-
-/// The name of the file.
-pub(in crate::store) const FILE: &str = "store.btree";
-pub(in crate::store) const ENCRYPTED_FILE: &str = "store.encrypted";
+use crate::store::{BTREE_FILE, ENCRYPTED_FILE};
 
 /// Keys, and values that end in a checksum.
 const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
@@ -33,7 +30,7 @@ const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
 const LARGE_BYTES: u64 = 16 << 20;
 
 fn file_name(key: Option<&Key>) -> &'static str {
-    if key.is_some() { ENCRYPTED_FILE } else { FILE }
+    if key.is_some() { ENCRYPTED_FILE } else { BTREE_FILE }
 }
 
 /// Converts redb's errors, and remembers the first damage.

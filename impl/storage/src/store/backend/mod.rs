@@ -1,8 +1,13 @@
 //! What a store needs from the ordered map on disk. Only jobs and blocking calls use it.
 
+#[cfg(feature = "btree")]
 pub(super) mod btree;
+#[cfg(feature = "btree")]
 mod checksummed;
+pub(super) mod flat;
+#[cfg(feature = "lsm")]
 pub(super) mod lsm;
+#[cfg(feature = "btree")]
 mod protection;
 
 use std::fmt::Debug;

@@ -139,7 +139,9 @@ impl<'a, C: Clone + Debug + Eq + Ord + Hash> Local<'a, C> {
         let (raft, end) = (self.raft, self.raft.log().end());
         let is_settled = end.term == raft.term() && raft.applying() == end.index;
         let is_changing = raft.learner().is_some() || raft.gives_way_to().is_some();
-        self.leads() && is_settled && !is_changing && !raft.has_open_round()
+        // Only voters agree to sleep, so a lasting learner that lags would be left behind.
+        let has_learners = raft.lasting_learners().size() > 0;
+        self.leads() && is_settled && !is_changing && !raft.has_open_round() && !has_learners
     }
 }
 

@@ -1,0 +1,317 @@
+//! Membership changes, leadership transfers and the recovery from a lost majority.
+//!
+//! A membership change has up to three steps, and each can be repeated. A log entry first records what the member is to
+//! be, so that no id is used twice and every member learns a new address. Then the leader is called to change Raft's
+//! configuration. After a removal, a last entry drops the member from the member table.
+
+use super::config::check_member;
+use super::directory::owner_of;
+use super::error::Error;
+use super::report::{Peer, peers};
+use super::service::{Service, refused, result_of};
+use super::upkeep::{FENCE_SERVICE, LOG_SERVICE};
+use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
+use bytes::Bytes;
+use ringleader_core::group::Change;
+use ringleader_core::host::NodeId;
+use ringleader_core::host::member_table::{Edit, Standing};
+use ringleader_core::ids::ReplicaId;
+use ringleader_core::recovery::{Verdict, force};
+use ringleader_replica::embed::{
+    EmbeddedState, GROUP, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, Request, TableEdit,
+};
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+/// Calls to the leader: an operation and an id, which has one byte if it is below 64. The answer is [`DONE`] or empty.
+pub(super) const CHANGE_SERVICE: u8 = 0;
+const ADD: u8 = 0;
+const REMOVE: u8 = 1;
+const TRANSFER: u8 = 2;
+const DONE: &[u8] = &[1];
+
+/// How an attempt has failed.
+pub(super) enum Setback {
+    /// Another attempt may succeed. The error is the call's if there is no time for one.
+    Passing(Error),
+    Final(Error),
+}
+
+fn passing<T>(why: impl Into<String>) -> Result<T, Setback> {
+    Err(Setback::Passing(Error::Unavailable(why.into())))
+}
+
+fn refusal<T>(why: impl Into<String>) -> Result<T, Setback> {
+    Err(Setback::Final(Error::Refused(why.into())))
+}
+
+fn answer_of(outcome: Outcome) -> Result<Vec<u8>, Setback> {
+    match outcome {
+        Outcome::Done(answer) => match result_of(&answer) {
+            Err(Error::Refused(why)) if [NEEDS_TABLE, NO_FREE_SLOT, OUTDATED].contains(&&*why) => {
+                passing(why)
+            }
+            result => result.map_err(Setback::Final),
+        },
+        Outcome::Refused(why) => Err(Setback::Passing(refused(why))),
+        Outcome::Unknown => Err(Setback::Passing(Error::Unknown)),
+    }
+}
+
+impl<S: EmbeddedState> Service<S> {
+    /// Repeats an attempt until the timeout. Once an outcome was unknown, so is that of the call.
+    async fn repeat<T>(&self, attempt: impl AsyncFn() -> Result<T, Setback>) -> Result<T, Error> {
+        let (began, mut is_in_doubt) = (Instant::now(), false);
+        loop {
+            let error = match attempt().await {
+                Ok(done) => return Ok(done),
+                Err(Setback::Final(error)) => return Err(error),
+                Err(Setback::Passing(error)) => error,
+            };
+            is_in_doubt |= error == Error::Unknown;
+            if !self.may_retry(began, &error).await {
+                return Err(if is_in_doubt { Error::Unknown } else { error });
+            }
+        }
+    }
+
+    /// The members, by a linearizable read.
+    async fn read_members(&self) -> Result<Members, Setback> {
+        let read =
+            async |request: Request<'_>| match self.node.read(GROUP, &[], request.encode()).await {
+                Outcome::Unknown => answer_of(Outcome::Refused(RefusedBecause::TimedOut)),
+                outcome @ (Outcome::Done(_) | Outcome::Refused(_)) => answer_of(outcome),
+            };
+        let members = match read(Request::Table).await {
+            // The leader runs an earlier release, so there is no table.
+            Err(Setback::Final(_)) => Members::decode(&read(Request::Members).await?),
+            answer => Members::decode_with_table(&answer?),
+        };
+        let members = members.ok_or(Setback::Final(Error::Unknown))?;
+        self.learn(&members);
+        Ok(members)
+    }
+
+    pub(super) async fn membership(&self) -> Result<BTreeMap<u64, Peer>, Error> {
+        let members = self.repeat(async || self.read_members().await).await?;
+        let with_lag = self.with_replica(|it| peers(&self.node, &members, Some(it.group())));
+        Ok(with_lag.unwrap_or_else(|| peers(&self.node, &members, None)))
+    }
+
+    async fn write(&self, request: Request<'_>) -> Result<(), Setback> {
+        let written = answer_of(self.node.write(GROUP, &[], request.encode()).await);
+        self.changed.notify_one();
+        written.map(drop)
+    }
+
+    pub(super) async fn edit(&self, edit: Edit, address: &str) -> Result<(), Setback> {
+        self.write(Request::Edit(TableEdit { founders: self.founders, edit, address })).await
+    }
+
+    /// Adds a member. Without an address, it makes a learner a voter.
+    pub(super) async fn admit(
+        &self,
+        id: u64,
+        address: Option<&str>,
+        votes: bool,
+    ) -> Result<(), Error> {
+        address.map_or(Ok(()), |it| check_member(id, it)).map_err(Error::Refused)?;
+        let node = NodeId(id);
+        self.repeat(async || {
+            let members = self.read_members().await?;
+            let edit = Edit::Admit { node, store: owner_of(self.cluster, id), votes };
+            match (members.table(), node.configured().zip(address).filter(|_| votes)) {
+                (None, Some((slot, address))) => {
+                    self.write(Request::Register(slot, address)).await?
+                }
+                (Some(table), _)
+                    if table.free_slots().size() == 0
+                        && address.is_some()
+                        && table.member(node).is_none()
+                        && !table.has_left(node) =>
+                {
+                    if table.held_back_upto().is_none() {
+                        return refusal(format!(
+                            "{} members are the most that this cluster can have",
+                            table.members().count()
+                        ));
+                    }
+                    self.release_slots(table).await?;
+                    return passing(NO_FREE_SLOT);
+                }
+                (table, _) => {
+                    if table.is_none() {
+                        self.require_this_release(&members).await?;
+                    }
+                    self.edit(edit, address.unwrap_or_default()).await?;
+                }
+            }
+            if votes { self.call_leader(ADD, node).await } else { Ok(()) }
+        })
+        .await
+    }
+
+    /// Refuses to create a member table while a connected member could not read it.
+    async fn require_this_release(&self, members: &Members) -> Result<(), Setback> {
+        let connected =
+            members.listed().into_iter().map(|it| it.0.node).filter(|&it| self.node.answers(it));
+        for node in connected {
+            if self.node.call(node, LOG_SERVICE, Bytes::new()).await.is_err() {
+                return passing(format!(
+                    "member {node} does not answer as this release does; upgrade it first"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn remove(&self, id: u64) -> Result<(), Error> {
+        self.repeat(async || self.try_to_remove(NodeId(id)).await).await
+    }
+
+    pub(super) async fn try_to_remove(&self, node: NodeId) -> Result<(), Setback> {
+        let members = self.read_members().await?;
+        match (members.table(), node.configured()) {
+            _ if members.member(node).is_some_and(|it| it.1 == Standing::Leaving) => {}
+            (None, Some(slot)) => self.write(Request::Retire(slot)).await?,
+            (None, None) => return refusal("no member has or had this id"),
+            (Some(_), _) => self.edit(Edit::Retire(node), "").await?,
+        }
+        self.call_leader(REMOVE, node).await?;
+        if members.table().is_none() {
+            return Ok(());
+        }
+        // The removal has happened, and the leader's upkeep repeats this step if it fails.
+        drop(self.edit(Edit::Unlist(node), "").await);
+        Ok(())
+    }
+
+    pub(super) async fn transfer(&self, id: u64) -> Result<(), Error> {
+        let node = NodeId(id);
+        self.repeat(async || {
+            let members = self.read_members().await?;
+            if members.member(node).is_none_or(|(it, _)| !members.voters.contains(it.slot)) {
+                return refusal(format!("member {id} is no voter"));
+            }
+            if self.node.leader(GROUP) == Some(node) {
+                return Ok(());
+            }
+            self.call_leader(TRANSFER, node)
+                .await
+                .or_else(|_| passing(format!("member {id} has not taken over")))
+        })
+        .await
+    }
+
+    /// Has the leader carry out an operation. A member that was removed knows no leader, and asks every peer.
+    async fn call_leader(&self, operation: u8, NodeId(id): NodeId) -> Result<(), Setback> {
+        let length = if id < NodeId::FIRST_JOINED.0 { 1 } else { size_of::<u64>() };
+        let request = Bytes::from([&[operation][..], &id.to_le_bytes()[..length]].concat());
+        let connected =
+            || self.node.peers().into_iter().filter(|&it| self.node.answers(it)).collect();
+        for node in self.node.leader(GROUP).map_or_else(connected, |it| vec![it]) {
+            if self
+                .node
+                .call(node, CHANGE_SERVICE, request.clone())
+                .await
+                .is_ok_and(|it| it == DONE)
+            {
+                return Ok(());
+            }
+        }
+        Err(Setback::Passing(Error::Unknown))
+    }
+
+    /// Serves a call of [`CHANGE_SERVICE`].
+    pub(super) async fn serve_change(&self, request: Bytes) -> Bytes {
+        let (operation, node) = match request[..] {
+            [operation, id] => (operation, Some(u64::from(id))),
+            [operation, ref id @ ..] => (operation, id.try_into().ok().map(u64::from_le_bytes)),
+            [] => return Bytes::new(),
+        };
+        // After a linearizable read, the members include every entry that was answered before this call.
+        let is_done = if let Some(node) = node.map(NodeId)
+            && self.node.leader(GROUP) == Some(self.node.id())
+            && matches!(
+                self.node.read(GROUP, &[], Request::Applied.encode()).await,
+                Outcome::Done(_)
+            ) {
+            self.change_here(operation, node).await
+        } else {
+            false
+        };
+        if is_done { Bytes::from_static(DONE) } else { Bytes::new() }
+    }
+
+    async fn change_here(&self, operation: u8, node: NodeId) -> bool {
+        let members = self.applied_members();
+        self.learn(&members);
+        let is_unlisted = |slot: &ReplicaId| members.listed().iter().all(|it| it.0.slot != *slot);
+        let change = match (operation, members.member(node)) {
+            (ADD, Some((member, Standing::Voter))) if members.voters.contains(member.slot) => {
+                return true;
+            }
+            (ADD, Some((member, Standing::Voter))) => Change::Add(member.slot),
+            (REMOVE, found)
+                if found.map_or(members.has_left(node), |it| it.1 == Standing::Leaving) =>
+            {
+                // Without a table, a cancelled add is unlisted at once, and Raft may still be waiting for it.
+                let slot = found.map(|it| it.0.slot).or(node.configured().filter(is_unlisted));
+                let is_in_raft = |slot: &ReplicaId| {
+                    let holds = |it: &ringleader_replica::Replica<S>| {
+                        it.group().voters().contains(*slot) || it.group().learner() == Some(*slot)
+                    };
+                    members.voters.contains(*slot) || self.with_replica(holds) != Some(false)
+                };
+                let Some(slot) = slot.filter(is_in_raft) else { return true };
+                Change::Remove(slot)
+            }
+            (TRANSFER, _) if node == self.node.id() => return true,
+            // A transfer holds up writes, so none begins that cannot succeed. The caller sees its end by itself.
+            (TRANSFER, Some((member, _))) if self.node.is_reachable(node) => {
+                self.node.transfer(GROUP, member.slot).await;
+                return false;
+            }
+            _ => return false,
+        };
+        self.node.change(GROUP, change).await == ChangeOutcome::Done
+    }
+
+    /// Makes this member the only one, with all that its log holds.
+    pub(super) async fn recover_alone(&self) -> Result<(), Error> {
+        let own = self.node.id();
+        let refuse = |why: &str| Err(Error::Refused(why.to_owned()));
+        let is_alone =
+            self.with_replica(|it| it.group().voters().iter().eq([it.group().id()])) == Some(true);
+        if !is_alone {
+            if self.read_members().await.is_ok() {
+                return refuse(
+                    "the cluster has a leader and a majority, so remove the lost members instead",
+                );
+            }
+            let survivor = self.node.with_host(|host| host.survivor(GROUP)).flatten();
+            let Verdict::Force(forced) = force(survivor.as_slice()) else {
+                return refuse("this member has no state");
+            };
+            if self.with_replica(|it| it.state().held() > it.group().log().last()) != Some(false) {
+                return refuse(
+                    "this member has not caught up with its last snapshot, so choose another one",
+                );
+            }
+            let roster = survivor.into_iter().flat_map(|it| it.peers.members);
+            let others = roster.chain(self.applied_members().listed().into_iter().map(|it| it.0));
+            self.node.fence_nodes(
+                &others.map(|it| it.node).filter(|&it| it != own).collect(),
+                FENCE_SERVICE,
+            );
+            tracing::warn!("recovering: this member gives up all others, and what only they hold");
+            self.node.force(GROUP, forced).await;
+        }
+        let recorded = self
+            .until("this member has not elected itself", |it| it.group().is_leader().then_some(()));
+        recorded.await.map_err(|_| Error::Unknown)?;
+        self.repeat(async || self.edit(Edit::KeepOnly(own), "").await).await?;
+        // A restart must know the lost members before it hears from any of them.
+        self.take_snapshot().await.map(drop)
+    }
+}

@@ -1,0 +1,144 @@
+//! A large state reaches a new member in bounded memory, and without an election. Each member is a process.
+
+use crate::embed::on_disk::redb_store::Store;
+use crate::embed::{TIMEOUT, free_address};
+use ringleader_node::embed::{Config, Member};
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+/// If it is set, this test binary is a member: its id, its address, its directory and the founders.
+const MEMBER: &str = "LARGE_STATE_MEMBER";
+/// The size of the state. The nightly checks set it to 2,048.
+const MEGABYTES: &str = "LARGE_STATE_MEGABYTES";
+
+const VALUES_PER_MEGABYTE: usize = 64;
+const NEW: u64 = 1000;
+
+fn pair(key: usize) -> (String, String) {
+    (format!("{key:08}"), format!("{key:08}").repeat(2000))
+}
+
+/// Carries out orders, and answers each with its term and its peak memory in KiB.
+fn be_member(arguments: &[&str]) {
+    let [id, address, directory, founders @ ..] = arguments else { panic!("{arguments:?}") };
+    let config = match id.parse::<u8>() {
+        Ok(id) => Config::new("large", founders.to_vec(), id, directory),
+        Err(_) => Config::joining("large", founders.to_vec(), NEW, *address, directory),
+    };
+    config.init().unwrap();
+    let member = Member::start_on_disk(
+        config.timeout(10 * TIMEOUT),
+        Store::open(Path::new(directory)).unwrap(),
+    )
+    .unwrap();
+    for line in std::io::stdin().lines() {
+        let line = line.unwrap();
+        let (order, argument) = line.split_once(' ').unwrap();
+        let keys = || (0..argument.parse::<usize>().unwrap()).collect::<Vec<_>>();
+        match order {
+            "fill" => {
+                for keys in keys().chunks(32) {
+                    let calls: Vec<_> = keys
+                        .iter()
+                        .map(|&it| member.apply(<[_; 2]>::from(pair(it)).join("=")))
+                        .collect();
+                    calls.into_iter().for_each(|it| drop(it.wait().unwrap()));
+                }
+            }
+            "lead" => member.transfer_leadership(0).wait().unwrap(),
+            "add" => {
+                // The cluster serves writes all the while.
+                let mut adding = member.add_voter(NEW, argument);
+                while adding
+                    .wait_timeout(std::time::Duration::from_millis(10))
+                    .transpose()
+                    .unwrap()
+                    .is_none()
+                {
+                    member.apply("busy=yes").wait().unwrap();
+                }
+            }
+            "check" => {
+                member.wait_for(|it| it.snapshot > 0).wait().unwrap();
+                assert_eq!(member.query_local("busy").wait().unwrap(), b"yes");
+                for (key, value) in keys().into_iter().map(pair) {
+                    assert!(member.query_stale(key).wait().unwrap() == value.as_bytes());
+                }
+            }
+            _ => assert!(member.report().trimmed > 0),
+        }
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let peak =
+            status.lines().find_map(|it| it.strip_prefix("VmHWM:")?.split_whitespace().next());
+        println!("\ndone {} {}", member.report().term, peak.unwrap_or("0"));
+    }
+}
+
+struct Process(Child, Lines<BufReader<ChildStdout>>);
+
+impl Process {
+    /// Returns the member's term and peak memory afterwards.
+    fn order(&mut self, order: &str) -> (u64, u64) {
+        writeln!(self.0.stdin.as_ref().unwrap(), "{order}").unwrap();
+        let answer =
+            self.1.find_map(|it| Some(it.unwrap().strip_prefix("done ")?.to_owned())).unwrap();
+        let (term, peak) = answer.split_once(' ').unwrap();
+        (term.parse().unwrap(), peak.parse().unwrap())
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_large_state_reaches_a_new_member_in_bounded_memory() {
+    if let Ok(arguments) = std::env::var(MEMBER) {
+        return be_member(&arguments.lines().collect::<Vec<_>>());
+    }
+    let megabytes = std::env::var(MEGABYTES).ok().map(|it| it.parse::<usize>().unwrap());
+    let keys = megabytes.unwrap_or(100) * VALUES_PER_MEGABYTE * 21 / 20;
+    let (directory, addresses) = (tempfile::tempdir().unwrap(), [(); 4].map(|()| free_address()));
+    let start = |(at, id): (usize, u64)| {
+        let own = [
+            id.to_string(),
+            addresses[at].clone(),
+            directory.path().join(id.to_string()).display().to_string(),
+        ];
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args([
+                "--nocapture",
+                "--ignored",
+                "a_large_state_reaches_a_new_member_in_bounded_memory",
+            ])
+            .env(MEMBER, [&own[..], &addresses[..3]].concat().join("\n"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let answers = BufReader::new(child.stdout.take().unwrap()).lines();
+        Process(child, answers)
+    };
+    let mut members = [(0, 0), (1, 1), (2, 2), (3, NEW)].map(start);
+    members[0].order(&format!("fill {keys}"));
+    members[0].order("lead -");
+    let (term, _) = members[0].order("report -");
+    let began = std::time::Instant::now();
+    members[0].order(&format!("add {}", addresses[3]));
+    members[3].order("check 0");
+    let took = began.elapsed();
+    let (receiver, sender) =
+        (members[3].order(&format!("check {keys}")), members[0].order("report -"));
+    println!(
+        "{keys} values of 16 kB in {took:.1?}; peak KiB: sender {}, receiver {}",
+        sender.1, receiver.1
+    );
+    assert!(sender.1.max(receiver.1) < 256 << 10);
+    // Beside other tests, a busy machine may cause an election by itself.
+    assert!(megabytes.is_none() || (sender.0, receiver.0) == (term, term), "there was an election");
+}

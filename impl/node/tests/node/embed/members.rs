@@ -1,0 +1,165 @@
+//! Learners, ids of any size, and the reuse of slots.
+
+use crate::embed::{Site, assert_refused, first_start, report_when, start, until};
+use ringleader_node::embed::{Error, Member, Report, Role};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::RwLock;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+#[test]
+fn a_learner_follows_every_leader_until_it_is_promoted() {
+    let site = Site::new(3);
+    let [zero, one, two] = [0, 1, 2].map(|id| site.first_start(id));
+    zero.apply("a").wait().unwrap();
+    let (config, address) = site.joining(1000);
+    let learner = first_start(config.clone());
+    assert_eq!(learner.report().role, Role::Joining);
+    zero.add_learner(1000, address).wait().unwrap();
+    learner.wait_for(|it| it.role == Role::Learner).wait().unwrap();
+    assert_refused(one.transfer_leadership(1000), "no voter");
+    assert_refused(one.add_learner(1000, "elsewhere:1"), "has or had this id");
+    assert_refused(one.promote(1001), "no member has");
+    assert_refused(learner.status(), "above 255");
+
+    for (to, length) in [(1, b"2"), (2, b"3")] {
+        zero.transfer_leadership(to).wait().unwrap();
+        learner.apply("b").wait().unwrap();
+        assert_eq!(learner.query_local("").wait().unwrap(), length);
+    }
+    assert_eq!(learner.query_local("thread").wait().unwrap(), b"member-1000");
+    assert_eq!(one.members().wait().unwrap().len(), 3);
+
+    // It neither helps one voter to a majority, nor needs a majority for a stale read.
+    drop((zero, one, learner));
+    let learner = start(config).unwrap();
+    report_when(&two, |it| !it.is_leader());
+    assert_eq!(learner.query_stale("all").wait().unwrap(), b"abb");
+    assert_eq!(learner.report().role, Role::Learner);
+
+    let zero = site.restart(0);
+    zero.promote(1000).wait().unwrap();
+    assert_refused(
+        zero.add_learner(1000, learner.report().members[&1000].address.clone()),
+        "cannot become",
+    );
+    zero.transfer_leadership(1000).wait().unwrap();
+    report_when(&learner, Report::is_leader);
+    learner.remove(1000).wait().unwrap();
+    report_when(&learner, |it| it.role == Role::Removed);
+    assert_refused(zero.add_voter(1000, "elsewhere:1"), "has or had this id");
+    assert_eq!(learner.query("all").wait().unwrap(), b"abb");
+}
+
+#[test]
+fn a_dead_learner_holds_back_neither_the_log_nor_other_changes() {
+    let site = Site::new(1);
+    let zero = site.first_start(0);
+    let (config, address) = site.joining(64);
+    let learner = first_start(config.clone());
+    zero.add_learner(64, address).wait().unwrap();
+    let stopped_at = report_when(&learner, |it| it.role == Role::Learner).applied;
+    drop(learner);
+    until(|| {
+        zero.apply(vec![7; 40 << 10]).wait().is_ok() && zero.report().trimmed > stopped_at + 1
+    });
+    assert_eq!(zero.report().term, 1);
+
+    // An id below 64 begins in the slot of that number, which the learner has taken.
+    let one = site.first_start(1);
+    zero.add_member(1, site.address(1)).wait().unwrap();
+    let learner = start(config).unwrap();
+    assert_eq!(learner.query_local("all").wait(), one.query_local("all").wait());
+}
+
+/// Replaces the oldest of three voters, again and again, while clients append numbers and read them.
+fn replace_members(ids: impl IntoIterator<Item = u64>) {
+    let site = Site::new(3);
+    let running = RwLock::new(
+        (0..3).map(|id| (u64::from(id), site.first_start(id))).collect::<VecDeque<_>>(),
+    );
+    let any = |at: usize| -> Member { running.read().unwrap()[at % 3].1.clone() };
+    let (is_done, next, longest) =
+        (AtomicBool::new(false), AtomicUsize::new(0), AtomicUsize::new(0));
+    let length = |answer: Vec<u8>| String::from_utf8(answer).unwrap().parse::<usize>().unwrap();
+    let client = || {
+        let mut outcomes = BTreeMap::new();
+        while !is_done.load(SeqCst) {
+            let (number, seen) = (next.fetch_add(1, SeqCst), longest.load(SeqCst));
+            let outcome = any(number).apply(number.to_le_bytes()).wait().map(length);
+            let seen = outcome.iter().fold(seen, |seen, &end| {
+                assert!(
+                    end > seen,
+                    "command {number} is ordered before one that had been answered"
+                );
+                longest.fetch_max(end, SeqCst).max(end)
+            });
+            if let Ok(read) = any(number + 1).query_local("").wait().map(length) {
+                assert!(read >= seen, "a read misses a command");
+                longest.fetch_max(read, SeqCst);
+            }
+            outcomes.insert(number, outcome);
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        outcomes
+    };
+    let outcomes: BTreeMap<_, _> = std::thread::scope(|scope| {
+        let clients = [(); 3].map(|()| scope.spawn(client));
+        let replaced = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            for (round, id) in ids.into_iter().enumerate() {
+                let (mut config, address) = site.joining(id);
+                for (other, peer) in any(0).membership().wait().unwrap() {
+                    config = if other < 64 {
+                        config.address(other.try_into().unwrap(), peer.address)
+                    } else {
+                        config
+                    };
+                }
+                let new = first_start(config);
+                any(round).add_voter(id, address).wait().unwrap();
+                running.write().unwrap().push_back((id, new));
+                let (old, member) = running.write().unwrap().pop_front().unwrap();
+                // Every other member stops before its removal.
+                if round % 2 == 0 {
+                    member.stop().wait().unwrap();
+                }
+                any(round).remove(old).wait().unwrap();
+                member.stop().wait().unwrap();
+                std::fs::remove_dir_all(site.directory.path().join(old.to_string())).unwrap();
+            }
+        }));
+        is_done.store(true, SeqCst);
+        replaced.unwrap();
+        clients.into_iter().flat_map(|it| it.join().unwrap()).collect()
+    });
+
+    let tape = any(0).query("all").wait().unwrap();
+    let numbers = tape.as_chunks().0.iter().map(|it| usize::from_le_bytes(*it));
+    let ends: BTreeMap<_, _> = numbers.zip((1..).map(|it| 8 * it)).collect();
+    assert_eq!(8 * ends.len(), tape.len(), "a command was applied twice");
+    for (number, outcome) in &outcomes {
+        match outcome {
+            Ok(end) => {
+                assert_eq!(ends.get(number), Some(end), "command {number} is lost or has moved")
+            }
+            Err(Error::Unknown) => {}
+            Err(error) => {
+                assert!(!ends.contains_key(number), "command {number} is applied after {error}")
+            }
+        }
+    }
+    let answered = outcomes.values().filter(|it| it.is_ok()).count();
+    println!("{answered} of {} commands were answered", outcomes.len());
+    assert!(answered > 100);
+    for at in 0..3 {
+        assert_eq!(any(at).query_local("all").wait().unwrap(), tape);
+    }
+    assert_eq!(any(0).membership().wait().unwrap().len(), 3);
+}
+
+/// The ids below 64 use up every slot before the cluster has a member table.
+#[test]
+#[ignore = "slow"]
+fn a_cluster_replaces_200_members_under_load_and_loses_nothing() {
+    replace_members((3..103).chain((0..100).map(|it| (1 << 62) + it)));
+}

@@ -1,0 +1,124 @@
+//! The example with its state in redb: real members, and the simulator's faults.
+
+#[path = "../../../examples/redb_store.rs"]
+#[expect(dead_code, reason = "the tests use only its state machine")]
+pub(super) mod redb_store;
+
+use crate::embed::{Site, report_when, start};
+use redb_store::Store;
+use ringleader_node::embed::{BoxError, Config, DiskStateMachine, Error, Member, Records};
+use ringleader_sim::embed::{Random, simulate_on_disk};
+use std::path::Path;
+
+fn open(config: Config, path: &Path) -> Result<Member, Error> {
+    std::fs::create_dir_all(path).unwrap();
+    Member::start_on_disk(config, Store::open(path).unwrap())
+}
+
+#[test]
+fn members_restart_from_their_own_state_and_a_new_one_gets_a_snapshot() {
+    let site = Site::new(1);
+    site.config(0).init().unwrap();
+    let zero = open(site.config(0), &site.path(0)).unwrap();
+    let value = |key: usize| key.to_string().repeat(100_000 * key);
+    for key in 1..8 {
+        zero.apply(format!("{key}={}", value(key))).wait().unwrap();
+    }
+    let index = zero.take_snapshot().wait().unwrap();
+    report_when(&zero, move |it| it.trimmed >= index);
+    // The snapshot's records will hold this command, and its sessions will not.
+    zero.apply("last=1").wait().unwrap();
+
+    let ((config, address), path) = (site.joining(500), site.directory.path().join("500"));
+    config.init().unwrap();
+    let new = open(config.clone(), &path).unwrap();
+    zero.add_voter(500, address).wait().unwrap();
+    zero.remove(0).wait().unwrap();
+    drop((zero, new));
+    let new = open(config.clone(), &path).unwrap();
+    assert_eq!(new.apply("last=2").wait().unwrap(), b"1");
+    assert!((1..8).all(|key| new.query(key.to_string()).wait().unwrap() == value(key).as_bytes()));
+    drop(new);
+    let mut names =
+        std::fs::read_dir(&path).unwrap().map(|it| it.unwrap().file_name().into_string().unwrap());
+    assert!(!names.any(|it| it.starts_with("snapshot.")), "the received snapshot is still there");
+
+    let other = Site::new(1);
+    other.config(0).init().unwrap();
+    let (stranger, stranger_address) = other.joining(64);
+    stranger.init().unwrap();
+    for (started, words) in [
+        (start(config.clone()), "needs a `DiskStateMachine`"),
+        (open(config, &other.path(9)), "its data is lost or old"),
+        (open(other.config(0), &path), "must start with an empty state"),
+        (open(stranger, &path), "must start with an empty state"),
+    ] {
+        let error = started.unwrap_err().to_string();
+        assert!(error.contains(words), "{error}, at {stranger_address}");
+    }
+}
+
+fn command(random: &mut Random) -> String {
+    format!("{}={}", random.below(4), random.below(100))
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_store_survives_faults() {
+    let key = |random: &mut Random| random.below(4).to_string();
+    let coverage = simulate_on_disk(0..12, Store::open, command, key).unwrap();
+    let counts =
+        [coverage.restores, coverage.transfers, coverage.interrupted_restores, coverage.duplicates];
+    assert!(counts.iter().all(|&it| it > 0), "{coverage:?}");
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Flaw {
+    NeverSyncs,
+    ForgetsItsIndex,
+    SnapshotLacksARecord,
+}
+
+struct Flawed(Store, Flaw);
+
+impl DiskStateMachine for Flawed {
+    fn applied(&self) -> Result<u64, BoxError> {
+        self.0.applied()
+    }
+
+    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
+        self.0.apply(if self.1 == Flaw::ForgetsItsIndex { 0 } else { index }, command)
+    }
+
+    fn query(&self, query: &[u8]) -> Result<Vec<u8>, BoxError> {
+        self.0.query(query)
+    }
+
+    fn sync(&mut self) -> Result<(), BoxError> {
+        if self.1 == Flaw::NeverSyncs { Ok(()) } else { self.0.sync() }
+    }
+
+    fn snapshot(&self) -> Result<Records, BoxError> {
+        Ok(Box::new(self.0.snapshot()?.skip((self.1 == Flaw::SnapshotLacksARecord).into())))
+    }
+
+    fn restore(&mut self, index: u64, records: Records) -> Result<(), BoxError> {
+        self.0.restore(index, records)
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_simulator_finds_the_flaws_of_a_state_on_disk() {
+    for (flaw, words) in [
+        (Flaw::NeverSyncs, "it had synced"),
+        (Flaw::ForgetsItsIndex, "`applied` returns 0"),
+        (Flaw::SnapshotLacksARecord, "SNAPSHOT"),
+    ] {
+        let open = |path: &Path| Ok(Flawed(Store::open(path)?, flaw));
+        let failure = simulate_on_disk(0..12, open, command, |it| it.below(4).to_string())
+            .unwrap_err()
+            .to_string();
+        assert!(failure.contains(words), "{failure}");
+    }
+}

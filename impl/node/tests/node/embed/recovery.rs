@@ -1,0 +1,61 @@
+//! The recovery from a lost majority.
+
+use crate::embed::{Site, assert_refused, first_start, report_when, start};
+use ringleader_node::embed::{Member, Role};
+
+fn ids(member: &Member) -> Vec<u64> {
+    member.membership().wait().unwrap().into_keys().collect()
+}
+
+#[test]
+fn a_survivor_goes_on_alone_and_a_lost_member_that_returns_keeps_its_data() {
+    let site = Site::new(3);
+    let [zero, one, survivor] = [0, 1, 2].map(|id| site.first_start(id));
+    zero.apply("kept").wait().unwrap();
+    assert_refused(survivor.recover_alone(), "has a leader");
+    survivor.query_local("").wait().unwrap();
+    drop(survivor);
+    zero.apply(" lost").wait().unwrap();
+    zero.query_local("").wait().unwrap();
+    drop((zero, one));
+
+    let survivor = site.restart(2);
+    survivor.recover_alone().wait().unwrap();
+    survivor.recover_alone().wait().unwrap();
+    assert_eq!(
+        (ids(&survivor), survivor.query("all").wait().unwrap()),
+        (vec![2], b"kept".to_vec())
+    );
+    drop(survivor);
+
+    let survivor = site.restart(2);
+    let lost = site.restart(0);
+    let failure = lost.stopped().wait().unwrap_err().to_string();
+    assert!(failure.contains("member 2 has recovered the cluster"), "{failure}");
+    assert_refused(survivor.add_voter(1, site.address(1)), "has or had this id");
+
+    let (config, address) = site.joining(70);
+    let new = first_start(config);
+    survivor.add_voter(70, address).wait().unwrap();
+    assert_eq!(
+        (ids(&new), new.query_local("all").wait().unwrap()),
+        (vec![2, 70], b"kept".to_vec())
+    );
+    drop((survivor, new));
+    assert_eq!(site.restart(0).query_stale("all").wait().unwrap(), b"kept lost");
+}
+
+#[test]
+fn a_learner_can_be_the_survivor() {
+    let site = Site::new(1);
+    let zero = site.first_start(0);
+    let (config, address) = site.joining(64);
+    let learner = first_start(config.clone());
+    zero.apply("kept").wait().unwrap();
+    zero.add_learner(64, address).wait().unwrap();
+    report_when(&learner, |it| it.role == Role::Learner);
+    drop(zero);
+    learner.recover_alone().wait().unwrap();
+    drop(learner);
+    assert_eq!(start(config).unwrap().query("all").wait().unwrap(), b"kept");
+}

@@ -1,0 +1,175 @@
+//! The kind of machine that has files of its own.
+//!
+//! Those files are real, in a temporary directory, so that any database can be simulated. A crash replaces them by a
+//! copy: for a killed process by one made just before it was dropped, and for a loss of power by one made after the last
+//! `sync`.
+
+use super::member::failure;
+use super::oracle::{Answering, Observed, SharedOracle};
+use super::subject::{Subject, Surroundings};
+use crate::oracle::Violation;
+use crate::random::Random;
+use ringleader_replica::embed::{BoxError, DiskStateMachine, OnDisk, Records};
+use ringleader_replica::host::States;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+use tempfile::TempDir;
+
+/// The error with which the simulation ends a restore, because the member is to crash in its middle.
+pub(super) const INTERRUPTED: &str = "the simulation interrupts this restore";
+
+type Open<'a, M> = &'a dyn Fn(&Path) -> Result<M, BoxError>;
+
+/// Opens a [`DiskStateMachine`] in the directories of one run.
+pub(super) struct WithFiles<'a, M> {
+    open: Open<'a, M>,
+    root: TempDir,
+}
+
+impl<'a, M> WithFiles<'a, M> {
+    pub(super) fn new(open: Open<'a, M>) -> Result<Self, Violation> {
+        Ok(Self { open, root: TempDir::new().map_err(failure)? })
+    }
+
+    /// The files of a machine, and their copy from its last sync.
+    fn directories(&self, name: &str) -> [PathBuf; 2] {
+        [name, &format!("{name}.synced")].map(|it| self.root.path().join(it))
+    }
+
+    fn open(&self, name: &str) -> Result<DiskMachine<M>, Violation> {
+        let [live, _] = self.directories(name);
+        fs::create_dir_all(&live).map_err(failure)?;
+        let opened = (self.open)(&live);
+        opened
+            .map(DiskMachine)
+            .map_err(|it| failure(format!("the state machine does not open: {it}")))
+    }
+}
+
+/// Makes `to` a copy of the directory `from`, or empty if that does not exist.
+fn mirror(from: &Path, to: &Path) -> io::Result<()> {
+    if to.try_exists()? {
+        fs::remove_dir_all(to)?;
+    }
+    fs::create_dir(to)?;
+    for entry in from.try_exists()?.then(|| fs::read_dir(from)).transpose()?.into_iter().flatten() {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            mirror(&entry.path(), &to.join(entry.file_name()))?;
+        } else {
+            fs::copy(entry.path(), to.join(entry.file_name()))?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) struct DiskMachine<M>(M);
+
+impl<M: DiskStateMachine> Answering for DiskMachine<M> {
+    fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
+        let answer = self.0.apply(index, command).unwrap_or_else(|it| panic!("it failed: {it}"));
+        let applied = self.0.applied().unwrap_or_else(|it| panic!("`applied` failed: {it}"));
+        assert!(applied == index, "after the command {index}, `applied` returns {applied}");
+        answer
+    }
+
+    fn query(&self, query: &[u8]) -> Vec<u8> {
+        self.0.query(query).unwrap_or_else(|it| panic!("`query` failed: {it}"))
+    }
+}
+
+impl<M: DiskStateMachine> Subject for WithFiles<'_, M> {
+    type Machine = DiskMachine<M>;
+    type State = OnDisk;
+
+    fn references(&self) -> Result<[Self::Machine; 2], Violation> {
+        Ok([self.open("reference")?, self.open("twin")?])
+    }
+
+    fn states(
+        &self,
+        it: Surroundings,
+        oracle: &SharedOracle<Self::Machine>,
+    ) -> Result<States<OnDisk>, Violation> {
+        let name = it.member.to_string();
+        let observed = Observed::new(self.open(&name)?, oracle, &it.position);
+        let (directories, random) = (self.directories(&name), Random::fork(it.seed, 0));
+        let mut machine = Member { observed, directories, random, is_checked: false };
+        // An interrupted restore may have left anything, so the state is compared only once it is used.
+        let applied = machine.observed.machine.0.applied().map_err(failure)?;
+        machine.is_checked = applied == 0;
+        machine.observed.set_position(machine.position_at(applied));
+        OnDisk::states(Box::new(machine), (it.store, it.disk), (it.limits, it.seed), it.workers)
+            .map_err(failure)
+    }
+
+    fn crash(&self, member: u8, random: &mut Random, kill: impl FnOnce()) -> Result<(), Violation> {
+        let ([live, synced], killed) =
+            (self.directories(&member.to_string()), self.root.path().join("killed"));
+        let left = if random.chance(500_000) { &synced } else { &live };
+        mirror(left, &killed).map_err(failure)?;
+        kill();
+        mirror(&killed, &live).map_err(failure)
+    }
+}
+
+/// A member's machine.
+struct Member<M> {
+    observed: Observed<DiskMachine<M>>,
+    directories: [PathBuf; 2],
+    random: Random,
+    /// Whether the state that it was opened with has been compared with the reference, or replaced.
+    is_checked: bool,
+}
+
+impl<M: DiskStateMachine> Member<M> {
+    fn position_at(&self, index: u64) -> usize {
+        self.observed
+            .oracle
+            .lock()
+            .indexes
+            .range(..=index)
+            .next_back()
+            .map_or(0, |(_, &position)| position)
+    }
+}
+
+impl<M: DiskStateMachine> DiskStateMachine for Member<M> {
+    fn applied(&self) -> Result<u64, BoxError> {
+        self.observed.machine.0.applied()
+    }
+
+    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
+        if !std::mem::replace(&mut self.is_checked, true) {
+            self.observed.observe_restore(self.observed.position());
+            self.observed.oracle.lock().reopens += 1;
+        }
+        Ok(self.observed.observe_apply(index, command))
+    }
+
+    fn query(&self, _: &[u8]) -> Result<Vec<u8>, BoxError> {
+        Ok(self.observed.observe_query())
+    }
+
+    fn sync(&mut self) -> Result<(), BoxError> {
+        self.observed.machine.0.sync()?;
+        Ok(mirror(&self.directories[0], &self.directories[1])?)
+    }
+
+    fn snapshot(&self) -> Result<Records, BoxError> {
+        self.observed.machine.0.snapshot()
+    }
+
+    fn restore(&mut self, index: u64, records: Records) -> Result<(), BoxError> {
+        if self.random.chance(250_000) {
+            let cut = records.take(self.random.index(4)).chain([Err(INTERRUPTED.into())]);
+            drop(self.observed.machine.0.restore(index, Box::new(cut)));
+            return Err(INTERRUPTED.into());
+        }
+        self.observed.machine.0.restore(index, records)?;
+        self.is_checked = true;
+        self.observed.observe_restore(self.position_at(index));
+        self.observed.oracle.lock().restores += 1;
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! What the simulation needs of either kind of machine, and the kind that lives in memory.
+
+use super::oracle::{Answering, Observed, SharedOracle, decode, encode};
+use crate::oracle::Violation;
+use crate::random::Random;
+use ringleader_replica::embed::{BoxError, Embedded, EmbeddedState, Limits, StateMachine, Workers};
+use ringleader_replica::host::States;
+use ringleader_storage::disk::Disk;
+use ringleader_storage::store::Store;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+/// What a member's process gives to its state.
+pub(super) struct Surroundings {
+    pub(super) member: u8,
+    pub(super) store: Store,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) limits: Limits,
+    pub(super) workers: Workers,
+    /// Where the state reports its position.
+    pub(super) position: Arc<AtomicUsize>,
+    pub(super) seed: u64,
+}
+
+/// The application's machine in one run.
+pub(super) trait Subject {
+    type Machine: Answering;
+    type State: EmbeddedState;
+
+    /// Two machines in the state before the first command.
+    fn references(&self) -> Result<[Self::Machine; 2], Violation>;
+
+    /// The state of a process that starts.
+    fn states(
+        &self,
+        surroundings: Surroundings,
+        oracle: &SharedOracle<Self::Machine>,
+    ) -> Result<States<Self::State>, Violation>;
+
+    /// Calls `kill`, which drops a member's process, and leaves the machine's files as a crash would.
+    fn crash(
+        &self,
+        _member: u8,
+        _random: &mut Random,
+        kill: impl FnOnce(),
+    ) -> Result<(), Violation> {
+        kill();
+        Ok(())
+    }
+}
+
+/// Makes a [`StateMachine`].
+pub(super) struct InMemory<'a, M>(pub(super) &'a dyn Fn() -> M);
+
+pub(super) struct MemoryMachine<M>(M);
+
+impl<M: StateMachine> Answering for MemoryMachine<M> {
+    fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
+        self.0.apply_at(index, command)
+    }
+
+    fn query(&self, query: &[u8]) -> Vec<u8> {
+        self.0.query(query)
+    }
+}
+
+impl<M: StateMachine + 'static> Subject for InMemory<'_, M> {
+    type Machine = MemoryMachine<M>;
+    type State = Embedded<Observed<MemoryMachine<M>>>;
+
+    fn references(&self) -> Result<[Self::Machine; 2], Violation> {
+        Ok([(self.0)(), (self.0)()].map(MemoryMachine))
+    }
+
+    fn states(
+        &self,
+        it: Surroundings,
+        oracle: &SharedOracle<Self::Machine>,
+    ) -> Result<States<Self::State>, Violation> {
+        let machine = Observed::new(MemoryMachine((self.0)()), oracle, &it.position);
+        Ok(Embedded::states(machine, it.store, it.limits))
+    }
+}
+
+impl<M: StateMachine> StateMachine for Observed<MemoryMachine<M>> {
+    fn apply_at(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
+        self.observe_apply(index, command)
+    }
+
+    fn query(&self, _: &[u8]) -> Vec<u8> {
+        self.observe_query()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        [encode(self.position(), 0), self.machine.0.snapshot()].concat()
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        self.machine.0.restore(&snapshot[size_of::<usize>()..])?;
+        self.observe_restore(decode(snapshot));
+        self.oracle.lock().restores += 1;
+        Ok(())
+    }
+}

@@ -1,0 +1,68 @@
+//! The file operations that differ between systems.
+//!
+//! Linux has direct synchronous writes and preallocation. Both only save time, so other systems write through the page
+//! cache and then sync, with the same durability.
+
+use std::fs::File;
+use std::io;
+
+/// Makes a file's content and length durable.
+pub(super) fn sync_data(file: &File) -> io::Result<()> {
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+        file.sync_data()
+    } else {
+        sync_all(file)
+    }
+}
+
+/// Makes a file or a directory durable. Apple's `fsync` leaves the data in the drive's cache; `F_FULLFSYNC` does not.
+pub(super) fn sync_all(file: &File) -> io::Result<()> {
+    #[cfg(target_vendor = "apple")]
+    return Ok(rustix::io::retry_on_intr(|| rustix::fs::fcntl_fullfsync(file))?);
+    #[cfg(not(target_vendor = "apple"))]
+    file.sync_all()
+}
+
+pub(super) use extras::{open_direct, reserve};
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+mod extras {
+    use rustix::fs::{FallocateFlags, fallocate};
+    use rustix::io::Errno;
+    use std::fs::{File, OpenOptions};
+    use std::io;
+    use std::os::unix::fs::OpenOptionsExt;
+    use std::path::Path;
+
+    /// Opens a file for direct synchronous writes, if its file system has them.
+    pub(in crate::disk) fn open_direct(path: &Path) -> Option<File> {
+        // Not `OFlags::DSYNC`: in rustix 1.1 that is `O_SYNC`, which also waits for the file's times.
+        let flags = libc::O_DIRECT | libc::O_DSYNC;
+        OpenOptions::new().write(true).custom_flags(flags).open(path).ok()
+    }
+
+    /// Allocates the space of a file of this length, if its file system can.
+    pub(in crate::disk) fn reserve(file: &File, length: u64) -> io::Result<()> {
+        match fallocate(file, FallocateFlags::empty(), 0, length) {
+            // The writes that follow then take the space.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+            result => Ok(result?),
+        }
+    }
+}
+
+#[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
+mod extras {
+    use std::fs::File;
+    use std::io;
+    use std::path::Path;
+
+    pub(in crate::disk) fn open_direct(_: &Path) -> Option<File> {
+        None
+    }
+
+    /// Only extends the file. The writes that follow take the space.
+    pub(in crate::disk) fn reserve(file: &File, length: u64) -> io::Result<()> {
+        if file.metadata()?.len() < length { file.set_len(length) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,270 @@
+//! The members of a group that manages itself, as part of that group's replicated state.
+//!
+//! The table issues the group's [`PeerList`], as the control plane does for the database. Members have ids of 63 bits
+//! that are never reused, and each holds one of Raft's few slots for its life. A member joins with [`Edit::Admit`],
+//! before Raft adds it. It leaves with [`Edit::Retire`], then Raft's removal, and then [`Edit::Unlist`]. Its slot is
+//! held back until [`Edit::Release`].
+//!
+//! Invariants:
+//! * `SLOT-1` a slot gets a new holder only once no member's log names it for the previous one. A new member would
+//!   otherwise replay an old configuration, and take itself for a voter of it.
+//! * `SLOT-2` every voter is listed.
+
+use super::peer_list::{Member, NodeId, PeerList};
+use crate::group::Membership;
+use crate::ids::{LogIndex, ReplicaId};
+use crate::quorum::ReplicaSet;
+use alloc::collections::{BTreeMap, BTreeSet};
+
+/// A recovery skips this many versions, which the lost members may have issued.
+const SKIPPED_VERSIONS: u64 = 1 << 32;
+
+/// What a listed member is meant to be. Raft's configuration follows later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub enum Standing {
+    /// A voter.
+    Voter,
+    /// A lasting learner.
+    Learner,
+    /// No member.
+    Leaving,
+}
+
+/// A log entry that changes the table. Repeating an edit changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub enum Edit {
+    /// Lists a new member, or makes a learner a voter.
+    Admit {
+        /// The member.
+        node: NodeId,
+        /// The id of its store.
+        store: u64,
+        /// Whether it is to vote.
+        votes: bool,
+    },
+    /// Marks a member as leaving.
+    Retire(NodeId),
+    /// Drops a leaving member that Raft has removed.
+    Unlist(NodeId),
+    /// Frees the slots of the members that were unlisted up to an entry. See [`MemberTable::release`].
+    Release {
+        /// The version of the peer list whose members were asked.
+        version: u64,
+        /// No log of those members holds this entry any more.
+        upto: LogIndex,
+    },
+    /// Gives up all other members, after a recovery has made this one the only voter.
+    KeepOnly(NodeId),
+}
+
+/// Why an edit has had no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EditRefusal {
+    /// A member that has left or is leaving has this id.
+    UsedId,
+    /// No member has or had this id.
+    UnknownId,
+    /// A voter cannot become a learner.
+    Votes,
+    /// Every slot is taken or held back.
+    NoFreeSlot,
+    /// No voter would be left.
+    LastVoter,
+    /// Raft's configuration or the table is not what the edit expects.
+    Outdated,
+}
+
+/// See the module's documentation.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct MemberTable {
+    /// The version of the peer list.
+    version: u64,
+    /// The initial voters. Their slots are never reused, because an empty log stands for that configuration.
+    founders: ReplicaSet,
+    /// The slots for new members, whether free or not.
+    slots: ReplicaSet,
+    listed: BTreeMap<NodeId, (Member, Standing)>,
+    /// The slots of former members, each with the entry that unlisted its member.
+    held_back: BTreeMap<ReplicaId, LogIndex>,
+    former: BTreeSet<NodeId>,
+    /// The former members that a recovery has given up.
+    lost: BTreeSet<NodeId>,
+}
+
+impl MemberTable {
+    /// The table of a group in which each member has so far held the slot of its own id. `members` are all that the
+    /// group has had up to the entry `index`, of which `retired` have left or are leaving. New members get the slots
+    /// below `slots_end`.
+    #[must_use]
+    pub fn new(
+        (founders, slots_end): (ReplicaSet, ReplicaId),
+        (members, retired): (ReplicaSet, ReplicaSet),
+        (voters, index): (ReplicaSet, LogIndex),
+    ) -> Self {
+        let slots = founders.iter().fold(ReplicaSet::first(slots_end.0), ReplicaSet::without);
+        let (listed, held_back, former, lost) = Default::default();
+        let mut table = Self { version: 1, founders, slots, listed, held_back, former, lost };
+        for slot in founders.iter().fold(members, ReplicaSet::with).iter() {
+            let is_retired = retired.contains(slot);
+            let standing = if is_retired { Standing::Leaving } else { Standing::Voter };
+            table.listed.insert(slot.into(), (Member::new(slot, slot.into(), 0, 0), standing));
+            if is_retired && !voters.contains(slot) {
+                table.drop_member(slot.into(), index);
+            }
+        }
+        table
+    }
+
+    /// Applies the entry `index`, under the configuration `voters`.
+    ///
+    /// # Errors
+    /// When the edit has no effect and is no repetition.
+    pub fn apply(
+        &mut self,
+        index: LogIndex,
+        edit: Edit,
+        voters: ReplicaSet,
+    ) -> Result<(), EditRefusal> {
+        match edit {
+            Edit::Admit { node, store, votes } => self.admit(node, store, votes),
+            Edit::Retire(node) => self.retire(node, voters),
+            Edit::Unlist(node) => match self.listed.get(&node) {
+                Some((member, Standing::Leaving)) if !voters.contains(member.slot) => {
+                    self.drop_member(node, index);
+                    self.version += 1;
+                    Ok(())
+                }
+                Some(_) => Err(EditRefusal::Outdated),
+                None => Ok(()),
+            },
+            Edit::Release { version, upto } if version == self.version => {
+                self.held_back.retain(|slot, unlisted| *unlisted > upto || voters.contains(*slot));
+                Ok(())
+            }
+            Edit::Release { .. } => Err(EditRefusal::Outdated),
+            Edit::KeepOnly(node) => self.keep_only(node, voters, index),
+        }
+    }
+
+    fn admit(&mut self, node: NodeId, store: u64, votes: bool) -> Result<(), EditRefusal> {
+        let standing = if votes { Standing::Voter } else { Standing::Learner };
+        match self.listed.get_mut(&node) {
+            Some((_, Standing::Leaving)) => return Err(EditRefusal::UsedId),
+            Some((_, Standing::Voter)) if !votes => return Err(EditRefusal::Votes),
+            Some((_, present)) => *present = standing,
+            None if self.former.contains(&node) => return Err(EditRefusal::UsedId),
+            None => {
+                let slot = self.free_slots().iter().next().ok_or(EditRefusal::NoFreeSlot)?;
+                self.version += 1;
+                self.listed.insert(node, (Member::new(slot, node, store, self.version), standing));
+            }
+        }
+        debug_assert!(self.peer_list().is_well_formed(), "two members share a slot");
+        Ok(())
+    }
+
+    fn retire(&mut self, node: NodeId, voters: ReplicaSet) -> Result<(), EditRefusal> {
+        let stays = |(member, standing): (Member, Standing)| {
+            member.node != node && standing == Standing::Voter && voters.contains(member.slot)
+        };
+        let has_other_voter = self.members().any(stays);
+        match self.listed.get_mut(&node) {
+            None if self.former.contains(&node) => {}
+            None => return Err(EditRefusal::UnknownId),
+            Some(_) if !has_other_voter => return Err(EditRefusal::LastVoter),
+            Some((_, standing)) => *standing = Standing::Leaving,
+        }
+        Ok(())
+    }
+
+    fn keep_only(
+        &mut self,
+        node: NodeId,
+        voters: ReplicaSet,
+        index: LogIndex,
+    ) -> Result<(), EditRefusal> {
+        let (member, standing) = self.listed.get_mut(&node).ok_or(EditRefusal::UnknownId)?;
+        if voters != ReplicaSet::default().with(member.slot) {
+            return Err(EditRefusal::Outdated);
+        }
+        *standing = Standing::Voter;
+        let others: BTreeSet<_> = self.listed.keys().copied().filter(|&it| it != node).collect();
+        if !others.is_empty() {
+            self.version += SKIPPED_VERSIONS;
+        }
+        for other in others {
+            self.drop_member(other, index);
+            self.lost.insert(other);
+        }
+        Ok(())
+    }
+
+    fn drop_member(&mut self, node: NodeId, index: LogIndex) {
+        let (member, _) = self.listed.remove(&node).expect("only a listed member is dropped");
+        self.former.insert(node);
+        if self.slots.contains(member.slot) {
+            self.held_back.insert(member.slot, index);
+        }
+    }
+
+    /// The edit that frees slots, if any can be freed (`SLOT-1`). `log_start` says up to which entry a member has
+    /// durably trimmed its log. A member may answer only once it holds this peer list durably.
+    #[must_use]
+    pub fn release(&self, log_start: impl Fn(NodeId) -> LogIndex) -> Option<Edit> {
+        let upto = self.listed.keys().map(|&node| log_start(node)).min()?;
+        let frees = self.held_back.values().any(|&unlisted| unlisted <= upto);
+        frees.then_some(Edit::Release { version: self.version, upto })
+    }
+
+    /// The slots that a new member may get.
+    #[must_use]
+    pub fn free_slots(&self) -> ReplicaSet {
+        let taken = self.members().map(|(member, _)| member.slot);
+        taken.chain(self.held_back.keys().copied()).fold(self.slots, ReplicaSet::without)
+    }
+
+    /// The entry that every log must have trimmed for all held-back slots to be released, if there are any.
+    #[must_use]
+    pub fn held_back_upto(&self) -> Option<LogIndex> {
+        self.held_back.values().copied().max()
+    }
+
+    /// The listed members, by id.
+    pub fn members(&self) -> impl Iterator<Item = (Member, Standing)> {
+        self.listed.values().copied()
+    }
+
+    /// A listed member.
+    #[must_use]
+    pub fn member(&self, node: NodeId) -> Option<(Member, Standing)> {
+        self.listed.get(&node).copied()
+    }
+
+    /// Whether a member with this id has left.
+    #[must_use]
+    pub fn has_left(&self, node: NodeId) -> bool {
+        self.former.contains(&node)
+    }
+
+    /// The members that a recovery has given up. Nothing that they send may be heard.
+    #[must_use]
+    pub fn lost(&self) -> &BTreeSet<NodeId> {
+        &self.lost
+    }
+
+    /// The version of [`MemberTable::peer_list`].
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Which member holds which slot.
+    #[must_use]
+    pub fn peer_list(&self) -> PeerList {
+        let founders = Membership { voters: self.founders, log_replicas: ReplicaSet::default() };
+        PeerList::new(self.version, self.members().map(|it| it.0).collect()).with_founders(founders)
+    }
+}
