@@ -17,7 +17,7 @@ jobs:
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run
-  # This job has not run yet: its crates have only been compiled for macOS, on Linux.
+  # This job has not run yet: its crates have only passed `cargo check` for macOS, on Linux.
   macos:
     runs-on: macos-latest
     timeout-minutes: 90

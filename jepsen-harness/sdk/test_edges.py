@@ -47,7 +47,6 @@ def test_refusals(wire, shop, make):
         ("UpdateItem", {**table, "Key": KEY, **unused}, "to update has exceeded the maximum allowed size"),
         ("PutItem", {**table, "Item": {**KEY, "d": nested(100)}}, "nested levels beyond supported limit"),
         ("PutItem", {**table, "Item": mistyped}, "IndexName: wide"),
-        ("TransactWriteItems", {"TransactItems": [{"Put": {**table, "Item": mistyped}}]}, "IndexName: wide"),
         (
             "BatchWriteItem",
             {"RequestItems": {shop: [{"PutRequest": {"Item": mistyped}}], other: [{"PutRequest": {"Item": KEY}}]}},

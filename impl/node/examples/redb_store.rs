@@ -25,7 +25,8 @@ fn split(pair: &[u8]) -> Option<(&[u8], &[u8])> {
 impl Store {
     pub(crate) fn open(directory: &Path) -> Result<Self, BoxError> {
         let file = directory.join("items.redb");
-        let mut store = Self(Database::builder().set_cache_size(32 << 20).create(file)?);
+        let opened = Database::builder().set_cache_size(32 << 20).create(&file);
+        let mut store = Self(opened.map_err(|error| format!("{}: {error}", file.display()))?);
         store.sync()?;
         Ok(store)
     }

@@ -86,6 +86,7 @@ pub struct Replica<S: ReplicatedState> {
     pub(crate) state: S,
     pub(crate) tuning: Tuning,
     trim: Trim,
+    election_timeout: Tick,
     /// The log replicas, present and future.
     log_replicas: ReplicaSet,
     effects: Effects<Group<Command>>,
@@ -172,6 +173,7 @@ impl<S: ReplicatedState> Replica<S> {
             state,
             tuning,
             trim: config.trim,
+            election_timeout: config.election_timeout,
             log_replicas: config.log_replicas,
             effects,
             held: Barrier::new(),
@@ -236,13 +238,12 @@ impl<S: ReplicatedState> Replica<S> {
             self.flush_writes(now)?;
         }
         match event {
-            Event::Timer(timer @ Timer::Election)
-                if self.has_learners && !self.group.may_be_voter() =>
-            {
-                // A learner does not campaign (`LEARNER-1`). The next append arms the timer again.
-                self.actions.push(Action::Disarm { timer });
+            Event::Timer(timer @ Timer::Election) if !self.may_lead() => {
+                let delay = self.election_timeout;
+                self.actions.push(Action::Arm { timer, delay, jitter: delay });
                 Ok(())
             }
+            Event::Receive { message: Message::TakeOver { .. }, .. } if !self.may_lead() => Ok(()),
             Event::Timer(timer) => {
                 if timer == Timer::Heartbeat && self.halted.is_none() {
                     self.pause.on_heartbeat(&self.group);
@@ -274,6 +275,12 @@ impl<S: ReplicatedState> Replica<S> {
             Event::Durable { io, positions } => self.on_durable(now, io, &positions),
         }?;
         self.resume_writes(now)
+    }
+
+    /// False for a lasting learner (`LEARNER-1`), and while the state could not serve. To Raft that is only a late timer
+    /// or a lost message.
+    fn may_lead(&self) -> bool {
+        (!self.has_learners || self.group.may_be_voter()) && self.state.can_lead()
     }
 
     /// Names the lasting learners: see [`Group::set_lasting_learners`].

@@ -148,6 +148,11 @@ pub trait ReplicatedState:
     /// When the storage below has failed.
     fn snapshot(&self) -> Result<Self::Snapshot, StateError>;
 
+    /// Whether the state could serve if its replica were elected. Otherwise the replica votes, but does not campaign.
+    fn can_lead(&self) -> bool {
+        true
+    }
+
     /// Whether there is room for a further part of a snapshot. Otherwise the host drops the part, and the leader
     /// sends it again.
     fn has_room_for_part(&self) -> bool {

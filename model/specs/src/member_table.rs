@@ -5,7 +5,9 @@
 
 use crate::cluster::{Bound, Bounded, Cluster, Kind, Letter, Raft, Shared, State, World, config};
 use crate::{Spec, Tier};
-use ringleader_core::group::{Ask, Change, Config, Group, Message, Payload, Request, Timer, Told};
+use ringleader_core::group::{
+    Ask, Change, Config, Durable, Group, Message, Payload, Request, Timer, Told,
+};
 use ringleader_core::host::member_table::{Edit, MemberTable, Standing};
 use ringleader_core::host::{GroupId, NodeId, PeerId, PeerList, Registry};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term};
@@ -199,7 +201,9 @@ fn step(state: &mut State<Managing>, at: u8, input: Input<Group<Content>>) {
             );
         }
     }
-    effects.into_iter().for_each(|effect| carry_out(state, at, effect));
+    for effect in effects {
+        carry_out(state, at, effect);
+    }
 }
 
 fn carry_out(state: &mut State<Managing>, at: u8, effect: Effect<Group<Content>>) {
@@ -288,7 +292,7 @@ fn take_peer_list(state: &mut State<Managing>, at: u8, peers: &PeerList) {
         (&mut *state.nodes.all[usize::from(at)], peers.on_node(IDS[usize::from(at)]).is_some());
     let assigned = node.registry.assign(GROUP, peers, is_listed).unwrap_or_default();
     if assigned.creates || assigned.removes {
-        node.raft = node.config().map(|it| Raft::recover(&it, Default::default(), LogIndex::ZERO));
+        node.raft = node.config().map(|it| Raft::recover(&it, Durable::default(), LogIndex::ZERO));
     }
 }
 
@@ -313,7 +317,9 @@ fn keep_up(state: &mut State<Managing>, at: u8, repeats: bool) {
             state.network.send(at, to, Packet::Peers(table.peer_list()));
         }
     }
-    effects.into_iter().for_each(|effect| carry_out(state, at, effect));
+    for effect in effects {
+        carry_out(state, at, effect);
+    }
 }
 
 impl Cluster for Managing {
@@ -322,10 +328,10 @@ impl Cluster for Managing {
     type Event = Event;
 
     fn start(&self) -> State<Self> {
-        let (founders, none) = (home().voters, ReplicaSet::default());
+        let (founders, retired) = (home().voters, ReplicaSet::default());
         let table = MemberTable::new(
             (founders, ReplicaId(SLOT.0 + 1)),
-            (founders, none),
+            (founders, retired),
             (founders, LogIndex::ZERO),
         );
         let node = |id| {
@@ -336,7 +342,7 @@ impl Cluster for Managing {
             let mut node =
                 Node { registry, raft: None, checkpoint: state.clone(), state, staged: None };
             node.raft =
-                node.config().map(|it| Raft::recover(&it, Default::default(), LogIndex::ZERO));
+                node.config().map(|it| Raft::recover(&it, Durable::default(), LogIndex::ZERO));
             node.into()
         };
         let mut state = World::new(Nodes { all: IDS.map(node).into(), applied: Vec::new().into() });

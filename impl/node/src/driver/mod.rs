@@ -381,7 +381,7 @@ impl<S: ReplicatedState> Driver<S> {
                 self.step(|host, now| host.set_learners(now, group, &learners))?;
             }
             Input::Checkpoint(group) => {
-                self.step(|host, now| host.request_checkpoint(now, group))?
+                self.step(|host, now| host.request_checkpoint(now, group))?;
             }
             Input::Force { group, force } => {
                 self.step(|host, now| host.force(now, group, force))?;

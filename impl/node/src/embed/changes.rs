@@ -7,7 +7,7 @@
 use super::config::check_member;
 use super::directory::owner_of;
 use super::error::Error;
-use super::report::{Peer, peers};
+use super::report::{Peer, Role, peers};
 use super::service::{Service, refused, result_of};
 use super::upkeep::{FENCE_SERVICE, LOG_SERVICE};
 use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
@@ -94,8 +94,9 @@ impl<S: EmbeddedState> Service<S> {
 
     pub(super) async fn membership(&self) -> Result<BTreeMap<u64, Peer>, Error> {
         let members = self.repeat(async || self.read_members().await).await?;
-        let with_lag = self.with_replica(|it| peers(&self.node, &members, Some(it.group())));
-        Ok(with_lag.unwrap_or_else(|| peers(&self.node, &members, None)))
+        let describe =
+            |raft: Option<&_>| peers(&self.node, &members, raft, &self.applied_by.borrow());
+        Ok(self.with_replica(|it| describe(Some(it.group()))).unwrap_or_else(|| describe(None)))
     }
 
     async fn write(&self, request: Request<'_>) -> Result<(), Setback> {
@@ -119,36 +120,49 @@ impl<S: EmbeddedState> Service<S> {
         let node = NodeId(id);
         self.repeat(async || {
             let members = self.read_members().await?;
-            let edit = Edit::Admit { node, store: owner_of(self.cluster, id), votes };
-            match (members.table(), node.configured().zip(address).filter(|_| votes)) {
-                (None, Some((slot, address))) => {
-                    self.write(Request::Register(slot, address)).await?
-                }
-                (Some(table), _)
-                    if table.free_slots().size() == 0
-                        && address.is_some()
-                        && table.member(node).is_none()
-                        && !table.has_left(node) =>
-                {
-                    if table.held_back_upto().is_none() {
-                        return refusal(format!(
-                            "{} members are the most that this cluster can have",
-                            table.members().count()
-                        ));
-                    }
-                    self.release_slots(table).await?;
-                    return passing(NO_FREE_SLOT);
-                }
-                (table, _) => {
-                    if table.is_none() {
-                        self.require_this_release(&members).await?;
-                    }
-                    self.edit(edit, address.unwrap_or_default()).await?;
-                }
-            }
+            self.record_admission(&members, node, address, votes).await?;
             if votes { self.call_leader(ADD, node).await } else { Ok(()) }
         })
         .await
+    }
+
+    /// Writes the entry that admits a member, unless `members` shows that already.
+    async fn record_admission(
+        &self,
+        members: &Members,
+        node: NodeId,
+        address: Option<&str>,
+        votes: bool,
+    ) -> Result<(), Setback> {
+        let edit = Edit::Admit { node, store: owner_of(self.cluster, node.0), votes };
+        let Some(table) = members.table() else {
+            if let Some((slot, address)) =
+                node.configured().zip(address).filter(|_| votes && !S::IS_ON_DISK)
+            {
+                return self.write(Request::Register(slot, address)).await;
+            }
+            self.require_this_release(members).await?;
+            return self.edit(edit, address.unwrap_or_default()).await;
+        };
+        let is_there =
+            address.is_none_or(|it| members.added().get(&node).is_some_and(|known| known == it));
+        match table.member(node) {
+            Some((_, Standing::Voter)) if votes && is_there => Ok(()),
+            None if address.is_some()
+                && !table.has_left(node)
+                && table.free_slots().size() == 0 =>
+            {
+                if table.held_back_upto().is_none() {
+                    return refusal(format!(
+                        "{} members are the most that this cluster can have",
+                        table.members().count()
+                    ));
+                }
+                self.release_slots(table).await?;
+                passing(NO_FREE_SLOT)
+            }
+            Some(_) | None => self.edit(edit, address.unwrap_or_default()).await,
+        }
     }
 
     /// Refuses to create a member table while a connected member could not read it.
@@ -186,36 +200,38 @@ impl<S: EmbeddedState> Service<S> {
         Ok(())
     }
 
+    /// Moves the leadership. It avoids reads, which would wait for a leader whose state machine is slow.
     pub(super) async fn transfer(&self, id: u64) -> Result<(), Error> {
         let node = NodeId(id);
+        let votes = |members: &Members| {
+            members.member(node).is_some_and(|it| members.voters.contains(it.0.slot))
+        };
         self.repeat(async || {
-            let members = self.read_members().await?;
-            if members.member(node).is_none_or(|(it, _)| !members.voters.contains(it.slot)) {
+            if !votes(&self.applied_members()) && !votes(&self.read_members().await?) {
                 return refusal(format!("member {id} is no voter"));
             }
-            if self.node.leader(GROUP) == Some(node) {
+            let has_taken_over = self.node.answers(node) && self.call(node, TRANSFER, node).await;
+            if has_taken_over || self.call_leader(TRANSFER, node).await.is_ok() {
                 return Ok(());
             }
-            self.call_leader(TRANSFER, node)
-                .await
-                .or_else(|_| passing(format!("member {id} has not taken over")))
+            passing(format!("member {id} has not taken over"))
         })
         .await
     }
 
-    /// Has the leader carry out an operation. A member that was removed knows no leader, and asks every peer.
-    async fn call_leader(&self, operation: u8, NodeId(id): NodeId) -> Result<(), Setback> {
+    /// Returns whether `to` leads and has carried out an operation on a member.
+    async fn call(&self, to: NodeId, operation: u8, NodeId(id): NodeId) -> bool {
         let length = if id < NodeId::FIRST_JOINED.0 { 1 } else { size_of::<u64>() };
         let request = Bytes::from([&[operation][..], &id.to_le_bytes()[..length]].concat());
+        self.node.call(to, CHANGE_SERVICE, request).await.is_ok_and(|it| it == DONE)
+    }
+
+    /// Has the leader carry out an operation. A member that was removed knows no leader, and asks every peer.
+    async fn call_leader(&self, operation: u8, member: NodeId) -> Result<(), Setback> {
         let connected =
             || self.node.peers().into_iter().filter(|&it| self.node.answers(it)).collect();
         for node in self.node.leader(GROUP).map_or_else(connected, |it| vec![it]) {
-            if self
-                .node
-                .call(node, CHANGE_SERVICE, request.clone())
-                .await
-                .is_ok_and(|it| it == DONE)
-            {
+            if self.call(node, operation, member).await {
                 return Ok(());
             }
         }
@@ -232,10 +248,11 @@ impl<S: EmbeddedState> Service<S> {
         // After a linearizable read, the members include every entry that was answered before this call.
         let is_done = if let Some(node) = node.map(NodeId)
             && self.node.leader(GROUP) == Some(self.node.id())
-            && matches!(
-                self.node.read(GROUP, &[], Request::Applied.encode()).await,
-                Outcome::Done(_)
-            ) {
+            && (operation == TRANSFER
+                || matches!(
+                    self.node.read(GROUP, &[], Request::Applied.encode()).await,
+                    Outcome::Done(_)
+                )) {
             self.change_here(operation, node).await
         } else {
             false
@@ -251,7 +268,12 @@ impl<S: EmbeddedState> Service<S> {
             (ADD, Some((member, Standing::Voter))) if members.voters.contains(member.slot) => {
                 return true;
             }
-            (ADD, Some((member, Standing::Voter))) => Change::Add(member.slot),
+            // With a table, the member catches up as a lasting learner, which holds up no other change.
+            (ADD, Some((member, Standing::Voter)))
+                if members.table().is_none() || self.has_state(node) =>
+            {
+                Change::Add(member.slot)
+            }
             (REMOVE, found)
                 if found.map_or(members.has_left(node), |it| it.1 == Standing::Leaving) =>
             {
@@ -268,13 +290,33 @@ impl<S: EmbeddedState> Service<S> {
             }
             (TRANSFER, _) if node == self.node.id() => return true,
             // A transfer holds up writes, so none begins that cannot succeed. The caller sees its end by itself.
-            (TRANSFER, Some((member, _))) if self.node.is_reachable(node) => {
+            (TRANSFER, Some((member, _)))
+                if self.node.is_reachable(node) && (!S::IS_ON_DISK || self.has_state(node)) =>
+            {
                 self.node.transfer(GROUP, member.slot).await;
                 return false;
             }
             _ => return false,
         };
         self.node.change(GROUP, change).await == ChangeOutcome::Done
+    }
+
+    /// Refuses a recovery on a member that was removed, or beside one that runs and so is not lost.
+    fn require_solitude(&self) -> Result<(), Error> {
+        if self.report().role == Role::Removed {
+            return Err(Error::Refused(
+                "this member was removed, so its state is outdated".to_owned(),
+            ));
+        }
+        let members = self.applied_members();
+        let runs = |it: &NodeId| {
+            (self.node.is_reachable(*it) || self.node.answers(*it)) && !members.has_left(*it)
+        };
+        self.node.peers().into_iter().find(runs).map_or(Ok(()), |other| {
+            Err(Error::Refused(format!(
+                "member {other} still runs; stop all other members before a recovery"
+            )))
+        })
     }
 
     /// Makes this member the only one, with all that its log holds.
@@ -284,11 +326,9 @@ impl<S: EmbeddedState> Service<S> {
         let is_alone =
             self.with_replica(|it| it.group().voters().iter().eq([it.group().id()])) == Some(true);
         if !is_alone {
-            if self.read_members().await.is_ok() {
-                return refuse(
-                    "the cluster has a leader and a majority, so remove the lost members instead",
-                );
-            }
+            // A read takes long enough for a member that has just started to connect to those that run.
+            drop(self.read_members().await);
+            self.require_solitude()?;
             let survivor = self.node.with_host(|host| host.survivor(GROUP)).flatten();
             let Verdict::Force(forced) = force(survivor.as_slice()) else {
                 return refuse("this member has no state");
@@ -310,6 +350,7 @@ impl<S: EmbeddedState> Service<S> {
         let recorded = self
             .until("this member has not elected itself", |it| it.group().is_leader().then_some(()));
         recorded.await.map_err(|_| Error::Unknown)?;
+        self.require_solitude()?;
         self.repeat(async || self.edit(Edit::KeepOnly(own), "").await).await?;
         // A restart must know the lost members before it hears from any of them.
         self.take_snapshot().await.map(drop)

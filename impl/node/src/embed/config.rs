@@ -230,7 +230,7 @@ impl Config {
     }
 
     /// The node's options. The settings must have passed [`Config::check`].
-    pub(super) fn node_options(&self, incarnation: u64) -> NodeOptions {
+    pub(super) fn node_options(&self, incarnation: u64, is_on_disk: bool) -> NodeOptions {
         let (id, mut addresses) = (NodeId(self.id), self.all_addresses());
         let joined = id.configured().is_none().then(|| addresses.remove(&self.id)).flatten();
         let configured = |(id, address)| Some((NodeId(id).configured()?, address));
@@ -253,8 +253,10 @@ impl Config {
             skew: None,
             evidence: Some(self.directory.clone()),
         };
-        let identity =
-            Identity::new(Some(ClusterId::from_bytes(self.cluster_id())), FeatureLevel::THIRD);
+        // Members whose states are of different kinds could not exchange snapshots, so they must not connect.
+        let mut cluster = self.cluster_id();
+        cluster[15] ^= u8::from(is_on_disk);
+        let identity = Identity::new(Some(ClusterId::from_bytes(cluster)), FeatureLevel::THIRD);
         let options = NodeOptions::new(options, Cluster::fixed(identity, self.secret.as_deref()));
         NodeOptions { joined: joined.map(|address| (id, address)), ..options }
     }

@@ -10,6 +10,9 @@ use ringleader_replica::host::Host;
 use ringleader_wire::Command;
 use std::collections::BTreeMap;
 
+/// The last entry that each member has applied.
+pub(super) type AppliedBy = BTreeMap<NodeId, u64>;
+
 /// What a member is at the moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -69,7 +72,7 @@ pub struct Peer {
     pub votes: bool,
     /// Whether a connection to it is open.
     pub is_connected: bool,
-    /// How many committed entries its log is not known to hold. Only the leader knows.
+    /// How many committed entries it is not known to have applied. Only the leader knows.
     pub lag: Option<u64>,
 }
 
@@ -87,14 +90,25 @@ impl Report {
     }
 
     /// The report of a node. `was_removed` says whether another member's table has shown that.
-    pub(super) fn of<S: EmbeddedState>(node: &Node<S>, was_removed: bool) -> Self {
+    pub(super) fn of<S: EmbeddedState>(
+        node: &Node<S>,
+        was_removed: bool,
+        applied: &AppliedBy,
+    ) -> Self {
         let role = if was_removed { Role::Removed } else { Role::Joining };
         let connection_error = node.0.network.last_failure();
         let empty = Self { id: node.id().0, role, connection_error, ..Self::default() };
-        node.with_host(|host| Self::of_replica(node, host, &empty)).flatten().unwrap_or(empty)
+        node.with_host(|host| Self::of_replica(node, host, &empty, applied))
+            .flatten()
+            .unwrap_or(empty)
     }
 
-    fn of_replica<S: EmbeddedState>(node: &Node<S>, host: &Host<S>, empty: &Self) -> Option<Self> {
+    fn of_replica<S: EmbeddedState>(
+        node: &Node<S>,
+        host: &Host<S>,
+        empty: &Self,
+        applied: &AppliedBy,
+    ) -> Option<Self> {
         let replica = host.replica(GROUP)?;
         let (raft, members, status) =
             (replica.group(), replica.state().members(), replica.status());
@@ -102,6 +116,7 @@ impl Report {
             _ if raft.is_leader() => Role::Leader,
             _ if raft.is_candidate() => Role::Candidate,
             _ if node.0.local.is_member(GROUP, replica) => Role::Follower,
+            _ if members.voters.contains(raft.id()) => Role::Removed,
             Some((_, Standing::Learner)) => Role::Learner,
             Some((_, Standing::Leaving)) => Role::Removed,
             None if members.has_left(node.id()) => Role::Removed,
@@ -119,7 +134,7 @@ impl Report {
             applied: status.applied.0,
             snapshot: replica.checkpointed().0,
             trimmed: status.start.0,
-            members: peers(node, members, Some(raft)),
+            members: peers(node, members, Some(raft), applied),
             ..empty.clone()
         })
     }
@@ -130,13 +145,17 @@ pub(super) fn peers<S: EmbeddedState>(
     node: &Node<S>,
     members: &Members,
     raft: Option<&Group<Command>>,
+    applied: &AppliedBy,
 ) -> BTreeMap<u64, Peer> {
     let leader = raft.filter(|it| it.is_leader());
     let mut all = BTreeMap::new();
     for (member, standing) in members.listed() {
         let votes = members.voters.contains(member.slot);
         let lag = leader.map(|raft| {
-            let held = raft.progress(member.slot).map_or(0, |it| it.matched.0);
+            let logged = raft.progress(member.slot).map_or(0, |it| it.matched.0);
+            // Without a table, a member may run a release that does not say what it has applied.
+            let unknown = if members.table().is_some() { 0 } else { logged };
+            let held = logged.min(applied.get(&member.node).copied().unwrap_or(unknown));
             if member.node == node.id() { 0 } else { raft.commit().0.saturating_sub(held) }
         });
         if votes || standing != Standing::Leaving {
@@ -180,7 +199,7 @@ pub struct Status {
 impl Status {
     pub(super) fn of<S: EmbeddedState>(node: &Node<S>) -> Result<Self, Error> {
         let Report { id, leader, term, applied, trimmed, connection_error, .. } =
-            Report::of(node, false);
+            Report::of(node, false, &AppliedBy::new());
         let connected = node.peers().into_iter().filter(|&it| node.is_reachable(it));
         let connected = connected.map(|NodeId(id)| short_id(id)).collect::<Result<_, _>>()?;
         let (id, leader) = (short_id(id)?, leader.map(short_id).transpose()?);

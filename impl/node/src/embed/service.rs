@@ -3,7 +3,7 @@
 
 use super::config::Config;
 use super::error::Error;
-use super::report::Report;
+use super::report::{AppliedBy, Report};
 use crate::input::Input;
 use crate::node::Node;
 use crate::outcome::{Outcome, RefusedBecause};
@@ -31,6 +31,8 @@ pub(super) struct Service<S: EmbeddedState> {
     pub(super) changed: Notify,
     /// The newest member table that another member has sent.
     pub(super) offered: RefCell<Members>,
+    /// What the other members have said that they have applied, while this one was their leader.
+    pub(super) applied_by: RefCell<AppliedBy>,
     /// The member that has said that a recovery has given this one up.
     pub(super) given_up_by: Cell<Option<u64>>,
 }
@@ -51,6 +53,7 @@ impl<S: EmbeddedState> Service<S> {
             reports,
             changed: Notify::new(),
             offered: RefCell::default(),
+            applied_by: RefCell::default(),
             given_up_by: Cell::new(None),
         }
     }

@@ -97,9 +97,14 @@ async fn serve<S: EmbeddedState>(
     let (opened, progress) = (config.data_directory().open()?, Arc::new(Notify::new()));
     let states = states(&opened, seed, Arc::clone(&progress))?;
     let Opened { wal, recovered, disk, store } = opened;
-    let (node, mut running) =
-        Node::start(config.node_options(seed), wal, &recovered, states, config.bind()?)
-            .map_err(Error::failed)?;
+    let (node, mut running) = Node::start(
+        config.node_options(seed, S::IS_ON_DISK),
+        wal,
+        &recovered,
+        states,
+        config.bind()?,
+    )
+    .map_err(Error::failed)?;
     drop((recovered, disk, store));
     let service = Rc::new(Service::new(node.clone(), config, seed, reports));
     service
@@ -147,10 +152,10 @@ async fn carry_out<S: EmbeddedState>(
         Job::Apply(command, reply) => drop(reply.send(service.apply(&command).await)),
         Job::Query(query, reply) => drop(reply.send(service.query(&query).await)),
         Job::QueryLocal(query, reply) => {
-            drop(reply.send(Box::pin(service.query_local(&query)).await))
+            drop(reply.send(Box::pin(service.query_local(&query)).await));
         }
         Job::QueryStale(query, reply) => {
-            drop(reply.send(Box::pin(service.query_stale(&query)).await))
+            drop(reply.send(Box::pin(service.query_stale(&query)).await));
         }
         Job::Admit { id, address, votes, reply } => {
             answer(&service, reply, Box::pin(service.admit(id, address.as_deref(), votes)).await);

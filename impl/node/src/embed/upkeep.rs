@@ -30,6 +30,10 @@ pub(super) const LOG_SERVICE: u8 = 3;
 /// The notice to a member that a recovery has given up.
 pub(super) const FENCE_SERVICE: u8 = 4;
 
+/// One-way messages to the leader, with the last entry that the sender has applied. Raft tells the leader only what a log
+/// holds, which says nothing of a snapshot that is still being restored.
+const APPLIED_SERVICE: u8 = 5;
+
 /// How often the report is renewed, beside each change of role, leader or configuration.
 const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 const SPREAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,14 +56,19 @@ impl<S: EmbeddedState> Service<S> {
                 service.serve_log_start(&request).await.0.to_le_bytes().to_vec().into()
             })
         });
-        let decoders: [(u8, fn(&[u8]) -> Option<Members>); 2] =
-            [(ADDRESS_SERVICE, Members::decode), (TABLE_SERVICE, Members::decode_with_table)];
-        for (number, decode) in decoders {
+        for number in [ADDRESS_SERVICE, TABLE_SERVICE] {
+            let decode =
+                if number == TABLE_SERVICE { Members::decode_with_table } else { Members::decode };
             let service = Rc::clone(self);
             self.node.listen(number, move |_, message| {
-                service.learn(&decode(&message).unwrap_or_default())
+                service.learn(&decode(&message).unwrap_or_default());
             });
         }
+        let service = Rc::clone(self);
+        self.node.listen(APPLIED_SERVICE, move |from, message| {
+            let applied = message[..].try_into().map_or(0, u64::from_le_bytes);
+            service.applied_by.borrow_mut().insert(from, applied);
+        });
         let service = Rc::clone(self);
         self.node.listen(FENCE_SERVICE, move |from, _| service.given_up_by.set(Some(from.0)));
         let service = Rc::clone(self);
@@ -92,7 +101,11 @@ impl<S: EmbeddedState> Service<S> {
     }
 
     pub(super) fn report(&self) -> Report {
-        Report::of(&self.node, self.offered.borrow().has_left(self.node.id()))
+        Report::of(
+            &self.node,
+            self.offered.borrow().has_left(self.node.id()),
+            &self.applied_by.borrow(),
+        )
     }
 
     pub(super) fn publish(&self) {
@@ -108,10 +121,11 @@ impl<S: EmbeddedState> Service<S> {
     /// Runs until this member must stop.
     pub(super) async fn keep_up(&self) -> Error {
         let mut last_spread = (Instant::now() - SPREAD_INTERVAL, None);
+        let mut last_told = None;
         loop {
             if let Some(by) = self.given_up_by.get() {
                 return Error::failed(format!(
-                    "member {by} has recovered the cluster without this member; its data is kept"
+                    "member {by} says that the cluster was recovered without this member; its data is kept"
                 ));
             }
             if self.with_replica(Replica::is_halted) == Some(true) {
@@ -128,6 +142,13 @@ impl<S: EmbeddedState> Service<S> {
             {
                 last_spread = (Instant::now(), version);
                 self.spread();
+                last_told = None;
+            }
+            let applied =
+                self.node.leader(GROUP).zip(self.with_replica(|it| it.status().applied.0));
+            if let Some((leader, index)) = applied.filter(|_| applied != last_told) {
+                self.node.send(leader, APPLIED_SERVICE, index.to_le_bytes().to_vec().into());
+                last_told = applied;
             }
             let _ = timeout(REPORT_INTERVAL, self.changed.notified()).await;
         }
@@ -149,6 +170,12 @@ impl<S: EmbeddedState> Service<S> {
             .await;
     }
 
+    /// Whether a member has a state from which this leader's log continues, so that it needs no snapshot any more.
+    pub(super) fn has_state(&self, node: NodeId) -> bool {
+        let start = self.with_replica(|it| it.status().start.0).unwrap_or_default();
+        self.applied_by.borrow().get(&node).is_some_and(|&applied| applied >= start.max(1))
+    }
+
     /// Whether this member leads, and a connected learner has not answered, perhaps for lack of the table.
     fn has_silent_learner(&self) -> bool {
         let has_one = |it: &Replica<S>| {
@@ -163,6 +190,7 @@ impl<S: EmbeddedState> Service<S> {
 
     fn spread(&self) {
         let (offered, members) = (self.offered.borrow().clone(), self.applied_members());
+        self.applied_by.borrow_mut().retain(|&node, _| members.member(node).is_some());
         let (service, message) = match offered.table() {
             Some(_) => (TABLE_SERVICE, Bytes::from(offered.encode_with_table())),
             None if members.addresses.is_empty() => return,

@@ -35,6 +35,9 @@ impl Default for Limits {
 
 /// What a driver needs of either adapter.
 pub trait EmbeddedState: ReplicatedState + 'static {
+    /// Whether the application keeps the state in storage of its own.
+    const IS_ON_DISK: bool = false;
+
     /// The members.
     fn members(&self) -> &Members;
 

@@ -14,12 +14,11 @@ use crate::workers;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
 use ringleader_core::resend::{Delivery, Failure, Next};
+use ringleader_item::TableName;
 use ringleader_item::key::KeyError;
 use ringleader_item::{IndexName, Refusal, Rejection, SourceKind};
-use ringleader_item::{TableName, TransactPart};
 use ringleader_node::{Handle, Outcome};
 use ringleader_table::request::{Answer, Operation, Session};
-use ringleader_table::two_phase;
 use ringleader_wire::Command;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -265,14 +264,10 @@ async fn encode(
     Ok(Sent { guard, entry, has_session: encoder.has_session() })
 }
 
-/// The tables whose items a command writes.
+/// The tables of a write of one item, or of a batch.
 fn tables_written_by(operation: &Operation) -> BTreeSet<&TableName> {
     if let Operation::WriteBatch(batch) = operation {
         batch.tables.keys().collect()
-    } else if let Operation::Transact { write, .. }
-    | Operation::TwoPhase(two_phase::Operation::Prepare { write, .. }) = operation
-    {
-        write.parts.iter().map(TransactPart::table).collect()
     } else {
         Target::of_write(operation).map(|it| it.table).into_iter().collect()
     }

@@ -43,7 +43,7 @@ fn be_member(arguments: &[&str]) {
                         .iter()
                         .map(|&it| member.apply(<[_; 2]>::from(pair(it)).join("=")))
                         .collect();
-                    calls.into_iter().for_each(|it| drop(it.wait().unwrap()));
+                    assert!(calls.into_iter().all(|it| it.wait().unwrap().is_empty()));
                 }
             }
             "lead" => member.transfer_leadership(0).wait().unwrap(),

@@ -60,5 +60,5 @@ fn the_job_moves_with_the_leadership_and_tokens_grow() {
         .find(|it| it.0 != first)
         .unwrap();
     assert!(second_term > first_term && take(second) > token);
-    members.iter().for_each(|it| it.stop().wait().unwrap());
+    assert!(members.iter().all(|it| it.stop().wait().is_ok()));
 }

@@ -140,11 +140,11 @@ fn replace_members(ids: impl IntoIterator<Item = u64>) {
     for (number, outcome) in &outcomes {
         match outcome {
             Ok(end) => {
-                assert_eq!(ends.get(number), Some(end), "command {number} is lost or has moved")
+                assert_eq!(ends.get(number), Some(end), "command {number} is lost or has moved");
             }
             Err(Error::Unknown) => {}
             Err(error) => {
-                assert!(!ends.contains_key(number), "command {number} is applied after {error}")
+                assert!(!ends.contains_key(number), "command {number} is applied after {error}");
             }
         }
     }

@@ -4,11 +4,13 @@
 #[expect(dead_code, reason = "the tests use only its state machine")]
 pub(super) mod redb_store;
 
-use crate::embed::{Site, report_when, start};
+use crate::embed::{Site, assert_refused, first_start, report_when, start};
 use redb_store::Store;
 use ringleader_node::embed::{BoxError, Config, DiskStateMachine, Error, Member, Records};
 use ringleader_sim::embed::{Random, simulate_on_disk};
 use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 fn open(config: Config, path: &Path) -> Result<Member, Error> {
     std::fs::create_dir_all(path).unwrap();
@@ -56,6 +58,75 @@ fn members_restart_from_their_own_state_and_a_new_one_gets_a_snapshot() {
         let error = started.unwrap_err().to_string();
         assert!(error.contains(words), "{error}, at {stranger_address}");
     }
+}
+
+/// A store whose `sync` and `restore` wait while its gate is locked.
+struct Gated(Store, Arc<Mutex<()>>);
+
+impl DiskStateMachine for Gated {
+    fn applied(&self) -> Result<u64, BoxError> {
+        self.0.applied()
+    }
+
+    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
+        self.0.apply(index, command)
+    }
+
+    fn query(&self, query: &[u8]) -> Result<Vec<u8>, BoxError> {
+        self.0.query(query)
+    }
+
+    fn sync(&mut self) -> Result<(), BoxError> {
+        drop(self.1.lock());
+        self.0.sync()
+    }
+
+    fn snapshot(&self) -> Result<Records, BoxError> {
+        self.0.snapshot()
+    }
+
+    fn restore(&mut self, index: u64, records: Records) -> Result<(), BoxError> {
+        drop(self.1.lock());
+        self.0.restore(index, records)
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_neither_votes_before_its_restore_nor_keeps_the_lead_in_a_slow_sync() {
+    let (site, gates) = (Site::new(1), [(); 2].map(|()| Arc::<Mutex<()>>::default()));
+    let start = |id: u8| {
+        site.config(id).init().unwrap();
+        let store = Gated(Store::open(&site.path(id)).unwrap(), gates[usize::from(id)].clone());
+        Member::start_on_disk(site.config(id), store).unwrap()
+    };
+    let (zero, one) = (start(0), start(1));
+    zero.apply("a=1").wait().unwrap();
+    let index = zero.take_snapshot().wait().unwrap();
+    report_when(&zero, move |it| it.trimmed >= index);
+
+    let restoring = gates[1].lock().unwrap();
+    let mut adding = zero.add_voter(1, site.address(1));
+    report_when(&one, move |it| it.trimmed >= index);
+    assert!(adding.wait_timeout(Duration::from_secs(1)).is_none());
+    let peer = &zero.report().members[&1];
+    assert!(!peer.votes && peer.lag >= Some(index), "{peer:?}");
+    drop(restoring);
+    adding.wait().unwrap();
+
+    let _syncing = gates[0].lock().unwrap();
+    zero.apply("a=2").wait().unwrap();
+    let (mut snapshot, _waiting) = (zero.take_snapshot(), zero.apply("b=1"));
+    assert!(snapshot.wait_timeout(Duration::from_millis(100)).is_none());
+    assert_refused(one.recover_alone(), "still runs");
+    one.transfer_leadership(1).wait().unwrap();
+    assert_eq!(one.apply("a=3").wait().unwrap(), b"2");
+
+    // A member with its state in memory does not connect.
+    let stranger = first_start(site.joining(64).0);
+    report_when(&stranger, |it| {
+        it.connection_error.as_ref().is_some_and(|it| it.contains("cluster"))
+    });
 }
 
 fn command(random: &mut Random) -> String {

@@ -12,7 +12,7 @@ fn a_survivor_goes_on_alone_and_a_lost_member_that_returns_keeps_its_data() {
     let site = Site::new(3);
     let [zero, one, survivor] = [0, 1, 2].map(|id| site.first_start(id));
     zero.apply("kept").wait().unwrap();
-    assert_refused(survivor.recover_alone(), "has a leader");
+    assert_refused(survivor.recover_alone(), "still runs");
     survivor.query_local("").wait().unwrap();
     drop(survivor);
     zero.apply(" lost").wait().unwrap();
@@ -31,7 +31,7 @@ fn a_survivor_goes_on_alone_and_a_lost_member_that_returns_keeps_its_data() {
     let survivor = site.restart(2);
     let lost = site.restart(0);
     let failure = lost.stopped().wait().unwrap_err().to_string();
-    assert!(failure.contains("member 2 has recovered the cluster"), "{failure}");
+    assert!(failure.contains("member 2 says that the cluster was recovered"), "{failure}");
     assert_refused(survivor.add_voter(1, site.address(1)), "has or had this id");
 
     let (config, address) = site.joining(70);
@@ -54,8 +54,19 @@ fn a_learner_can_be_the_survivor() {
     zero.apply("kept").wait().unwrap();
     zero.add_learner(64, address).wait().unwrap();
     report_when(&learner, |it| it.role == Role::Learner);
+    assert_refused(zero.recover_alone(), "member 64 still runs");
     drop(zero);
     learner.recover_alone().wait().unwrap();
     drop(learner);
     assert_eq!(start(config).unwrap().query("all").wait().unwrap(), b"kept");
+}
+
+#[test]
+fn a_removed_member_cannot_be_the_survivor() {
+    let site = Site::new(3);
+    let [zero, one, two] = [0, 1, 2].map(|id| site.first_start(id));
+    zero.remove(2).wait().unwrap();
+    report_when(&two, |it| it.role == Role::Removed);
+    drop((zero, one));
+    assert_refused(two.recover_alone(), "was removed");
 }

@@ -181,6 +181,8 @@ fn foreign(held: u64) -> StateError {
 }
 
 impl EmbeddedState for OnDisk {
+    const IS_ON_DISK: bool = true;
+
     fn members(&self) -> &Members {
         &self.ledger.members
     }
@@ -276,6 +278,10 @@ impl ReplicatedState for OnDisk {
             self.ledger.limits.chunk_bytes,
             self.workers.clone(),
         ))
+    }
+
+    fn can_lead(&self) -> bool {
+        !matches!(self.away, Some((Errand::Restore(_), _)))
     }
 
     fn has_room_for_part(&self) -> bool {

@@ -50,8 +50,8 @@ pub(super) fn known_cluster(data: &Path, nodes: u8) -> Result<bool, Failure> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(in_data(&path, "read", error)),
     };
-    let found: Record =
-        toml::from_str(&text).map_err(|error| in_data(&path, "read", error.message()))?;
+    let found: Record = toml::from_str(&text)
+        .map_err(|error| in_data(&path, "read", error.message().to_owned()))?;
     if found.nodes != nodes {
         let found = found.nodes;
         return Err(Failure::Configuration(format!(
