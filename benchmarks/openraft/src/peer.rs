@@ -86,6 +86,11 @@ impl Cluster for Openraft {
             .wait(Some(Duration::from_secs(10)))
             .state(ServerState::Leader, "leads")
             .await?;
+        // A new leader refuses writes until a majority has answered it.
+        let has_lease = |it: &openraft::RaftMetrics<Types>| {
+            it.last_quorum_acked.is_some() && it.last_applied.is_some_and(|it| it.index > 0)
+        };
+        members[0].0.wait(Some(Duration::from_secs(10))).metrics(has_lease, "has a lease").await?;
         Ok(Self(members))
     }
 

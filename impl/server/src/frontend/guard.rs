@@ -20,7 +20,8 @@ pub(super) fn passes_at_once(call: &Call, caller: &Caller) -> bool {
         && Need::of_item(request).is_some_and(|it| caller.passes_at_once(&it, Instant::now()))
 }
 
-/// The table whose keys or tags a call may change, and whether it may get a policy.
+/// The table that a call may change, and whether it may get a policy. A client that changes a table has seen it, so it
+/// must no longer be served from an earlier table of that name.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most calls change no table")]
 fn changed_table(call: &Call) -> Option<(TableName, bool)> {
     let name = match call {
@@ -30,6 +31,7 @@ fn changed_table(call: &Call) -> Option<(TableName, bool)> {
         }
         Call::UpdateTable(change) => &change.update.table,
         Call::Request(Request::DeleteTable(name)) => name,
+        Call::Request(Request::UpdateTimeToLive(change)) => &change.table,
         Call::Request(Request::TagResource(tag)) => &tag.table,
         Call::Request(Request::UntagResource(untag)) => &untag.table,
         _ => return None,

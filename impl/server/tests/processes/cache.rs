@@ -199,6 +199,14 @@ fn a_new_table_has_nothing_of_its_namesake() {
     it.call(NODE, "DeleteTable", json!({}));
     it.cluster.create_table_at(NODE, "items");
     until(|| it.cluster.call(ROUTER, "GetItem", &get) == json!({}));
+
+    // It learns at once when a client changes the new table through it.
+    it.put(ROUTER, "old");
+    it.call(NODE, "DeleteTable", json!({}));
+    it.cluster.create_table_at(NODE, "items");
+    let expiry = json!({"TimeToLiveSpecification": {"AttributeName": "until", "Enabled": true}});
+    it.call(ROUTER, "UpdateTimeToLive", expiry);
+    assert_eq!(it.cluster.call(ROUTER, "GetItem", &get), json!({}));
 }
 
 #[test]
