@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 /// Calls to the leader: an operation and an id, which has one byte if it is below 64. The answer is [`DONE`] or empty.
 pub(super) const CHANGE_SERVICE: u8 = 0;
-const ADD: u8 = 0;
+pub(super) const ADD: u8 = 0;
 const REMOVE: u8 = 1;
 const TRANSFER: u8 = 2;
 const DONE: &[u8] = &[1];
@@ -220,7 +220,7 @@ impl<S: EmbeddedState> Service<S> {
     }
 
     /// Returns whether `to` leads and has carried out an operation on a member.
-    async fn call(&self, to: NodeId, operation: u8, NodeId(id): NodeId) -> bool {
+    pub(super) async fn call(&self, to: NodeId, operation: u8, NodeId(id): NodeId) -> bool {
         let length = if id < NodeId::FIRST_JOINED.0 { 1 } else { size_of::<u64>() };
         let request = Bytes::from([&[operation][..], &id.to_le_bytes()[..length]].concat());
         self.node.call(to, CHANGE_SERVICE, request).await.is_ok_and(|it| it == DONE)
@@ -303,12 +303,16 @@ impl<S: EmbeddedState> Service<S> {
 
     /// Refuses a recovery on a member that was removed, or beside one that runs and so is not lost.
     fn require_solitude(&self) -> Result<(), Error> {
-        if self.report().role == Role::Removed {
+        let members = self.applied_members();
+        let is_leaving = members.member(self.node.id()).is_some_and(|it| it.1 == Standing::Leaving);
+        // A member that has forced its configuration cannot go back.
+        if self.report().role == Role::Removed
+            || (is_leaving && self.node.leader(GROUP) != Some(self.node.id()))
+        {
             return Err(Error::Refused(
                 "this member was removed, so its state is outdated".to_owned(),
             ));
         }
-        let members = self.applied_members();
         let runs = |it: &NodeId| {
             (self.node.is_reachable(*it) || self.node.answers(*it)) && !members.has_left(*it)
         };
@@ -353,6 +357,6 @@ impl<S: EmbeddedState> Service<S> {
         self.require_solitude()?;
         self.repeat(async || self.edit(Edit::KeepOnly(own), "").await).await?;
         // A restart must know the lost members before it hears from any of them.
-        self.take_snapshot().await.map(drop)
+        self.take_snapshot().await.map(drop).map_err(|_| Error::Unknown)
     }
 }

@@ -16,6 +16,9 @@ use std::sync::Arc;
 /// The store's caches. It holds only snapshots, which are read once.
 const STORE_MEMORY_BYTES: usize = 64 << 20;
 
+/// The store's record that marks a member whose state is on disk.
+const ON_DISK: &[u8] = b"ed";
+
 /// The owner of a member's log and store: seven bytes of the cluster's id above the member's id, or a hash of both if
 /// the member's id needs more than a byte.
 pub(super) fn owner_of(cluster: [u8; 16], id: u64) -> u64 {
@@ -62,7 +65,7 @@ impl<'a> Directory<'a> {
         Wal::create(&disk, wal::Options::new(self.owner)).map(drop).map_err(|it| self.log_error(it))
     }
 
-    pub(super) fn open(&self) -> Result<Opened, Error> {
+    pub(super) fn open(&self, is_on_disk: bool) -> Result<Opened, Error> {
         if !self.path.try_exists().map_err(|error| self.error(error))? {
             return Err(self.log_error(OpenError::NotFound));
         }
@@ -71,7 +74,26 @@ impl<'a> Directory<'a> {
         let (wal, recovered) = opened.map_err(|error| self.log_error(error))?;
         let file = store_file(&*disk);
         disk.open(file).map_err(|error| self.error(format!("{file}: {error}")))?;
-        Ok(Opened { store: self.store(&disk)?, disk, wal, recovered })
+        let store = self.store(&disk)?;
+        let is_unused = !recovered.trimmed && recovered.records().next().is_none();
+        match (store.record(ON_DISK).is_some(), is_on_disk) {
+            (true, false) => {
+                return Err(
+                    self.error("it keeps its state on disk, so it needs a `DiskStateMachine`")
+                );
+            }
+            (false, true) if is_unused => {
+                store.set_record(ON_DISK, Some(&[]));
+                store.flush().map_err(|error| self.error(error))?;
+            }
+            (false, true) => {
+                return Err(
+                    self.error("it keeps its state in memory, so it needs a `StateMachine`")
+                );
+            }
+            (true, true) | (false, false) => {}
+        }
+        Ok(Opened { disk, wal, recovered, store })
     }
 
     fn lock(&self) -> Result<Arc<dyn Disk>, Error> {

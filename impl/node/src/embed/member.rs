@@ -190,7 +190,7 @@ impl Member {
     /// lost, even if they were answered.** So call it on the survivor with the greatest [`Report::last_entry`], and
     /// only once no other member runs. Then add new members.
     ///
-    /// It is refused while this member reaches any other. A former member that starts again stops as soon as it reaches the
+    /// It is refused while this member reaches any other. A former member that starts again stops soon after it reaches the
     /// recovered cluster, and keeps its data. After [`Error::Unknown`], repeat the call.
     pub fn recover_alone(&self) -> Pending<()> {
         self.submit(0, Error::Unknown, Job::Recover)

@@ -33,8 +33,8 @@ pub(super) struct Service<S: EmbeddedState> {
     pub(super) offered: RefCell<Members>,
     /// What the other members have said that they have applied, while this one was their leader.
     pub(super) applied_by: RefCell<AppliedBy>,
-    /// The member that has said that a recovery has given this one up.
-    pub(super) given_up_by: Cell<Option<u64>>,
+    /// The member that has said that a recovery has given this one up, and when this one stops for that.
+    pub(super) given_up_by: Cell<Option<(u64, Instant)>>,
 }
 
 impl<S: EmbeddedState> Service<S> {

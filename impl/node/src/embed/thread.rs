@@ -94,7 +94,8 @@ async fn serve<S: EmbeddedState>(
     seed: u64,
     states: impl FnOnce(&Opened, u64, Arc<Notify>) -> Result<States<S>, Error>,
 ) -> Result<(), Error> {
-    let (opened, progress) = (config.data_directory().open()?, Arc::new(Notify::new()));
+    let (opened, progress) =
+        (config.data_directory().open(S::IS_ON_DISK)?, Arc::new(Notify::new()));
     let states = states(&opened, seed, Arc::clone(&progress))?;
     let Opened { wal, recovered, disk, store } = opened;
     let (node, mut running) = Node::start(

@@ -3,7 +3,7 @@
 //! A member that is new, or was down while the leader joined, cannot get the table from the log: it must know the
 //! leader's address and slot before it accepts any entry. So every member also sends its table to all others.
 
-use super::changes::{CHANGE_SERVICE, Setback};
+use super::changes::{ADD, CHANGE_SERVICE, Setback};
 use super::error::Error;
 use super::report::Report;
 use super::service::Service;
@@ -33,6 +33,14 @@ pub(super) const FENCE_SERVICE: u8 = 4;
 /// One-way messages to the leader, with the last entry that the sender has applied. Raft tells the leader only what a log
 /// holds, which says nothing of a snapshot that is still being restored.
 const APPLIED_SERVICE: u8 = 5;
+
+/// One-way messages with the id and the address of a member that the sender reaches at another address than it was added
+/// with. Two members that have moved together cannot tell each other.
+const MOVED_SERVICE: u8 = 6;
+
+/// The wait before a member obeys the notice of a sender that it does not know as a member. After a start it needs an
+/// election to apply its log, which may show that the sender was removed.
+const NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// How often the report is renewed, beside each change of role, leader or configuration.
 const REPORT_INTERVAL: Duration = Duration::from_millis(50);
@@ -70,7 +78,18 @@ impl<S: EmbeddedState> Service<S> {
             service.applied_by.borrow_mut().insert(from, applied);
         });
         let service = Rc::clone(self);
-        self.node.listen(FENCE_SERVICE, move |from, _| service.given_up_by.set(Some(from.0)));
+        self.node.listen(FENCE_SERVICE, move |from, _| service.on_notice(from));
+        let service = Rc::clone(self);
+        self.node.listen(MOVED_SERVICE, move |_, message| {
+            if let Some((id, address)) = message.split_first_chunk()
+                && let (node, Ok(address)) =
+                    (NodeId(u64::from_le_bytes(*id)), str::from_utf8(address))
+                && !service.node.is_reachable(node)
+                && !service.offered.borrow().has_left(node)
+            {
+                service.node.set_address(node, address.to_owned());
+            }
+        });
         let service = Rc::clone(self);
         self.node.on_change(move |_| {
             service.publish();
@@ -78,6 +97,23 @@ impl<S: EmbeddedState> Service<S> {
         });
         self.learn(&self.applied_members());
         self.publish();
+    }
+
+    /// Another member says that a recovery has given this one up. A member that has missed its own removal may recover,
+    /// but it must not stop the real cluster.
+    fn on_notice(&self, from: NodeId) {
+        let members = self.applied_members();
+        let votes = |slot| self.with_replica(|it| it.group().voters().contains(slot)) == Some(true);
+        let delay = match members.member(from) {
+            Some((_, Standing::Leaving)) => return self.given_up_by.set(None),
+            None if members.has_left(from) => return self.given_up_by.set(None),
+            Some((member, standing)) if standing == Standing::Learner || votes(member.slot) => {
+                Duration::ZERO
+            }
+            Some(_) | None => NOTICE_DELAY,
+        };
+        let stop = (from.0, Instant::now() + delay);
+        self.given_up_by.update(|known| known.filter(|it| it.1 < stop.1).or(Some(stop)));
     }
 
     /// Takes the addresses of some committed state of the members, and its table if that is the newest so far.
@@ -123,7 +159,7 @@ impl<S: EmbeddedState> Service<S> {
         let mut last_spread = (Instant::now() - SPREAD_INTERVAL, None);
         let mut last_told = None;
         loop {
-            if let Some(by) = self.given_up_by.get() {
+            if let Some((by, _)) = self.given_up_by.get().filter(|it| it.1 <= Instant::now()) {
                 return Error::failed(format!(
                     "member {by} says that the cluster was recovered without this member; its data is kept"
                 ));
@@ -196,7 +232,16 @@ impl<S: EmbeddedState> Service<S> {
             None if members.addresses.is_empty() => return,
             None => (ADDRESS_SERVICE, Bytes::from(members.encode())),
         };
+        let reached = offered.added().into_iter().filter(|it| self.node.is_reachable(it.0));
+        let moved = reached.filter_map(|(node, first)| {
+            let address = self.node.address(node).filter(|it| *it != first)?;
+            Some(Bytes::from([&node.0.to_le_bytes()[..], address.as_bytes()].concat()))
+        });
+        let moved: Vec<_> = moved.collect();
         for peer in self.node.peers() {
+            for message in &moved {
+                self.node.send(peer, MOVED_SERVICE, message.clone());
+            }
             // A removed member that still runs is told so, and may still make calls.
             if !self.node.send(peer, service, message.clone()) && offered.has_left(peer) {
                 self.node.forget(peer);
@@ -204,7 +249,7 @@ impl<S: EmbeddedState> Service<S> {
         }
     }
 
-    /// On the leader: finishes the removals whose callers have gone, and releases slots in good time.
+    /// On the leader: finishes the changes whose callers have gone, and releases slots in good time.
     pub(super) async fn tidy_table(&self) {
         loop {
             sleep(SPREAD_INTERVAL).await;
@@ -217,6 +262,12 @@ impl<S: EmbeddedState> Service<S> {
             // A step that fails is tried again in the next round.
             for (member, _) in table.members().filter(|it| it.1 == Standing::Leaving) {
                 drop(self.try_to_remove(member.node).await);
+            }
+            for (member, _) in table
+                .members()
+                .filter(|it| it.1 == Standing::Voter && !members.voters.contains(it.0.slot))
+            {
+                self.call(self.node.id(), ADD, member.node).await;
             }
             if table.free_slots().size() < FREE_SLOTS_MIN {
                 drop(self.release_slots(table).await);

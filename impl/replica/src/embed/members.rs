@@ -163,7 +163,9 @@ impl Members {
         let result = table.apply(index, edit, self.voters).map_err(|refusal| match refusal {
             EditRefusal::UsedId => USED_ID,
             EditRefusal::UnknownId => UNKNOWN_ID,
-            EditRefusal::Votes => "this member votes, and a voter cannot become a learner",
+            EditRefusal::Votes => {
+                "this member votes or is being promoted, and a voter cannot become a learner"
+            }
             EditRefusal::NoFreeSlot => NO_FREE_SLOT,
             EditRefusal::LastVoter => LAST_VOTER,
             EditRefusal::Outdated => OUTDATED,

@@ -72,6 +72,27 @@ fn a_dead_learner_holds_back_neither_the_log_nor_other_changes() {
     assert_eq!(learner.query_local("all").wait(), one.query_local("all").wait());
 }
 
+#[test]
+fn members_that_move_together_find_each_other() {
+    let site = Site::new(1);
+    let zero = site.first_start(0);
+    let added = [100, 101].map(|id| {
+        let (config, address) = site.joining(id);
+        let member = first_start(config);
+        zero.add_voter(id, address).wait().unwrap();
+        member
+    });
+    drop(added);
+    let moved = [100, 101].map(|id| start(site.joining(id).0).unwrap());
+    for member in &moved {
+        report_when(member, |it| {
+            it.members.len() == 3 && it.members.values().all(|it| it.is_connected)
+        });
+    }
+    drop(zero);
+    assert_eq!(moved[0].apply("a").wait().unwrap(), b"1");
+}
+
 /// Replaces the oldest of three voters, again and again, while clients append numbers and read them.
 fn replace_members(ids: impl IntoIterator<Item = u64>) {
     let site = Site::new(3);

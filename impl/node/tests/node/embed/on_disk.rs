@@ -47,10 +47,13 @@ fn members_restart_from_their_own_state_and_a_new_one_gets_a_snapshot() {
 
     let other = Site::new(1);
     other.config(0).init().unwrap();
+    let used = Site::new(1);
+    used.first_start(0).apply("a").wait().unwrap();
     let (stranger, stranger_address) = other.joining(64);
     stranger.init().unwrap();
     for (started, words) in [
         (start(config.clone()), "needs a `DiskStateMachine`"),
+        (open(used.config(0), &other.path(8)), "needs a `StateMachine`"),
         (open(config, &other.path(9)), "its data is lost or old"),
         (open(other.config(0), &path), "must start with an empty state"),
         (open(stranger, &path), "must start with an empty state"),

@@ -70,3 +70,19 @@ fn a_removed_member_cannot_be_the_survivor() {
     drop((zero, one));
     assert_refused(two.recover_alone(), "was removed");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_member_that_has_missed_its_removal_does_not_stop_the_cluster() {
+    let site = Site::new(3);
+    let [zero, one, two] = [0, 1, 2].map(|id| site.first_start(id));
+    two.query_local("").wait().unwrap();
+    drop(two);
+    zero.remove(2).wait().unwrap();
+    drop((zero, one));
+    let two = site.restart(2);
+    two.recover_alone().wait().unwrap();
+    let [zero, _one] = [0, 1].map(|id| site.restart(id));
+    assert_eq!(zero.stopped().wait_timeout(std::time::Duration::from_secs(4)), None);
+    assert_eq!(ids(&zero), [0, 1]);
+}

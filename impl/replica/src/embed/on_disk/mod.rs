@@ -281,7 +281,7 @@ impl ReplicatedState for OnDisk {
     }
 
     fn can_lead(&self) -> bool {
-        !matches!(self.away, Some((Errand::Restore(_), _)))
+        self.away.is_none()
     }
 
     fn has_room_for_part(&self) -> bool {
