@@ -35,7 +35,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("LEARNER-3", |_, state| state.nodes.tables().any(|it| it.has_left(IDS[1])))
             .trigger("COMMIT-3", |_, state| state.nodes.applied.len() > 1)
             .tier(Tier::Standard)
-            .states(42_465)
+            .states(133_873)
             .build(),
     ]
 }
@@ -64,6 +64,8 @@ enum Event {
     Heartbeat,
     Checkpoint,
     GiveUp,
+    /// The first learner is cut off for good.
+    Isolate,
     Campaign,
     Restart,
 }
@@ -356,7 +358,9 @@ impl Cluster for Managing {
             let Some(group) = node.group() else { continue };
             let (table, mut offer) =
                 (&node.state.table, |kind, event| events.push((kind, at, event)));
-            let is_learning = table.member(FIRST).is_some_and(|it| it.1 == Standing::Learner);
+            let is_cut_off = state.network.isolated.is_some();
+            let is_learning =
+                is_cut_off || table.member(FIRST).is_some_and(|it| it.1 == Standing::Learner);
             // Checkpoints matter while a learner may lag, and while a slot is held back.
             if (is_learning || table.held_back_upto().is_some())
                 && node.checkpoint.index < node.state.index
@@ -374,6 +378,9 @@ impl Cluster for Managing {
             if group.lasting_learners().contains(SLOT) {
                 offer(Kind::Optional, Event::Transfer);
                 offer(Kind::Optional, Event::GiveUp);
+                if table.member(FIRST).is_some() {
+                    offer(Kind::Fault, Event::Isolate);
+                }
             }
             if node.state.index == group.log().last() && group.learner().is_none() {
                 state.nodes.next_step(node).into_iter().for_each(|step| offer(Kind::Fair, step));
@@ -392,6 +399,7 @@ impl Cluster for Managing {
             Event::Change(change) => request(Request::Change(change)),
             Event::Transfer => request(Request::Transfer { to: SLOT }),
             Event::GiveUp => Input::Told(Told::Gone(SLOT)),
+            Event::Isolate => return state.network.isolated = Some(number_of(FIRST)),
             Event::Heartbeat => {
                 keep_up(state, at, true);
                 Input::Timer(Timer::Heartbeat)
