@@ -36,9 +36,14 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
+    /// Whether the time for attempts has run out. The first call starts that time.
+    fn is_exhausted(&mut self) -> bool {
+        self.first_failure.get_or_insert_with(Instant::now).elapsed() >= RETRY_MAX
+    }
+
     /// Waits before the next attempt. False if there is to be none.
     pub(crate) async fn wait(&mut self) -> bool {
-        if self.first_failure.get_or_insert_with(Instant::now).elapsed() >= RETRY_MAX {
+        if self.is_exhausted() {
             return false;
         }
         self.delay = (self.delay * 2).clamp(DELAY_MIN, DELAY_MAX);
@@ -55,6 +60,11 @@ impl Retries {
         {
             yield_now().await;
         } else if !self.wait().await {
+            // If all nodes have gone back together, the map may name an owner from a split that they have lost.
+            // Their own splits may have the same epochs, and then no redirect replaces that owner.
+            if self.is_exhausted() {
+                router.forget_all();
+            }
             let message = "no partition that owns the key was found";
             return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
         }

@@ -396,3 +396,20 @@ fn writes_that_share_a_session_take_effect_once() {
 fn routers_that_displace_each_others_sessions_write_once() {
     check("router-two-routers", &[&[0], &[1]], 2_522);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_map_that_no_redirect_corrects_is_forgotten() {
+    let test = async {
+        let cluster = Cluster::new(Identity::new(None, FeatureLevel::THIRD), None);
+        let router = Router::new(Node::client(Vec::new(), cluster, None), 1, Duration::ZERO);
+        let (table, item) = (table(), item(0));
+        let target = Target::new(&table, Key::Item(&item));
+        router.redirected(GROUPS[0], redirect());
+        let mut retries = super::Retries::default();
+        while retries.redirected(&router).await.is_ok() {
+            assert_eq!(router.group_of(&target), GROUPS[1]);
+        }
+        assert_eq!(router.group_of(&target), GROUPS[0]);
+    };
+    LocalSet::new().run_until(test).await;
+}
