@@ -105,7 +105,7 @@ pub trait Bucket {
         stream::once(page).boxed_local()
     }
 
-    /// Whether [`Bucket::names`] ascends, with [`PAGE_NAMES`] names in each page but the last.
+    /// Whether [`Bucket::names`] ascends, with `PAGE_NAMES` names in each page but the last.
     fn has_ordered_pages(&self) -> bool {
         false
     }
