@@ -26,7 +26,7 @@ use crate::control::messages::decode;
 use crate::control::{ASK_TIMEOUT, Registry};
 use messages::{Request, Response, ask};
 use ringleader_core::host::NodeId;
-use ringleader_core::recovery::Recovery;
+use ringleader_core::recovery::{Recovery, Verdict};
 use survey::Survey;
 
 type Node = ringleader_node::Node<ringleader_state::NodeState>;
@@ -37,9 +37,10 @@ pub(crate) async fn plan(registry: &Registry, order: &Order) -> Result<Plan, Str
     let mut plan = Plan::of(&survey);
     if !plan.is_needed() && !survey.is_changing {
         let recorded = registry.partitions(ASK_TIMEOUT).await.unwrap_or_default();
-        let unheld = recorded
-            .iter()
-            .filter(|it| it.leader.is_none() && !survey.groups.contains_key(&it.group));
+        // A surviving log replica holds no data, so its partition is lost too.
+        let is_lost =
+            |group| survey.groups.get(group).is_none_or(|it| it.verdict() == Verdict::NoSurvivor);
+        let unheld = recorded.iter().filter(|it| it.leader.is_none() && is_lost(&it.group));
         plan.stale_partitions = unheld.map(|it| it.group).collect();
     }
     Ok(plan)

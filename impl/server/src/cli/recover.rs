@@ -218,7 +218,7 @@ fn describe(plan: &Plan) -> String {
     }
     for group in &plan.stale_partitions {
         lines.push(format!(
-            "\nPartition {group} holds no key since a rollback. The control plane will forget it."
+            "\nPartition {group} holds no key since a rollback or a deletion. The control plane will forget it."
         ));
     }
     if plan.rebuilds_control {

@@ -42,7 +42,8 @@ pub(crate) struct Plan {
     /// Whether it rebuilds its indexes and global tables by itself, which needs feature level 6.
     #[serde(default)]
     pub(crate) rebuilds_itself: bool,
-    /// The partitions that only the control plane knows, because a rollback has undone their split. No key belongs to them.
+    /// The partitions that the control plane lists, but that have neither a survivor nor a key: a rollback has undone
+    /// their split, or their table was deleted.
     #[serde(default)]
     pub(crate) stale_partitions: Vec<GroupId>,
 }
