@@ -438,3 +438,54 @@ fn an_outdated_home_group_does_not_displace_a_table_that_was_created_again() {
         case.check_writes(&kept).await;
     });
 }
+
+/// Loses all but a few replicas of a partition of `large`, deletes the table, and recovers.
+async fn recover_a_deleted_table(mut case: Case, survivors: usize) {
+    case.put("large", OLD).await;
+    sleep_ms(20_000).await;
+    let all = 0..case.machines.len();
+    let doomed = |group: GroupId| {
+        let mut holders: Vec<_> =
+            all.clone().filter(|&it| case.groups(it).contains(&group)).collect();
+        // The founders come first, and the log replica is the last of them.
+        holders.sort_by_key(|&it| (it >= FOUNDERS, it != FOUNDERS - 1));
+        holders.split_off(survivors)
+    };
+    let keeps_majority = |lost: &[usize], group| {
+        lost.iter().filter(|&&it| case.groups(it).contains(&group)).count() < 2
+    };
+    let partitions = case.groups(FOUNDERS - 1).into_iter().chain(case.groups(FOUNDERS));
+    let mut choices = partitions.filter(|&it| it > GroupId::CONTROL).map(doomed);
+    let is_mild = |lost: &Vec<usize>| {
+        [GroupId(0), GroupId(1), GroupId::CONTROL].iter().all(|&it| keeps_majority(lost, it))
+    };
+    let lost = choices.find(is_mild).expect("a partition has moved away from the founders");
+    case.at = all.clone().find(|it| !lost.contains(it)).unwrap();
+    case.lose(&lost, Sequel::Retire).await;
+    let deletion = json!({ "TableName": "large" }).to_string();
+    case.client.native(case.at, "DeleteTable", deletion.as_bytes()).await;
+    sleep_ms(10_000).await;
+
+    case.recover("&create_empty").await;
+    sleep_ms(20_000).await;
+    assert_eq!(case.call("ListTables", &json!({})).await["TableNames"], json!(["small"]));
+    assert_eq!(case.ask("&confirm").await["outcome"], "not needed");
+    case.create("large").await;
+    case.check_writes(&BTreeSet::new()).await;
+    case.regrow().await;
+}
+
+#[test]
+fn the_deletion_of_a_table_ends_when_only_a_log_replica_of_a_partition_is_left() {
+    run(&[Role::Joiner; 3], true, |case| recover_a_deleted_table(case, 1));
+}
+
+#[test]
+fn the_deletion_of_a_table_ends_when_one_copy_of_a_partition_is_left() {
+    run(&[Role::Joiner; 3], false, |case| recover_a_deleted_table(case, 1));
+}
+
+#[test]
+fn the_deletion_of_a_table_ends_when_no_copy_of_a_partition_is_left() {
+    run(&[Role::Joiner; 3], false, |case| recover_a_deleted_table(case, 0));
+}
