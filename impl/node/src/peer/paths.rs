@@ -168,8 +168,17 @@ impl Network {
             }
             is_sought(&node, path) || path.detour.is_some()
         });
+        self.probe(useless.iter().map(|it| it.0));
         self.ping(&peers, &useless);
         lost
+    }
+
+    /// Writes a note on each open link to these nodes. TCP notices that a peer has lost power only when it has data to
+    /// deliver, and a router sends nothing else to a mute node.
+    fn probe(&self, nodes: impl Iterator<Item = NodeId>) {
+        for node in nodes {
+            self.push_note(node, &Note::Ping);
+        }
     }
 
     /// Pings each node through its detour, or through the next peer.
