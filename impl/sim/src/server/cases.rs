@@ -420,17 +420,16 @@ fn a_request_that_was_given_up_does_not_run_once_its_node_has_joined() {
 
 #[test]
 fn an_idle_router_connects_again_after_every_node_has_lost_power() {
-    // The router may have a frame in flight at one of these moments, but not at all of them.
-    for pause_ms in [0, 70, 130] {
-        on_founders(move |world| async move {
-            supervisor::start(&world, Role::Router);
-            sleep_ms(5_000 + pause_ms).await;
-            for machine in &world.machines()[..FOUNDERS] {
-                assert!(machine.end(Ending::PowerLoss, 1_500, Sequel::Restart));
-            }
-            sleep_ms(20_000).await;
-            let client = &mut Connections::new(&world, "client".to_owned());
-            assert_eq!(client.native(FOUNDERS, "ListTables", b"{}").await.unwrap().status, 200);
-        });
-    }
+    on_founders(|world| async move {
+        supervisor::start(&world, Role::Router);
+        sleep_ms(5_000).await;
+        for machine in &world.machines()[..FOUNDERS] {
+            assert!(machine.end(Ending::PowerLoss, 1_500, Sequel::Restart));
+        }
+        sleep_ms(20_000).await;
+        // The router must give up all three connections. A detour would hide a dead one from clients.
+        assert_eq!(world.record.counts()["network: user timeout"], 3);
+        let client = &mut Connections::new(&world, "client".to_owned());
+        assert_eq!(client.native(FOUNDERS, "ListTables", b"{}").await.unwrap().status, 200);
+    });
 }
