@@ -1,5 +1,10 @@
 //! The services that nodes and routers offer each other on the peer port.
 
+use ringleader_core::host::NodeId;
+use ringleader_node::Node;
+use ringleader_state::NodeState;
+use ringleader_wire::cluster::FeatureLevel;
+
 /// The numbers are part of the wire format: they never change, and are never reused.
 #[derive(Clone, Copy, Debug)]
 #[repr(u8)]
@@ -56,4 +61,10 @@ impl From<PeerService> for u8 {
     fn from(service: PeerService) -> Self {
         service as Self
     }
+}
+
+/// Whether a connected peer runs a release from before feature level 4, which may lack the services for clocks, health
+/// and recovery. A refused call does not show that, because a busy or starting peer refuses calls too.
+pub(crate) fn has_few_services(node: &Node<NodeState>, peer: NodeId) -> bool {
+    node.supported_levels().iter().any(|&(id, level)| id == peer && level < FeatureLevel::FOURTH)
 }

@@ -4,7 +4,7 @@ use super::{
     DISPUTED, clock, dispute, doubted_gap, findings, is_checked, is_settled, note_release,
     offset_ms, offsets, own_ms, pending_step, saved, set_clock, unix_ms,
 };
-use crate::peer_service::PeerService;
+use crate::peer_service::{PeerService, has_few_services};
 use crate::system::since_boot_ms;
 use crate::system::task::spawn_until_stopped;
 use bytes::Bytes;
@@ -185,7 +185,7 @@ async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
         .await
         .ok()?
     {
-        Err(CallError::NotSent) if node.is_reachable(peer) && node.answers(peer) => {
+        Err(CallError::NotSent) if has_few_services(&node, peer) && node.answers(peer) => {
             note_release(peer, true);
             return Some(Answer::EarlierRelease);
         }

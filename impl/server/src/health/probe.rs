@@ -2,7 +2,7 @@
 
 use super::{Monitor, Node};
 use crate::control::messages::decode;
-use crate::peer_service::PeerService;
+use crate::peer_service::{PeerService, has_few_services};
 use crate::service::notices::Condition;
 use crate::system::task::concurrently;
 use bytes::Bytes;
@@ -154,7 +154,7 @@ pub(super) async fn all(node: &Node, asked: &BTreeSet<NodeId>) -> BTreeMap<NodeI
 
 async fn one(node: &Node, to: NodeId) -> Option<Probe> {
     let answer = node.call(to, PeerService::HealthProbe.into(), Bytes::new()).await;
-    if !matches!(answer, Err(CallError::NotSent)) {
+    if !matches!(answer, Err(CallError::NotSent)) || !has_few_services(node, to) {
         return serde_json::from_slice(&answer.ok()?).ok();
     }
     // A node of an earlier release shows only that it runs. Below feature level 3 it takes no calls.

@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::control::messages::{decode, encode};
-use crate::peer_service::PeerService;
+use crate::peer_service::{PeerService, has_few_services};
 use ringleader_core::control::{Overview, Record};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::recovery::{Force, Recovery, Survivor};
@@ -115,7 +115,7 @@ pub(super) struct Holdings {
 pub(super) async fn ask(node: &Node, to: NodeId, request: &Request) -> Result<Response, String> {
     match node.call(to, PeerService::Recovery.into(), encode(request)).await {
         Ok(answer) => decode(&answer).unwrap_or_else(|| Err(not_understood(to))),
-        Err(CallError::NotSent) if node.is_reachable(to) && node.answers(to) => {
+        Err(CallError::NotSent) if has_few_services(node, to) && node.answers(to) => {
             Err(format!("node {to} runs a release without `recover`; upgrade it first"))
         }
         Err(_) => Err(format!("node {to} does not answer; start it, or name it as lost")),

@@ -433,3 +433,22 @@ fn an_idle_router_connects_again_after_every_node_has_lost_power() {
         assert_eq!(client.native(FOUNDERS, "ListTables", b"{}").await.unwrap().status, 200);
     });
 }
+
+#[test]
+fn a_node_does_not_trust_its_own_clock_because_its_peers_are_busy() {
+    on_founders(|world| async move {
+        sleep_ms(3_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        create_orders(client).await;
+        let ahead = &world.machines()[2];
+        ahead.clock.borrow_mut().offset_ms += 3_600_000;
+        world.mishaps.refuse_services(2, 8_000);
+        assert!(ahead.end(Ending::PowerLoss, 50, Sequel::Restart));
+        sleep_ms(3_000).await;
+        let item = json!({ "id": { "S": "a" }, "line": { "N": "1" } });
+        let put = json!({ "TableName": "orders", "Item": item }).to_string();
+        assert_eq!(client.native(2, "PutItem", put.as_bytes()).await.unwrap().status, 503);
+        sleep_ms(4_000).await;
+        assert_eq!(client.native(2, "PutItem", put.as_bytes()).await.unwrap().status, 200);
+    });
+}

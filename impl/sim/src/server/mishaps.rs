@@ -204,6 +204,19 @@ impl Mishaps {
         }
     }
 
+    /// Refuses all calls of a machine to other nodes for some time.
+    #[cfg(test)]
+    pub(super) fn refuse_services(&self, machine: usize, duration_ms: u64) {
+        self.periods.borrow_mut().push(Period {
+            machine: Some(machine),
+            until_ms: self.record.now_ms() + duration_ms,
+            percent: 100,
+            places: vec![Place::Service],
+            kinds: vec![Mishap::Refused],
+            cut_off_percent: 0,
+        });
+    }
+
     /// Returns whether a group has an outage. All that needs the group then fails together, as when it has no leader.
     fn is_out(&self, group: ClusterGroup) -> bool {
         let mut outages = self.outages.borrow_mut();
