@@ -62,6 +62,7 @@ pub(super) async fn strike(
     consistency::await_rebuilding(world, report).await;
     settle::settle(world, report).await;
     world.raft.replace(Raft::new(Rc::clone(&world.record)));
+    world.record.has_two_histories.set(false);
     workload.check_remains(world, &remains, report).await;
     world.record.count("operator: new tables after a disaster");
 }
@@ -117,6 +118,7 @@ impl Disaster<'_> {
             sleep_ms(self.random.below(2 * spread_ms / self.struck.len() as u64 + 1)).await;
         }
         sleep_ms(self.random.below(DISASTER_TAIL_MS)).await;
+        self.world.record.has_two_histories.set(true);
         for machine in &self.struck {
             machine.goes_back.set(true);
             machine.order.take();

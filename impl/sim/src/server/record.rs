@@ -35,6 +35,9 @@ pub(super) struct Record {
     watchers: RefCell<Vec<(&'static str, oneshot::Sender<usize>)>>,
     /// The machine whose process is being polled.
     pub(super) running: Cell<usize>,
+    /// Several nodes run on old disks, and the cluster has not settled since. If no witness was up when they started,
+    /// they may have overwritten committed entries, and a replica that holds those must halt.
+    pub(super) has_two_histories: Cell<bool>,
 }
 
 thread_local! {
@@ -61,6 +64,7 @@ impl Record {
             log,
             watchers: RefCell::default(),
             running: Cell::new(0),
+            has_two_histories: Cell::new(false),
         });
         CURRENT.set(Some(Rc::clone(&record)));
         record
@@ -186,6 +190,7 @@ fn catch_panics() {
     });
 }
 
+pub(super) const CONTRADICTED: &str = "halt: old disks have overwritten a committed entry";
 pub(super) const GAP: &str = "log: the recovery window has a gap";
 
 /// The messages of the server's log that mark rare events.
@@ -226,10 +231,15 @@ struct Fields {
     message: String,
     /// `None` if nobody reads them.
     others: Option<String>,
+    /// Whether the event says that a leader contradicts a committed entry.
+    is_contradiction: bool,
 }
 
 impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        if field.name() == "invariant" {
+            self.is_contradiction = format!("{value:?}").contains("contradicts a committed entry");
+        }
         if field.name() == "message" {
             self.message = format!("{value:?}");
         } else if let Some(others) = &mut self.others {
@@ -266,7 +276,11 @@ impl Subscriber for ServerLog {
             super::consistency::judge_finding(&record, text());
         }
         if fields.message.ends_with("an invariant is broken") {
-            record.fail("HALT", format!("machine {machine}: {}", text()));
+            if record.has_two_histories.get() && fields.is_contradiction {
+                record.event(machine, CONTRADICTED);
+            } else {
+                record.fail("HALT", format!("machine {machine}: {}", text()));
+            }
         }
     }
 
