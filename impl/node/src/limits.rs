@@ -204,6 +204,13 @@ pub(crate) const ANNOUNCEMENT_TICKS: u32 = 2;
 /// A peer from which nothing has come for this many ticks is mute: three announcements are missing.
 pub(crate) const MUTE_TICKS: u32 = 7;
 
+/// A connection that seems to carry nothing is replaced after this many ticks. The wait doubles up to the second.
+pub(crate) const REDIAL_TICKS_MIN: u32 = 4;
+pub(crate) const REDIAL_TICKS_MAX: u32 = 64;
+
+/// If a link stalls twice within this many ticks, requests avoid it for as many more.
+pub(crate) const STALL_TICKS: u32 = 120;
+
 /// A detour ends after this many ticks without a ping or its answer.
 pub(crate) const DETOUR_TICKS: u32 = 4;
 

@@ -74,11 +74,12 @@ impl<S: ReplicatedState> Driver<S> {
         {
             self.recall_reads(before);
         }
+        let before = self.watch.fitness();
+        self.grade_links();
         if self.disk.is_none() {
             return Ok(());
         }
-        let before = self.watch.fitness();
-        self.grade();
+        self.grade_disk();
         let fitness = self.watch.fitness();
         if fitness != before || self.watch.ticks.is_multiple_of(ANNOUNCEMENT_TICKS) {
             self.network.announce(&Note::Fitness(fitness).frame());
@@ -88,23 +89,26 @@ impl<S: ReplicatedState> Driver<S> {
                 "the disk is slow, so this node hands its leaders to nodes with sound disks"
             );
         }
-        if fitness.links == Grade::Failed && before.links != Grade::Failed {
-            let peers = self
-                .network
-                .broken_links()
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(",");
+        self.yield_leaders(fitness)
+    }
+
+    fn grade_links(&mut self) {
+        let (broken, before) = (self.network.broken_links(), self.watch.links.grade());
+        let sample = if broken.is_empty() { Sample::Quick } else { Sample::Slow };
+        self.watch.links.tick(sample, GRADING);
+        let has_failed = self.watch.links.grade() == Grade::Failed;
+        if has_failed && before != Grade::Failed {
+            let peers = broken.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
             tracing::warn!(
                 peers,
                 "a link is broken, so requests take a detour through another node"
             );
         }
-        self.yield_leaders(fitness)
+        self.local.impairments.borrow_mut().broken_links =
+            if has_failed { broken } else { Vec::new() };
     }
 
-    fn grade(&mut self) {
+    fn grade_disk(&mut self) {
         let (now, local) = (self.instant, &self.local);
         let disk = self.disk.as_ref().expect("a client has no grades");
         let (log_wait, store_wait) = (local.open_commit.age(now), disk.workers.wait(now));
@@ -115,10 +119,6 @@ impl<S: ReplicatedState> Driver<S> {
             _ => Sample::Quick,
         };
         self.watch.disk.tick(sample, GRADING);
-        let broken_links = self.network.broken_links();
-        self.watch
-            .links
-            .tick(if broken_links.is_empty() { Sample::Quick } else { Sample::Slow }, GRADING);
         let fitness = self.watch.fitness();
 
         // The last commit stands for an idle disk, so a slow one is confirmed or refuted by another.
@@ -127,12 +127,10 @@ impl<S: ReplicatedState> Driver<S> {
         if sample != Sample::Quick && is_due && disk.log.queue().is_empty() {
             disk.log.queue().push(PROBES, LogRecord { io: IoNumber::NONE, bytes: vec![0] });
         }
-        local.impairments.replace(Impairments {
-            disk_wait: store_wait,
-            is_disk_slow: fitness.disk == Grade::Failed && sample == Sample::Slow,
-            broken_links: if fitness.links == Grade::Failed { broken_links } else { Vec::new() },
-            is_unfit: !fitness.may_take_over(),
-        });
+        let mut impairments = local.impairments.borrow_mut();
+        impairments.disk_wait = store_wait;
+        impairments.is_disk_slow = fitness.disk == Grade::Failed && sample == Sample::Slow;
+        impairments.is_unfit = !fitness.may_take_over();
     }
 
     /// Begins or repeats the transfer of each group that another member should lead.

@@ -367,7 +367,10 @@ impl<S: ReplicatedState> Driver<S> {
             }
             Input::LinkDown(peer) => {
                 self.network.paths.set_fitness(peer, None);
-                self.lose_way(peer);
+                // Requests that have taken a detour are not affected.
+                if !self.network.paths.has_detour(peer) {
+                    self.lose_way(peer);
+                }
             }
             Input::Level(level) => drop(self.local.change_host(|host| host.set_level(level))),
             Input::Untrimmed(error) => return Err(error.into()),

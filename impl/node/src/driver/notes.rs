@@ -32,7 +32,8 @@ impl<S: ReplicatedState> Driver<S> {
                     return self.on_relayed((origin, incarnation), from, frame);
                 }
             }
-            Some(Note::Ping | Note::Pong) => {}
+            Some(Note::Ping) => self.network.paths.note_complaint(from),
+            Some(Note::Pong) => {}
             None => self.on_space_notice(from, bytes),
         }
         Ok(())

@@ -33,6 +33,8 @@ struct Shared {
     supported: Cell<Option<FeatureLevel>>,
     /// There is something in the buffer.
     filled: Notify,
+    /// The connection seems stuck.
+    suspected: Notify,
 }
 
 impl Link {
@@ -49,6 +51,16 @@ impl Link {
     /// Whether a connection is open to a peer that knows the frames of feature level 3.
     pub(crate) fn has_third_level(&self) -> bool {
         self.0.supported.get() >= Some(FeatureLevel::THIRD)
+    }
+
+    /// Says that the present connection seems stuck.
+    pub(super) fn suspect(&self) {
+        self.0.suspected.notify_waiters();
+    }
+
+    /// Waits for the next call of [`Self::suspect`].
+    pub(super) async fn suspected(&self) {
+        self.0.suspected.notified().await;
     }
 
     /// Buffers a frame that every release knows. A peer takes them only for home groups.

@@ -221,8 +221,10 @@ impl Network {
         let (peer, mut delay) = (to.0, RECONNECT_DELAY_MIN);
         // Each is logged once, until the peer accepts a connection.
         let (mut reported, mut warned) = (false, false);
+        let mut has_stalled = false;
         while !self.inputs.is_closed() {
             let address = self.address(to).unwrap_or_default();
+            let follows_stall = std::mem::take(&mut has_stalled);
             match self.peers.dial(to, purpose).await {
                 // The next part of a snapshot dials again.
                 dialed if purpose == Purpose::Snapshots => {
@@ -236,12 +238,11 @@ impl Network {
                 Ok(connection) => {
                     tracing::info!(peer, %address, "connected to peer");
                     (delay, reported, warned) = (RECONNECT_DELAY_MIN, false, false);
-                    let error = if purpose == Purpose::Client {
-                        // An answer names the process that it is for, so the sender's does not matter.
-                        self.exchange((to, Incarnation(0)), &link, connection, None).await
-                    } else {
-                        self.send_on(to, &link, connection).await
-                    };
+                    if follows_stall {
+                        self.paths.note_stall(to);
+                    }
+                    let error = self.carry(to, purpose, &link, connection).await;
+                    has_stalled = self.is_stall(to, &error);
                     tracing::info!(peer, %error, "lost the connection to peer");
                     // A closed channel means that the node is stopping.
                     let _ = self.inputs.send(Input::LinkDown(to)).await;
@@ -265,6 +266,45 @@ impl Network {
             sleep(delay).await;
             delay = (delay * 2).min(RECONNECT_DELAY_MAX);
         }
+    }
+
+    /// Uses a dialed connection until it breaks, or until it seems stuck while the peer accepts another. A paused peer
+    /// accepts none, so it keeps its connection.
+    async fn carry(
+        &self,
+        to: NodeId,
+        purpose: Purpose,
+        link: &Link,
+        connection: Established,
+    ) -> Closed {
+        let carrying = async {
+            if purpose == Purpose::Client {
+                // An answer names the process that it is for, so the sender's does not matter.
+                self.exchange((to, Incarnation(0)), link, connection, None).await
+            } else {
+                self.send_on(to, link, connection).await
+            }
+        };
+        let testing = async {
+            link.suspected().await;
+            while Box::pin(self.peers.dial(to, purpose)).await.is_err() {
+                link.suspected().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            closed = carrying => closed,
+            () = testing => Closed::Stuck,
+        }
+    }
+
+    /// Whether a connection has stopped carrying data to or from a peer that runs. Between two nodes, a stuck connection
+    /// is no such evidence, because the fault may be in the other one of their pair.
+    fn is_stall(&self, to: NodeId, closed: &Closed) -> bool {
+        let has_timed_out =
+            matches!(closed, Closed::Io(it) if it.kind() == io::ErrorKind::TimedOut);
+        has_timed_out && self.paths.is_heard(to)
+            || matches!(closed, Closed::Stuck) && self.is_client()
     }
 
     /// Sends a link's frames until the connection breaks. The peer never sends on it: whatever can be read

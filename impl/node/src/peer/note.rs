@@ -14,7 +14,7 @@ use ringleader_wire::peer::{self, AnyFrame, Payload, PeerFrame};
 pub(crate) enum Note {
     /// The grades of the sender. A node sends them regularly, so they also show that it runs.
     Fitness(Fitness),
-    /// Asks for a [`Note::Pong`] by the same detour. A ping that comes directly only tests its connection.
+    /// Asks for a [`Note::Pong`] by the same detour. A ping that comes directly says that its sender hears nothing from the receiver.
     Ping,
     Pong,
     /// Asks the receiver to pass an encoded frame on to this node.

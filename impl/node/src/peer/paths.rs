@@ -5,14 +5,23 @@
 //! answered ping opens a detour at both ends, which lasts as long as the pings do. A peer that is really gone answers no
 //! ping, so a request for it is still refused without having left.
 //!
+//! A connection can also be *stuck*: TCP reports no error, but nothing arrives, as behind a proxy that has stopped
+//! forwarding. The end that hears nothing says so on its own link, and both ends then try a new connection. A link whose
+//! connections stall again and again, as when it drops large packets, gets a detour although it is up.
+//!
 //! Raft's packets take no detour, because the witness of a link checks each batch of them. The leaders move instead.
 
 use super::FIRST_CLIENT;
+use super::link::Link;
 use super::network::Network;
 use super::note::Note;
-use crate::limits::{DETOUR_TICKS, MUTE_TICKS, PEERS_MAX, PINGS_PER_TICK, WANTED_TICKS};
+use crate::limits::{
+    ANNOUNCEMENT_TICKS, DETOUR_TICKS, MUTE_TICKS, PEERS_MAX, PINGS_PER_TICK, REDIAL_TICKS_MAX,
+    REDIAL_TICKS_MIN, STALL_TICKS, WANTED_TICKS,
+};
 use ringleader_core::host::NodeId;
 use ringleader_core::host::fitness::Fitness;
+use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::peer::PeerFrame;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -38,6 +47,14 @@ struct Path {
     was_useless: bool,
     /// Whether there was a way to the node at the last tick.
     had_way: bool,
+    /// The ticks for which the node still counts as saying that it hears nothing from this one.
+    complaint: u32,
+    /// For how many ticks in a row a connection to or from the node has seemed stuck.
+    stuck: u32,
+    /// The ticks for which the link's last stall is remembered.
+    stall: u32,
+    /// The ticks for which requests avoid the link, because it has stalled repeatedly.
+    avoided: u32,
 }
 
 impl Path {
@@ -63,6 +80,27 @@ impl Paths {
         if let Some(path) = self.nodes.borrow_mut().get_mut(&node) {
             path.quiet = 0;
         }
+    }
+
+    /// Whether a node's last announcement has arrived, or any later bytes.
+    pub(super) fn is_heard(&self, node: NodeId) -> bool {
+        self.get(node).quiet <= ANNOUNCEMENT_TICKS + 1
+    }
+
+    /// Notes that a node hears nothing from this one.
+    pub(crate) fn note_complaint(&self, node: NodeId) {
+        if let Some(path) = self.nodes.borrow_mut().get_mut(&node) {
+            path.complaint = 2;
+        }
+    }
+
+    /// Notes that a connection to a running node has stopped carrying data, although a new one works.
+    pub(super) fn note_stall(&self, node: NodeId) {
+        self.change(node, |it| {
+            if std::mem::replace(&mut it.stall, STALL_TICKS) > 0 {
+                it.avoided = STALL_TICKS;
+            }
+        });
     }
 
     /// Notes what a node has announced. `None` says that its connection has ended.
@@ -154,8 +192,10 @@ impl Network {
                 (path.quiet.saturating_add(1), path.wanted.saturating_sub(1));
             path.detour =
                 path.detour.and_then(|(through, ticks)| Some((through, ticks.checked_sub(1)?)));
-            let is_useless = path.is_mute() || !self.is_up(node);
-            let has_way = !is_useless || path.detour.is_some();
+            self.watch_connection(node, path);
+            let works = !path.is_mute() && self.is_up(node);
+            let (has_way, is_useless) =
+                (works || path.detour.is_some(), !works || path.avoided > 0);
             lost.extend(
                 (std::mem::replace(&mut path.had_way, has_way) && !has_way).then_some(node),
             );
@@ -168,16 +208,28 @@ impl Network {
             }
             is_sought(&node, path) || path.detour.is_some()
         });
-        self.probe(useless.iter().map(|it| it.0));
         self.ping(&peers, &useless);
         lost
     }
 
-    /// Writes a note on each open link to these nodes. TCP notices that a peer has lost power only when it has data to
-    /// deliver, and a router sends nothing else to a mute node.
-    fn probe(&self, nodes: impl Iterator<Item = NodeId>) {
-        for node in nodes {
-            self.push_note(node, &Note::Ping);
+    /// Counts a tick of a link, and asks for a new connection if the present one seems stuck.
+    fn watch_connection(&self, node: NodeId, path: &mut Path) {
+        let has_complained = path.complaint > 0;
+        for ticks in [&mut path.complaint, &mut path.stall, &mut path.avoided] {
+            *ticks = ticks.saturating_sub(1);
+        }
+        let Some(link) = self.link(node).filter(Link::is_up) else { return };
+        let announces = path.fitness.is_some() || link.supported() >= Some(FeatureLevel::SEVENTH);
+        let is_silent = announces && path.quiet >= MUTE_TICKS;
+        if is_silent {
+            // This also gives TCP data to deliver, without which it never notices that a peer has lost power.
+            link.push(&Note::Ping.frame());
+        }
+        path.stuck = if is_silent || has_complained { path.stuck.saturating_add(1) } else { 0 };
+        if path.stuck >= REDIAL_TICKS_MIN
+            && (path.stuck.is_power_of_two() || path.stuck.is_multiple_of(REDIAL_TICKS_MAX))
+        {
+            link.suspect();
         }
     }
 

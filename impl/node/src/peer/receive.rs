@@ -23,6 +23,8 @@ pub(super) enum Closed {
     Io(#[from] io::Error),
     #[error("a frame has not ended within {} s; its length may be damaged", FRAME_TIMEOUT.as_secs())]
     Unfinished,
+    #[error("the connection carries nothing, but a new one works")]
+    Stuck,
     #[error("the peer has opened another one")]
     Replaced,
     #[error("the peer sent a frame that does not belong on this connection")]

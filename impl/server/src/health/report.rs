@@ -88,13 +88,10 @@ impl Survey {
 
     /// Describes the broken links, each once.
     fn broken_link(&self) -> Option<String> {
-        let ends = self.probes.iter().flat_map(|(&node, it)| {
-            it.broken_links.iter().map(move |&peer| (node.min(peer), node.max(peer)))
-        });
-        let links = ends
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .map(|(a, b)| format!("between node {a} and node {b}"));
+        let own =
+            self.own_broken_links.iter().map(|it| format!("between this router and node {it}"));
+        let pairs = self.broken_links().into_iter();
+        let links = own.chain(pairs.map(|(a, b)| format!("between node {a} and node {b}")));
         let named = links.take(LINKS_NAMED_MAX).reduce(|all, it| format!("{all}, {it}"))?;
         Some(format!("requests take a detour {named}"))
     }

@@ -42,6 +42,8 @@ pub(crate) struct Survey {
     pub(super) findings: Vec<Finding>,
     /// What a router has found itself. No probe reaches one.
     pub(super) own_notices: Vec<(Condition, String)>,
+    /// The nodes that a router reaches only through others.
+    pub(super) own_broken_links: Vec<NodeId>,
 }
 
 impl Monitor {
@@ -126,7 +128,20 @@ impl Survey {
             is_rebuilding,
             findings,
             own_notices: if node.is_client() { monitor.notices.current() } else { Vec::new() },
+            own_broken_links: if node.is_client() {
+                node.impairments().broken_links
+            } else {
+                Vec::new()
+            },
         }
+    }
+
+    /// The pairs of nodes that reach each other only through a third.
+    pub(super) fn broken_links(&self) -> BTreeSet<(NodeId, NodeId)> {
+        let ends = self.probes.iter().flat_map(|(&node, it)| {
+            it.broken_links.iter().map(move |&peer| (node.min(peer), node.max(peer)))
+        });
+        ends.collect()
     }
 
     /// Why a node must not be stopped now. `None` if the cluster has no such node.
@@ -139,6 +154,11 @@ impl Survey {
         }
         let too_few = "too few up-to-date replicas would be left of";
         reasons.extend(counted.and_then(|it| it.needed_by.after(too_few)));
+        // The census counts both ends as copies, but they are no majority without a node that reaches both.
+        let broken = self.broken_links().into_iter().find(|&(a, b)| a != node && b != node);
+        reasons.extend(broken.map(|(a, b)| {
+            format!("nodes {a} and {b} do not reach each other, so their groups may need this one")
+        }));
         let hint_bytes = self.probes.get(&node).map_or(0, |it| it.hint_bytes);
         reasons.extend(self.ring.reason_to_keep(node, hint_bytes));
         Some(reasons)

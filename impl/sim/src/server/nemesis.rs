@@ -133,14 +133,8 @@ impl Strike {
             Fault::Outage => self.cut_all_power().await,
             Fault::Partition => self.partition(&others).await,
             Fault::OneWayPartition => self.partition_one_way(&others).await,
-            Fault::PartialPartition => {
-                let other = self.random.pick(&others[..world.machine_count() - 1]);
-                self.cut(&[(number, other), (other, number)]).await;
-            }
-            Fault::Reset => {
-                world.network.reset(number);
-                self.note();
-            }
+            Fault::PartialPartition => self.break_link(&others).await,
+            Fault::Reset => self.break_connections(),
             Fault::Corruption => {
                 world.network.corrupt(20);
                 self.last().await;
@@ -439,6 +433,29 @@ impl Strike {
             machine.end(Ending::Stop, self.duration_ms, Sequel::Restart);
             sleep_ms(self.duration_ms + RESTART_GAP_MS).await;
         }
+    }
+
+    /// Cuts the way to one other machine, or loses only its large packets.
+    async fn break_link(&mut self, others: &[usize]) {
+        let number = self.machine.number;
+        let other = self.random.pick(&others[..self.world.machine_count() - 1]);
+        if self.random.below(4) > 0 {
+            return self.cut(&[(number, other), (other, number)]).await;
+        }
+        self.world.network.narrow([number, other], true);
+        self.last().await;
+        self.world.network.narrow([number, other], false);
+    }
+
+    /// Resets about half of the machine's connections, or has them carry nothing.
+    fn break_connections(&mut self) {
+        let (network, number) = (&self.world.network, self.machine.number);
+        if self.random.below(3) > 0 {
+            network.reset(number);
+        } else {
+            network.block(|machines| machines.contains(&number) && self.random.below(2) == 0);
+        }
+        self.note();
     }
 
     async fn cut(&self, ways: &[(usize, usize)]) {

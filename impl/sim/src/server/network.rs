@@ -3,6 +3,9 @@
 //! A connection delivers its bytes in order, after a delay. While the way from its dialer to its acceptor is cut,
 //! it delivers nothing in either direction, and it breaks once the dialer's user timeout has passed. Nodes send on
 //! the connections that they dial, so a cut in one direction is a one-way network partition.
+//!
+//! One direction of a connection can also be blocked for good: without any error, as by a proxy that has stopped
+//! forwarding, or behind a packet that is too large for its way.
 
 use super::record::Record;
 use crate::random::Random;
@@ -34,6 +37,9 @@ pub(super) const CLIENT_MACHINE: usize = 255;
 /// The bytes that may be on their way, or unread, in one direction.
 const WINDOW_BYTES: usize = 256 << 10;
 
+/// The longest packet that passes a narrow way.
+const NARROW_BYTES_MAX: usize = 1_400;
+
 /// The machines, their ports and their connections.
 pub(super) struct Network {
     record: Rc<Record>,
@@ -45,6 +51,8 @@ pub(super) struct Network {
     connections: RefCell<Vec<Weak<Connection>>>,
     /// How many faults cut the way from a dialer to an acceptor.
     cuts: RefCell<BTreeMap<(usize, usize), u32>>,
+    /// The pairs of machines between which large packets are lost.
+    narrow: RefCell<Vec<[usize; 2]>>,
     /// How many of the next packets between nodes get a bit flipped.
     corruptions: Cell<u32>,
 }
@@ -78,6 +86,8 @@ struct Pipe {
     bytes: usize,
     has_ended: bool,
     is_reader_gone: bool,
+    /// Nothing more arrives.
+    is_blocked: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -98,7 +108,7 @@ pub(super) fn host_name(machine: usize) -> String {
 
 impl Network {
     pub(super) fn new(record: Rc<Record>, random: Random, delay_max_ms: u64) -> Rc<Self> {
-        let (addresses, ports, connections, cuts, corruptions) = Default::default();
+        let (addresses, ports, connections, cuts, narrow, corruptions) = Default::default();
         let random = RefCell::new(random);
         Rc::new(Self {
             record,
@@ -108,6 +118,7 @@ impl Network {
             ports,
             connections,
             cuts,
+            narrow,
             corruptions,
         })
     }
@@ -145,6 +156,31 @@ impl Network {
                 connection.wake();
             }
         }
+    }
+
+    /// Has the open connections between nodes and routers that pass a test carry nothing from now on, without an error.
+    /// The test gets the dialer's machine and the acceptor's.
+    pub(super) fn block(&self, mut test: impl FnMut([usize; 2]) -> bool) {
+        let between_nodes =
+            self.open().into_iter().filter(|it| it.addresses[1].port() == PEER_PORT);
+        for connection in between_nodes.filter(|it| test(it.machines)) {
+            connection.pipes.iter().for_each(|it| it.borrow_mut().is_blocked = true);
+            self.record.count("network: a stuck connection");
+        }
+    }
+
+    /// Loses the large packets between two machines, or takes that back.
+    pub(super) fn narrow(&self, pair: [usize; 2], is_narrow: bool) {
+        let mut narrow = self.narrow.borrow_mut();
+        if is_narrow {
+            narrow.push(pair);
+        } else if let Some(at) = narrow.iter().position(|it| *it == pair) {
+            narrow.remove(at);
+        }
+    }
+
+    fn is_narrow(&self, [a, b]: [usize; 2]) -> bool {
+        self.narrow.borrow().iter().any(|it| *it == [a, b] || *it == [b, a])
     }
 
     pub(super) fn corrupt(&self, packets: u32) {
@@ -281,15 +317,15 @@ impl End {
         let connection = Rc::clone(&self.connection);
         let mut pipe = connection.pipes[1 - self.side].borrow_mut();
         pipe.reader = Some(context.waker().clone());
-        if !connection.is_cut.get() {
-            let Some(&(at, _)) = pipe.packets.front() else { return Poll::Pending };
+        let is_open = !connection.is_cut.get() && !pipe.is_blocked;
+        let arrival = pipe.packets.front().map(|it| it.0).filter(|_| is_open);
+        let stalled = connection.stalled_since.get().zip(connection.user_timeout);
+        let deadline = stalled.filter(|_| self.side == 0).map(|(since, timeout)| since + timeout);
+        if let Some(at) = arrival.filter(|&at| deadline.is_none_or(|it| at <= it)) {
             return self.poll_until(at, context).map(Ok);
         }
-        let stalled = connection.stalled_since.get().zip(connection.user_timeout);
-        let Some((since, timeout)) = stalled.filter(|_| self.side == 0) else {
-            return Poll::Pending;
-        };
-        ready!(self.poll_until(since + timeout, context));
+        let Some(deadline) = deadline else { return Poll::Pending };
+        ready!(self.poll_until(deadline, context));
         connection.is_reset[0].set(true);
         self.network.record.count("network: user timeout");
         Poll::Ready(Err(ErrorKind::TimedOut.into()))
@@ -298,12 +334,17 @@ impl End {
     fn send(&self, packet: BytesMut) {
         let connection = &self.connection;
         let mut pipe = connection.pipes[self.side].borrow_mut();
+        let is_lost =
+            packet.len() > NARROW_BYTES_MAX && self.network.is_narrow(connection.machines);
+        self.network.record.add("network: a large packet is lost", is_lost.into());
+        pipe.is_blocked |= is_lost;
         pipe.bytes += packet.len();
         pipe.has_ended = packet.is_empty();
         pipe.packets.push_back((Instant::now() + self.network.delay(), packet));
         pipe.reader.take().into_iter().for_each(Waker::wake);
         drop(pipe);
-        if self.side == 0 && connection.is_cut.get() && connection.stalled_since.get().is_none() {
+        let is_unacknowledged = connection.is_cut.get() || is_lost;
+        if self.side == 0 && is_unacknowledged && connection.stalled_since.get().is_none() {
             connection.stalled_since.set(Some(Instant::now()));
             connection.wake();
         }

@@ -48,6 +48,8 @@ const OTHERS: &[&str] = &[
     "message: SnapshotPart",
     "message: TakeOver",
     "message: Trim",
+    "network: a large packet is lost",
+    "network: a stuck connection",
     "network: user timeout",
     "operator: finished drain",
     "operator: init",

@@ -197,3 +197,75 @@ fn leaders_stay_and_serve_reads_while_all_disks_hang() {
         assert!(health(client, 0).await.to_string().contains("disk_stalled"));
     });
 }
+
+async fn put_large_order(client: &mut Connections, machine: usize) -> Option<u16> {
+    let item =
+        json!({ "id": { "S": "a" }, "line": { "N": "1" }, "text": { "S": "x".repeat(20_000) } });
+    let put = json!({ "TableName": "orders", "Item": item }).to_string();
+    client.native(machine, "PutItem", put.as_bytes()).await.map(|it| it.status)
+}
+
+/// A client of three founders and a router, with the table `orders`.
+async fn client_with_router(world: &Rc<World>) -> Connections {
+    let mut client = client_of(world).await;
+    supervisor::start(world, Role::Router);
+    await_ready(&mut client, FOUNDERS).await;
+    create_orders(&mut client).await;
+    sleep_ms(2_000).await;
+    client
+}
+
+fn home_leader(world: &World) -> usize {
+    usize::try_from(machine(world, 0).node().unwrap().leader(GroupId(0)).unwrap().0).unwrap()
+}
+
+#[test]
+fn connections_that_carry_nothing_are_replaced() {
+    let shapes: [fn([usize; 2]) -> bool; 4] =
+        [|_| true, |it| it == [0, 1], |it| !it.contains(&2), |it| it[0] == FOUNDERS];
+    for is_stuck in shapes {
+        on_founders(move |world| async move {
+            let client = &mut client_with_router(&world).await;
+            world.network.block(is_stuck);
+            sleep_ms(6_000).await;
+            for machine in 0..=FOUNDERS {
+                assert_eq!(put_large_order(client, machine).await, Some(200), "{machine}");
+                let report = health(client, machine).await;
+                assert_eq!(report["status"], "healthy", "{report}");
+            }
+        });
+    }
+}
+
+#[test]
+fn large_items_avoid_a_link_that_loses_large_packets() {
+    for is_router in [false, true] {
+        on_founders(move |world| async move {
+            let client = &mut client_with_router(&world).await;
+            let leader = home_leader(&world);
+            let other = if is_router { FOUNDERS } else { (leader + 1) % FOUNDERS };
+            world.network.narrow([leader, other], true);
+            let begun = world.record.now_ms();
+            while world.record.now_ms() < begun + 8_000 {
+                put_large_order(client, other).await;
+                sleep_ms(200).await;
+            }
+            for _ in 0..5 {
+                assert_eq!(put_large_order(client, other).await, Some(200));
+            }
+            let report = health(client, other).await;
+            assert_eq!(report["problems"][0]["kind"], "link_broken", "{report}");
+        });
+    }
+}
+
+#[test]
+fn the_node_between_the_ends_of_a_broken_link_may_not_stop() {
+    on_founders(|world| async move {
+        let client = &mut client_of(&world).await;
+        world.network.cut(&[(1, 2), (2, 1)], true);
+        sleep_ms(12_000).await;
+        assert!(!may_stop(&world, client, 0, NodeId(0)).await);
+        assert!(may_stop(&world, client, 0, NodeId(1)).await);
+    });
+}
