@@ -1,8 +1,8 @@
 //! The API port: accepts clients, and hands each to HTTP or to the native protocol.
 //!
 //! An HTTP request is read, authenticated and parsed by a [`front`], on one of the front-end [`threads`]. The [`relay`]
-//! takes the call to the protocol thread ([`calls`]), where [`guard`] authorizes it and [`dispatch`] has it executed. Its
-//! [`output`] goes back the same way, and becomes JSON there.
+//! takes the call to the protocol thread ([`calls`]), where it takes the same [`route`] as a [`native`] request: [`guard`]
+//! authorizes it, and [`dispatch`] has it executed. Its [`output`] goes back the same way, and becomes JSON there.
 
 mod access;
 mod admin;
@@ -20,6 +20,7 @@ mod pool;
 mod regions;
 mod relay;
 mod response;
+mod route;
 mod session;
 mod shutdown;
 mod state;

@@ -127,16 +127,16 @@ impl<'a> Need<'a> {
         Self { capacity: Some(capacity), ..self }
     }
 
-    pub(crate) fn of_get(get: &'a Get) -> Self {
+    fn of_get(get: &'a Get) -> Self {
         let subject = Subject::Read(std::slice::from_ref(&get.key), get.projection.as_ref());
         Self::on_table("GetItem", &get.table, subject).costing(get.capacity)
     }
 
-    pub(crate) fn of_put(put: &'a Put) -> Self {
+    fn of_put(put: &'a Put) -> Self {
         Self::on_table("PutItem", &put.table, Subject::Put(put)).costing(put.capacity)
     }
 
-    pub(crate) fn of_delete(delete: &'a Delete) -> Self {
+    fn of_delete(delete: &'a Delete) -> Self {
         Self::on_table("DeleteItem", &delete.table, Subject::Delete(delete))
             .costing(delete.capacity)
     }

@@ -3,9 +3,9 @@
 //! A call usually gets a task there. A read that memory answers and a short write of one item get none: a task's state
 //! takes kilobytes, which have left the processor's cache by the time that a write commits.
 
-use super::dispatch::Begun;
 use super::front::{Back, Front, Way};
-use super::output::Output;
+use super::output::{Content, Output};
+use super::route::Begun;
 use super::state::{Client, Context, Server};
 use crate::access::{Caller, Requester, Verdict};
 use crate::router::{Sent, Settled};
@@ -18,6 +18,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 /// What the front end knows about a call beside its content.
 pub(super) struct Envelope {
@@ -109,7 +110,10 @@ impl Front {
         match &self.way {
             Way::Direct(server) => Either::Left(Box::pin(async move {
                 Ok(match server.open(envelope) {
-                    Ok((caller, headers)) => server.answer(call, caller, headers, client).await,
+                    Ok((caller, headers)) => {
+                        let begun = server.begin(call, &caller, Instant::now());
+                        server.answer(begun, caller, headers, client).await
+                    }
                     Err(error) => error.into(),
                 })
             })),
@@ -140,14 +144,14 @@ impl Server {
 
     async fn answer(
         &self,
-        call: Call,
+        begun: Begun,
         mut caller: Caller,
         headers: Headers,
         client: &Client,
     ) -> Answered {
         let [host, invocation] = headers.each_ref().map(|it| it.as_ref()?.to_str().ok());
         let context = Context { ends: client.ends, caller: &caller, host, invocation };
-        let output = self.run(call, context).await;
+        let output = self.finish(begun, context).await;
         let session = caller.session.as_ref().map(|it| self.session_token(it));
         Answered { output, verdict: caller.verdict.take(), session }
     }
@@ -159,17 +163,20 @@ impl Back {
             Ok(opened) => opened,
             Err(error) => return self.reply(reply, error.into()),
         };
-        match self.server.begin(call, &caller) {
-            Begun::Done(output) => {
+        match self.server.begin(call, &caller, Instant::now()) {
+            Begun::Found(stored) => {
+                let output = Ok(Content::Stored(stored).into());
                 self.reply(reply, Answered::new(output, caller.verdict.take()));
             }
             Begun::Encoded(sent) => {
                 self.send(Write { sent, reply, verdict: caller.verdict.take() });
             }
-            Begun::Waits(call) => self.spawn(async move |back| {
-                let answered = back.server.answer(call, caller, headers, &reply.client).await;
-                back.reply(reply, answered);
-            }),
+            begun @ (Begun::Refused(_) | Begun::Authorized(_) | Begun::Unchecked(_)) => {
+                self.spawn(async move |back| {
+                    let answered = back.server.answer(begun, caller, headers, &reply.client).await;
+                    back.reply(reply, answered);
+                });
+            }
         }
     }
 

@@ -1,97 +1,13 @@
 //! Which layer answers a call: the cache and admission control where they are on, and otherwise the service itself.
 
-use super::guard;
-use super::output::{Content, Output};
+use super::output::Content;
 use super::state::{Context, Server};
 use crate::access::Caller;
 use crate::admission;
-use crate::router::{Consistency, Sent, size};
-use crate::service::Stored;
+use crate::router::Consistency;
 use ringleader_api::{Answer, ApiError, Call, ErrorKind, Request};
-use ringleader_item::{Get, ReturnCapacity};
-use ringleader_table::request::Operation;
-
-/// How far a call gets without waiting.
-pub(super) enum Begun {
-    Done(Result<Output, ApiError>),
-    /// A write of one item that is ready for its group.
-    Encoded(Sent),
-    /// Nothing has happened: [`Server::run`] must take it.
-    Waits(Call),
-}
 
 impl Server {
-    /// Answers a read or encodes a write of one item, if that needs no waiting.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "other calls take the general path")]
-    pub(super) fn begin(&self, call: Call, caller: &Caller) -> Begun {
-        if self.check_open().is_err() || !guard::passes_at_once(&call, caller) {
-            return Begun::Waits(call);
-        }
-        let router = &self.service.router;
-        let operation = match call {
-            Call::Request(Request::GetItem(get))
-                if let Some(stored) = self.stored(&get, caller) =>
-            {
-                return Begun::Done(Ok(Content::Stored(stored).into()));
-            }
-            Call::Request(request)
-                if self.sends_writes_at_once() && size::is_short_write(&request) =>
-            {
-                item_write(request)
-            }
-            call => Err(call),
-        };
-        match operation.map(|it| router.begin_checked_item(it)) {
-            Ok(Ok(sent)) => Begun::Encoded(sent),
-            Ok(Err(error)) => Begun::Done(Err(error)),
-            Err(call) => Begun::Waits(call),
-        }
-    }
-
-    /// Whether nothing stands between an authorized write and its group.
-    pub(super) fn sends_writes_at_once(&self) -> bool {
-        self.admission.is_none() && self.cache.is_none() && crate::clock::is_checked()
-    }
-
-    /// Authorizes and executes a call that came over HTTP.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "other calls take the general path")]
-    pub(super) async fn run(&self, call: Call, context: Context<'_>) -> Result<Output, ApiError> {
-        self.check_open()?;
-        // The futures of the general paths are large, and most requests on one item need neither.
-        if !guard::passes_at_once(&call, context.caller) {
-            return Box::pin(self.guarded(call, context)).await;
-        }
-        let operation = match call {
-            Call::Request(Request::GetItem(get))
-                if let Some(stored) = self.stored(&get, context.caller) =>
-            {
-                return Ok(Content::Stored(stored).into());
-            }
-            Call::Request(request) if self.sends_writes_at_once() => item_write(request),
-            call => Err(call),
-        };
-        match operation {
-            Ok(operation) => {
-                Output::of_write(Box::pin(self.service.router.write_item(operation)).await)
-            }
-            Err(call) => Box::pin(self.call(call, context)).await,
-        }
-    }
-
-    /// The stored form of an item. `None` if the read asks for more or less than the item, or has to wait.
-    pub(super) fn stored(&self, get: &Get, caller: &Caller) -> Option<Stored> {
-        if get.projection.is_some() || get.capacity != ReturnCapacity::None {
-            return None;
-        }
-        if let Some(cache) = self.cache.as_ref().filter(|_| !get.consistent_read) {
-            return cache.stored(get, caller);
-        }
-        match &self.admission {
-            Some(admission) => admission.read_at_once(get, || self.service.stored(get)),
-            None => self.service.stored(get),
-        }
-    }
-
     pub(super) async fn answer_call(
         &self,
         call: Call,
@@ -225,17 +141,5 @@ impl Server {
             }
             Call::Request(_) | _ => Err(ApiError::not_supported(call.operation())),
         }
-    }
-}
-
-/// The command of a put, an update or a delete. Any other request is handed back.
-#[expect(clippy::wildcard_enum_match_arm, reason = "no other request writes one item")]
-#[expect(clippy::result_large_err, reason = "the error is the argument")]
-fn item_write(request: Request) -> Result<Operation, Call> {
-    match request {
-        Request::PutItem(it) => Ok(Operation::Put(it)),
-        Request::UpdateItem(it) => Ok(Operation::Update(it)),
-        Request::DeleteItem(it) => Ok(Operation::Delete(it)),
-        other => Err(other.into()),
     }
 }

@@ -3,22 +3,13 @@
 use super::output::Output;
 use super::session;
 use super::state::{Context, Server};
-use crate::access::Caller;
-use crate::access::need::{self, Need};
+use crate::access::need;
 use crate::router::Consistency;
 use crate::workers;
 use ringleader_api::{ApiError, Call, ErrorKind, Request};
 use ringleader_item::TableName;
 use ringleader_item::options::SecurityChange;
 use serde_json::Value;
-use tokio::time::Instant;
-
-/// Whether a call on one item may go straight to its execution.
-pub(super) fn passes_at_once(call: &Call, caller: &Caller) -> bool {
-    let Call::Request(request) = call else { return false };
-    caller.session.is_none()
-        && Need::of_item(request).is_some_and(|it| caller.passes_at_once(&it, Instant::now()))
-}
 
 /// The table that a call may change, and whether it may get a policy. A client that changes a table has seen it, so it
 /// must no longer be served from an earlier table of that name.

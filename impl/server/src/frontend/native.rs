@@ -6,11 +6,11 @@
 
 use super::access::SignIn;
 use super::connections::Unsent;
+use super::output::{Content, Output};
 use super::regions::Address;
-use super::session;
+use super::route::Begun;
 use super::shutdown::Stopping;
 use super::state::{Client, Context, NO_OPERATION, Server, Target};
-use crate::access::need::{self, Need};
 use crate::access::{Caller, Requester};
 use crate::limits::{
     BODY_TIMEOUT, BODY_UNIT_LENGTH, CLIENT_SLICE, NATIVE_ANSWERS_BYTES_MAX, NATIVE_READ_BYTES,
@@ -27,10 +27,10 @@ use ringleader_api::native::{
     self, Challenge, IN_SESSION, InSession, NativeAnswer, NativeRequest, StoredItem,
 };
 use ringleader_api::{Answer, ApiError, ErrorKind, Request};
-use ringleader_item::PackedItem;
+use ringleader_item::{PackedItem, TableName};
 use ringleader_node::{Outcome, Pipe};
 use ringleader_replica::Role;
-use ringleader_table::request::{self, Operation};
+use ringleader_table::request;
 use ringleader_wire::codec;
 use ringleader_wire::exchange::{self, Exchange};
 use ringleader_wire::frame::FrameError;
@@ -73,7 +73,7 @@ struct Open<'a> {
     id: u64,
     operation: &'static str,
     /// The table of a get, a put or a delete.
-    table: Option<ringleader_item::TableName>,
+    table: Option<TableName>,
     begun: Instant,
     /// Held by a long one for as long as it is in memory.
     _units: Option<SemaphorePermit<'a>>,
@@ -234,37 +234,37 @@ impl<'a> Conversation<'a> {
     /// Hands on the requests that have arrived, as far as there is room.
     async fn take_requests(&mut self, bytes: &mut BytesMut) -> Result<(), FrameError> {
         let (before, mut start) = (self.last, Instant::now());
-        // A request begins when the one before it has been handed on, and consecutive reads share their caller.
-        let (mut begun, mut reader) = (start, None);
+        // A request begins when the one before it has been handed on. Requests that get no task share their caller.
+        let (mut begun, mut shared) = (start, None);
         while self.may_ask()
             && let Some(Exchange { id, content }) = exchange::take_request(bytes)?
         {
             self.last += 1;
             let units = if content.len() > BODY_UNIT_LENGTH { self.units.take() } else { None };
             let decoded = self.decode(content).await;
-            if let Ok((NativeRequest::Get(get), None)) = &decoded
-                && let caller = reader.get_or_insert_with(|| self.caller(begun))
-                && caller.passes_at_once(&Need::of_get(get), begun)
-                && let Some(Stored(stored)) = self.server.stored(get, caller)
-            {
-                self.write(id, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
-                let ended = Instant::now();
-                let requests = &self.server.metrics.requests;
-                requests.count("GetItem", StatusCode::OK, ended - begun);
-                requests.count_tables(
-                    std::slice::from_ref(&get.table),
-                    StatusCode::OK,
-                    ended - begun,
-                );
-                begun = ended;
-            } else {
-                self.open_request(id, decoded, units, begun).await;
-                (begun, reader) = (Instant::now(), None);
+            let request = decoded.as_ref().ok();
+            let open = Open {
+                id,
+                operation: request.map_or(NO_OPERATION, |it| operation_of(&it.0)),
+                table: request.and_then(|it| table_of(&it.0)).cloned(),
+                begun,
+                _units: units,
+                sent: None,
+                session: request.and_then(|it| it.1.clone()),
+            };
+            match decoded {
+                Ok((request, _)) => self.begin(open, request, &mut shared).await,
+                Err(error) => {
+                    let claimed = self.signed_in_with.as_ref().map(|it| &*it.access_key);
+                    self.stranger(begun).refused(&error, "Unknown", claimed);
+                    self.answer(open, &NativeAnswer::<PackedItem>::from(&error));
+                }
             }
+            begun = Instant::now();
             if begun - start > CLIENT_SLICE {
                 yield_now().await;
                 start = Instant::now();
-                (begun, reader) = (start, None);
+                (begun, shared) = (start, None);
             }
         }
         if self.last != before {
@@ -272,31 +272,6 @@ impl<'a> Conversation<'a> {
             self.must_arrive_by = Instant::now() + BODY_TIMEOUT;
         }
         Ok(())
-    }
-
-    /// Begins a request that is not answered at once.
-    async fn open_request(
-        &mut self,
-        id: u64,
-        decoded: Result<Decoded, ApiError>,
-        units: Option<SemaphorePermit<'a>>,
-        begun: Instant,
-    ) {
-        let operation = decoded.as_ref().map_or(NO_OPERATION, |it| operation_of(&it.0));
-        let session = decoded.as_ref().ok().and_then(|it| it.1.clone());
-        let table = decoded.as_ref().ok().and_then(|it| table_of(&it.0)).cloned();
-        self.open.insert(
-            self.last,
-            Open { id, operation, table, begun, _units: units, sent: None, session },
-        );
-        match decoded {
-            Ok(decoded) => self.begin(self.last, decoded, begun).await,
-            Err(error) => {
-                let claimed = self.signed_in_with.as_ref().map(|it| &*it.access_key);
-                self.stranger(begun).refused(&error, "Unknown", claimed);
-                self.reply(self.last, &NativeAnswer::<PackedItem>::from(&error));
-            }
-        }
     }
 
     /// Decodes a request within bounded memory; of strangers only those that sign in.
@@ -348,61 +323,57 @@ impl<'a> Conversation<'a> {
         caller
     }
 
-    async fn begin(&mut self, number: u64, (request, session): Decoded, begun: Instant) {
-        let mut caller = self.caller(begun);
-        caller.session = session;
-        let may_wait = !self.server.sends_writes_at_once() || caller.session.is_some();
-        let command = match request {
-            NativeRequest::Get(get) => return self.execute(number, Request::GetItem(get), caller),
+    /// Answers a request, or leaves it open. `shared` is the caller of the requests before it, if none has taken it.
+    async fn begin(&mut self, open: Open<'a>, request: NativeRequest, shared: &mut Option<Caller>) {
+        let caller = shared.get_or_insert_with(|| self.caller(open.begun));
+        caller.session.clone_from(&open.session);
+        let request = match request {
+            NativeRequest::Get(get) => Request::GetItem(get),
+            NativeRequest::Put(put) => Request::PutItem(put),
+            NativeRequest::Delete(delete) => Request::DeleteItem(delete),
             NativeRequest::Json { operation, body } => {
-                return self.json(number, operation, body, caller);
+                return self.json(open, operation, body, take_caller(shared));
             }
             NativeRequest::Leads => {
                 let leads = self.server.service.homes[0].status().role == Role::Leader;
-                return self.reply(number, &NativeAnswer::<PackedItem>::Leads(leads));
+                return self.answer(open, &NativeAnswer::<PackedItem>::Leads(leads));
             }
-            NativeRequest::Challenge => return self.challenge(number),
+            NativeRequest::Challenge => {
+                let challenge = *self.challenge.insert(Random::secret());
+                return self.answer(open, &NativeAnswer::<PackedItem>::Challenge(challenge));
+            }
             NativeRequest::SignIn { access_key, session_token, proof } => {
+                let caller = take_caller(shared);
                 let answer = match self.sign_in(&access_key, session_token.as_deref(), &proof) {
                     Ok(()) => NativeAnswer::<PackedItem>::SignedIn,
                     Err(error) => {
-                        caller.refused(
-                            &error,
-                            "SignIn",
-                            Some(&*access_key).filter(|it| self.server.knows_key(it)),
-                        );
+                        let known = Some(&*access_key).filter(|it| self.server.knows_key(it));
+                        caller.refused(&error, "SignIn", known);
                         NativeAnswer::from(&error)
                     }
                 };
-                return self.reply(number, &answer);
+                return self.answer(open, &answer);
             }
-            NativeRequest::Put(put)
-                if may_wait || !caller.passes_at_once(&Need::of_put(&put), begun) =>
-            {
-                return self.execute(number, Request::PutItem(put), caller);
-            }
-            NativeRequest::Delete(delete)
-                if may_wait || !caller.passes_at_once(&Need::of_delete(&delete), begun) =>
-            {
-                return self.execute(number, Request::DeleteItem(delete), caller);
-            }
-            NativeRequest::Put(put) => Operation::Put(put),
-            NativeRequest::Delete(delete) => Operation::Delete(delete),
         };
-        // The request was just decoded, so replicas can decode it, too.
-        match self.server.service.router.begin_item(command) {
-            Ok(sent) => {
-                self.pipe.write_to(&sent.handle(), number, sent.entry.clone()).await;
-                self.open.entry(number).and_modify(|open| open.sent = Some(sent));
+        match self.server.begin(request.into(), caller, open.begun) {
+            Begun::Found(Stored(stored)) => {
+                self.answer(open, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
             }
-            Err(error) => self.reply(number, &NativeAnswer::<PackedItem>::from(&error)),
+            Begun::Refused(error) => self.answer(open, &NativeAnswer::<PackedItem>::from(&error)),
+            Begun::Encoded(sent) => {
+                self.pipe.write_to(&sent.handle(), self.last, sent.entry.clone()).await;
+                self.open.insert(self.last, Open { sent: Some(sent), ..open });
+            }
+            begun @ (Begun::Authorized(_) | Begun::Unchecked(_)) => {
+                let (server, ends) = (Rc::clone(self.server), self.client.ends);
+                let caller = take_caller(shared);
+                self.open.insert(self.last, open);
+                self.spawn(self.last, async move {
+                    let context = Context { ends, caller: &caller, host: None, invocation: None };
+                    item_answer(server.finish(begun, context).await)
+                });
+            }
         }
-    }
-
-    fn challenge(&mut self, number: u64) {
-        let challenge: Challenge = Random::secret();
-        self.challenge = Some(challenge);
-        self.reply(number, &NativeAnswer::<PackedItem>::Challenge(challenge));
     }
 
     /// A challenge is good for one attempt.
@@ -425,32 +396,10 @@ impl<'a> Conversation<'a> {
         Ok(())
     }
 
-    /// Answers a request on one item by the general path, which includes access and admission control.
-    fn execute(&mut self, number: u64, request: Request, caller: Caller) {
-        let server = Rc::clone(self.server);
-        self.spawn(number, async move {
-            caller.operation.set(request.operation());
-            let authorized = caller.authorize(&need::of_request(&request)).await;
-            let answer = match authorized {
-                Ok(()) => server.execute(request, &caller).await,
-                Err(error) => Err(error),
-            };
-            session::conclude(&caller, answer.as_ref().err());
-            caller.finish(answer.as_ref().err()).await;
-            match answer {
-                Ok(Answer::GetItem { item, .. }) => NativeAnswer::Item(item),
-                Ok(Answer::PutItem(it) | Answer::DeleteItem(it)) => {
-                    NativeAnswer::Item(it.attributes)
-                }
-                Ok(_) => NativeAnswer::from(&encoding::not_understood()),
-                Err(error) => NativeAnswer::from(&error),
-            }
-        });
-    }
-
-    fn json(&mut self, number: u64, operation: String, body: Vec<u8>, caller: Caller) {
+    fn json(&mut self, open: Open<'a>, operation: String, body: Vec<u8>, caller: Caller) {
+        self.open.insert(self.last, open);
         let (server, ends) = (Rc::clone(self.server), self.client.ends);
-        self.spawn(number, async move {
+        self.spawn(self.last, async move {
             let context = Context { ends, caller: &caller, host: None, invocation: None };
             let answering = async {
                 let (call, named) =
@@ -462,8 +411,8 @@ impl<'a> Conversation<'a> {
                     &server.shared.region,
                 )))
                 .await?;
-                let output = Box::pin(server.guarded(call, context)).await?;
-                output.content.into_json().await
+                let begun = server.begin(call, &caller, Instant::now());
+                server.finish(begun, context).await?.content.into_json().await
             };
             answering.await.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Json)
         });
@@ -506,7 +455,13 @@ impl<'a> Conversation<'a> {
     }
 
     fn reply<Stored: serde::Serialize>(&mut self, number: u64, answer: &NativeAnswer<Stored>) {
-        let Some(open) = self.open.remove(&number) else { return };
+        if let Some(open) = self.open.remove(&number) {
+            self.answer(open, answer);
+        }
+    }
+
+    /// Counts a request, and buffers its answer.
+    fn answer<Stored: serde::Serialize>(&mut self, open: Open<'a>, answer: &NativeAnswer<Stored>) {
         let status = match answer {
             NativeAnswer::Failed { status, .. } => {
                 StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
@@ -539,7 +494,7 @@ impl<'a> Conversation<'a> {
     clippy::wildcard_enum_match_arm,
     reason = "no other request names a table outside its JSON"
 )]
-fn table_of(request: &NativeRequest) -> Option<&ringleader_item::TableName> {
+fn table_of(request: &NativeRequest) -> Option<&TableName> {
     match request {
         NativeRequest::Get(it) => Some(&it.table),
         NativeRequest::Put(it) => Some(&it.table),
@@ -558,4 +513,23 @@ fn written(answer: Result<request::Answer, ApiError>) -> NativeAnswer {
         Ok(written) => NativeAnswer::Item(written.attributes),
         Err(error) => NativeAnswer::from(&error),
     }
+}
+
+/// Takes the caller that requests have shared, for one that keeps records in it.
+fn take_caller(shared: &mut Option<Caller>) -> Caller {
+    shared.take().expect("the request has a caller")
+}
+
+/// The answer to a get, a put or a delete that has had a task.
+#[expect(clippy::wildcard_enum_match_arm, reason = "no other answer belongs to these requests")]
+fn item_answer(output: Result<Output, ApiError>) -> NativeAnswer {
+    let item = output.and_then(|output| match output.content {
+        Content::Answer(answer) => match *answer {
+            Answer::GetItem { item, .. } => Ok(item),
+            Answer::PutItem(it) | Answer::DeleteItem(it) => Ok(it.attributes),
+            _ => Err(encoding::not_understood()),
+        },
+        Content::Json(_) | Content::Empty | Content::Stored(_) => Err(encoding::not_understood()),
+    });
+    item.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Item)
 }

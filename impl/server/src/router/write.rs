@@ -48,25 +48,23 @@ impl Router {
     pub(crate) async fn write_item(&self, operation: Operation) -> Result<Answer, ApiError> {
         self.await_clock().await?;
         let borrowed = self.borrow_for_item(self.group_of(&item_of(&operation)));
-        let sent = encode(borrowed, operation).await?;
+        self.send_item(encode(borrowed, operation).await?).await
+    }
+
+    /// Encodes a short put, update or delete without waiting.
+    pub(crate) fn begin_item(&self, operation: Operation) -> Result<Sent, ApiError> {
+        let (guard, encoder) = self.borrow_for_item(self.group_of(&item_of(&operation)));
+        let entry = encoder.checked_command(operation)?;
+        Ok(Sent { guard, has_session: encoder.has_session(), entry })
+    }
+
+    /// Sends an encoded write of one item, and waits for its answer.
+    pub(crate) async fn send_item(&self, sent: Sent) -> Result<Answer, ApiError> {
         let outcome = sent.guard.link.write(sent.entry.clone()).await;
         match self.settle(outcome) {
             Settled::Done(answer) => answer,
             Settled::Open(outcome) => Box::pin(self.finish_item(sent, outcome)).await,
         }
-    }
-
-    /// Encodes a put or a delete that was just decoded, for a caller that sends it itself.
-    pub(crate) fn begin_item(&self, operation: Operation) -> Result<Sent, ApiError> {
-        let (guard, encoder) = self.borrow_for_item(self.group_of(&item_of(&operation)));
-        Ok(Sent { guard, has_session: encoder.has_session(), entry: encoder.command(operation)? })
-    }
-
-    /// The same for a short put, update or delete that replicas may be unable to decode.
-    pub(crate) fn begin_checked_item(&self, operation: Operation) -> Result<Sent, ApiError> {
-        let (guard, encoder) = self.borrow_for_item(self.group_of(&item_of(&operation)));
-        let entry = encoder.checked_command(operation)?;
-        Ok(Sent { guard, has_session: encoder.has_session(), entry })
     }
 
     /// The answer, if an outcome is short and final.
