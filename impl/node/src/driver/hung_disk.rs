@@ -4,12 +4,13 @@
 //! It cannot transfer its leadership either, because a transfer waits for those answers. So the driver drops the
 //! leader's messages, as a network may, and the followers elect one of themselves.
 //!
-//! The leader falls silent only in a group whose followers have stored what its own disk still waits for. If all disks
-//! hang, the leader stays and goes on serving reads.
+//! The leader falls silent only in a group in which a follower has stored what its own disk still waits for, and most
+//! members have working disks. If all disks hang, the leader stays and goes on serving reads.
 
 use super::Driver;
 use crate::limits::{DISK_SUSPECT, OVERTAKEN_MAX};
 use ringleader_core::host::GroupId;
+use ringleader_core::host::fitness::Grade;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState};
@@ -72,15 +73,22 @@ impl<S: ReplicatedState> Driver<S> {
         gives_way
     }
 
-    /// Returns whether this node leads a group whose other members could elect a leader, and have all stored an entry
-    /// that this node has not.
+    /// Returns whether this node leads a group whose other members could elect a leader, and in which a storage replica
+    /// has stored an entry that this node has not.
     fn is_overtaken(&self, host: &Host<S>, group: GroupId) -> bool {
         let Some(raft) = host.replica(group).map(Replica::group) else { return false };
-        let is_ahead = |&slot: &_| {
-            raft.progress(slot).is_some_and(|it| it.matched > raft.durable_end())
-                && host.node_of(group, slot).is_some_and(|node| self.network.is_up(node))
-        };
-        let ahead: ReplicaSet = raft.voters().without(raft.id()).iter().filter(is_ahead).collect();
-        ahead.is_majority_of(raft.voters()) && ahead.and(raft.members().storage_voters()).size() > 0
+        let (mut ahead, mut voting) = (ReplicaSet::default(), ReplicaSet::default());
+        for slot in raft.voters().without(raft.id()).iter() {
+            let Some(node) = host.node_of(group, slot) else { continue };
+            let is_ahead = raft.progress(slot).is_some_and(|it| it.matched > raft.durable_end());
+            if is_ahead && self.network.is_up(node) {
+                (ahead, voting) = (ahead.with(slot), voting.with(slot));
+            } else if self.network.fitness(node).is_some_and(|it| it.disk == Grade::Sound) {
+                // A member can vote although it is behind, as when it needs a snapshot from this disk.
+                voting = voting.with(slot);
+            }
+        }
+        voting.is_majority_of(raft.voters())
+            && ahead.and(raft.members().storage_voters()).size() > 0
     }
 }
