@@ -9,7 +9,6 @@ use crate::limits::{
     ANNOUNCEMENT_TICKS, DISK_PROBE_TICKS, DISK_QUICK, DISK_SLOW, GRADING, STORE_HUNG, WATCH_TICK,
     YIELD_MAX, YIELD_REST, YIELDS_PER_TICK,
 };
-use crate::peer::Note;
 use ringleader_core::host::fitness::{Fitness, Gauge, Grade, Sample, Voter, successor};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{IoNumber, ReplicaId};
@@ -82,7 +81,7 @@ impl<S: ReplicatedState> Driver<S> {
         self.grade_disk();
         let fitness = self.watch.fitness();
         if fitness != before || self.watch.ticks.is_multiple_of(ANNOUNCEMENT_TICKS) {
-            self.network.announce(&Note::Fitness(fitness).frame());
+            self.network.announce_fitness(fitness);
         }
         if fitness.disk == Grade::Failed && before.disk != Grade::Failed {
             tracing::warn!(

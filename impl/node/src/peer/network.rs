@@ -6,6 +6,7 @@ use super::discovery::{PortLookup, discover};
 use super::fence::Fence;
 use super::handshake::{Established, FIRST_CLIENT, HandshakeError, Peers};
 use super::link::Link;
+use super::note::Note;
 use super::receive::{Closed, Receiver, Sender};
 use super::witness::SharedWitness;
 use crate::input::Input;
@@ -13,6 +14,7 @@ use crate::limits::{CLIENTS_MAX, RECONNECT_DELAY_MAX, RECONNECT_DELAY_MIN};
 use crate::tasks::Spawner;
 use ringleader_core::group::Message;
 use ringleader_core::host::NodeId;
+use ringleader_core::host::fitness::Fitness;
 use ringleader_wire::cluster::{Purpose, Rejection};
 use ringleader_wire::frame::Incarnation;
 use ringleader_wire::packet::Packet;
@@ -121,18 +123,36 @@ impl Network {
     }
 
     pub(crate) fn supported_levels(&self) -> Vec<(NodeId, ringleader_wire::cluster::FeatureLevel)> {
-        let mut all = self.peers();
-        all.extend(self.clients.borrow().keys());
-        all.into_iter().filter_map(|id| Some((id, self.link(id)?.supported()?))).collect()
+        self.peers_and_clients()
+            .into_iter()
+            .filter_map(|id| Some((id, self.link(id)?.supported()?)))
+            .collect()
     }
 
     /// Sends a message to every peer and every connected client.
     pub(crate) fn announce(&self, frame: &PeerFrame) {
-        let mut all = self.peers();
-        all.extend(self.clients.borrow().keys());
-        for node in all {
+        for node in self.peers_and_clients() {
             self.push(node, frame);
         }
+    }
+
+    /// Sends this node's grades to every peer and every connected client. They also take a link that has a detour,
+    /// because only they show its other end that the link works again.
+    pub(crate) fn announce_fitness(&self, fitness: Fitness) {
+        let note = Note::Fitness(fitness);
+        self.announce(&note.frame());
+        if self.paths.has_any_detour() {
+            for node in self.peers_and_clients().into_iter().filter(|&it| self.paths.has_detour(it))
+            {
+                self.push_note(node, &note);
+            }
+        }
+    }
+
+    fn peers_and_clients(&self) -> Vec<NodeId> {
+        let mut all = self.peers();
+        all.extend(self.clients.borrow().keys());
+        all
     }
 
     /// Sends a packet, which may be lost. The first part of a snapshot opens a second connection to its

@@ -12,7 +12,6 @@
 //! Raft's packets take no detour, because the witness of a link checks each batch of them. The leaders move instead.
 
 use super::FIRST_CLIENT;
-use super::link::Link;
 use super::network::Network;
 use super::note::Note;
 use crate::limits::{
@@ -218,7 +217,10 @@ impl Network {
         for ticks in [&mut path.complaint, &mut path.stall, &mut path.avoided] {
             *ticks = ticks.saturating_sub(1);
         }
-        let Some(link) = self.link(node).filter(Link::is_up) else { return };
+        // A client announces nothing, and watches its one connection itself.
+        let Some(link) = self.link(node).filter(|it| it.is_up() && node < FIRST_CLIENT) else {
+            return;
+        };
         let announces = path.fitness.is_some() || link.supported() >= Some(FeatureLevel::SEVENTH);
         let is_silent = announces && path.quiet >= MUTE_TICKS;
         if is_silent {

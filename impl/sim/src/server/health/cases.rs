@@ -255,6 +255,10 @@ fn large_items_avoid_a_link_that_loses_large_packets() {
             }
             let report = health(client, other).await;
             assert_eq!(report["problems"][0]["kind"], "link_broken", "{report}");
+            world.network.narrow([leader, other], false);
+            sleep_ms(40_000).await;
+            let report = health(client, other).await;
+            assert_eq!(report["status"], "healthy", "{report}");
         });
     }
 }
