@@ -61,7 +61,13 @@ impl Client {
             "TableCreationParameters": table,
         });
         let importing = async |client: &mut Self| {
-            let begun = client.demand("ImportTable", &body).await;
+            let since = client.world.next_moment();
+            let reply = client.insist("ImportTable", &body).await;
+            // A token lasts for eight hours. After that, a retry meets the table of the first attempt.
+            if reply.error() == "ResourceInUse" && client.world.has_jumped_since(since) {
+                return None;
+            }
+            let begun = client.accepted("ImportTable", reply, false)?;
             let import = client.await_job(("Import", "ImportTableDescription"), &begun).await?;
             client.check_count(&import["ImportedItemCount"], exported.len());
             Some(())
