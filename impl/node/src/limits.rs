@@ -208,6 +208,9 @@ pub(crate) const MUTE_TICKS: u32 = 7;
 pub(crate) const REDIAL_TICKS_MIN: u32 = 4;
 pub(crate) const REDIAL_TICKS_MAX: u32 = 64;
 
+/// The connection for snapshots counts as stuck if no part has been acknowledged for this many ticks.
+pub(crate) const SNAPSHOT_STUCK_TICKS: u32 = 20;
+
 /// If a link stalls twice within this many ticks, requests avoid it for as many more.
 pub(crate) const STALL_TICKS: u32 = 120;
 

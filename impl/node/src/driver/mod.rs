@@ -472,6 +472,9 @@ impl<S: ReplicatedState> Driver<S> {
         {
             self.tell_if_removed(from, envelope.group, envelope.from.slot);
         }
+        if matches!(packet.message(), Some(Message::Staged { .. })) {
+            self.network.paths.note_staged(from);
+        }
         self.step(|host, now| host.receive(now, from, packet))
     }
 

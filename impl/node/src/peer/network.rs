@@ -159,15 +159,22 @@ impl Network {
     /// receiver; parts use the main one until that is up.
     pub(crate) fn send_packet(self: &Rc<Self>, to: NodeId, packet: Packet) {
         let Some(mut link) = self.link(to) else { return };
-        if matches!(packet.message(), Some(Message::SnapshotPart { .. })) && link.has_third_level()
+        if matches!(packet.message(), Some(Message::SnapshotPart { .. }))
+            && link.has_third_level()
+            && self.paths.allows_second_connection(to)
         {
             let mut links = self.snapshot_links.borrow_mut();
             let second = links.entry(to).or_insert_with(|| self.dial(to, Purpose::Snapshots));
             if second.link.is_up() {
                 link = second.link.clone();
+                self.paths.note_part(to);
             }
         }
         link.push_packet(packet);
+    }
+
+    pub(super) fn close_second_connection(&self, to: NodeId) {
+        self.snapshot_links.borrow_mut().remove(&to);
     }
 
     /// Notes where a node listens. An open connection stays; the next one goes to the new address.
@@ -183,7 +190,7 @@ impl Network {
     pub(crate) fn forget(&self, node: NodeId) {
         if !self.awaits_notice(node) && self.peers.addresses.set(node, None) {
             self.links.borrow_mut().remove(&node);
-            self.snapshot_links.borrow_mut().remove(&node);
+            self.close_second_connection(node);
             self.witness.give_up_on(node);
             // Without room for this, open requests time out instead.
             let _ = self.inputs.try_send(Input::LinkDown(node));
@@ -252,7 +259,7 @@ impl Network {
                         Ok(connection) => drop(self.send_on(to, &link, connection).await),
                         Err(_) => sleep(RECONNECT_DELAY_MAX).await,
                     }
-                    self.snapshot_links.borrow_mut().remove(&to);
+                    self.close_second_connection(to);
                     return;
                 }
                 Ok(connection) => {

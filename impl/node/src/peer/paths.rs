@@ -16,7 +16,7 @@ use super::network::Network;
 use super::note::Note;
 use crate::limits::{
     ANNOUNCEMENT_TICKS, DETOUR_TICKS, MUTE_TICKS, PEERS_MAX, PINGS_PER_TICK, REDIAL_TICKS_MAX,
-    REDIAL_TICKS_MIN, STALL_TICKS, WANTED_TICKS,
+    REDIAL_TICKS_MIN, SNAPSHOT_STUCK_TICKS, STALL_TICKS, WANTED_TICKS,
 };
 use ringleader_core::host::NodeId;
 use ringleader_core::host::fitness::Fitness;
@@ -54,6 +54,10 @@ struct Path {
     stall: u32,
     /// The ticks for which requests avoid the link, because it has stalled repeatedly.
     avoided: u32,
+    /// The ticks since the first unacknowledged part of a snapshot went on the second connection.
+    unstaged: Option<u32>,
+    /// The ticks for which snapshots use the main connection, because the second one seemed stuck.
+    shared: u32,
 }
 
 impl Path {
@@ -100,6 +104,21 @@ impl Paths {
                 it.avoided = STALL_TICKS;
             }
         });
+    }
+
+    /// Notes that a part of a snapshot goes on the second connection to a node.
+    pub(super) fn note_part(&self, node: NodeId) {
+        self.change(node, |it| it.unstaged = it.unstaged.or(Some(0)));
+    }
+
+    /// Notes that a node has acknowledged a part of a snapshot.
+    pub(crate) fn note_staged(&self, node: NodeId) {
+        self.change(node, |it| it.unstaged = None);
+    }
+
+    /// Whether snapshots for a node may have a connection of their own.
+    pub(super) fn allows_second_connection(&self, node: NodeId) -> bool {
+        self.get(node).shared == 0
     }
 
     /// Notes what a node has announced. `None` says that its connection has ended.
@@ -192,6 +211,7 @@ impl Network {
             path.detour =
                 path.detour.and_then(|(through, ticks)| Some((through, ticks.checked_sub(1)?)));
             self.watch_connection(node, path);
+            self.watch_second_connection(node, path);
             let works = !path.is_mute() && self.is_up(node);
             let (has_way, is_useless) =
                 (works || path.detour.is_some(), !works || path.avoided > 0);
@@ -232,6 +252,17 @@ impl Network {
             && (path.stuck.is_power_of_two() || path.stuck.is_multiple_of(REDIAL_TICKS_MAX))
         {
             link.suspect();
+        }
+    }
+
+    /// Counts a tick of the connection for snapshots, and closes it if it seems stuck. It carries no announcements, so
+    /// only acknowledgements show that it works. A slow transfer goes on over the main connection.
+    fn watch_second_connection(&self, node: NodeId, path: &mut Path) {
+        path.shared = path.shared.saturating_sub(1);
+        path.unstaged = path.unstaged.map(|ticks| ticks + 1);
+        if path.unstaged.take_if(|ticks| *ticks >= SNAPSHOT_STUCK_TICKS).is_some() {
+            path.shared = STALL_TICKS;
+            self.close_second_connection(node);
         }
     }
 

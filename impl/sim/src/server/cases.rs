@@ -475,3 +475,33 @@ fn a_leader_whose_disk_hangs_gives_way_although_a_follower_is_behind() {
         }
     });
 }
+
+#[test]
+fn a_snapshot_gets_past_a_stuck_connection() {
+    let mut setup = Plan::of_seed(0, 0, Preset::Kv).setup;
+    (setup.has_log_replica, setup.split_bytes, setup.home_groups) = (false, 0, 1);
+    setup.limits.extend([(Limit::Checkpoint, 4_000), (Limit::HeldBack, 4_000)]);
+    let (report, _) = on_own_thread(&setup, false, None, |world| async move {
+        (0..FOUNDERS).for_each(|_| supervisor::start(&world, Role::Founder));
+        sleep_ms(3_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        create_orders(client).await;
+        let machines = world.machines();
+        let leader = machines[0].node().unwrap().leader(GroupId(0)).unwrap();
+        let behind = if leader.0 == 1 { 2 } else { 1 };
+        let applied =
+            |at: usize| machines[at].node()?.report(GroupId(0)).map(|it| it.status.applied);
+        // The first snapshot opens the second connection, which is idle during the next outage.
+        for _ in 0..2 {
+            let parts = world.record.counts().get("message: SnapshotPart").copied();
+            world.network.block(|it| it[1] == behind);
+            let pause = std::time::Duration::from_secs(12);
+            machines[behind].paused_until.set(tokio::time::Instant::now() + pause);
+            write_large_orders(client, 10).await;
+            sleep_ms(30_000).await;
+            assert_ne!(world.record.counts().get("message: SnapshotPart").copied(), parts);
+            assert_eq!(applied(behind), applied(0));
+        }
+    });
+    assert_eq!(report.violation, None);
+}
