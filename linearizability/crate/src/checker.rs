@@ -202,9 +202,12 @@ pub fn check_and_count<M: Model>(
         return (Verdict::Illegal(illegal_by_zones(history, model, key.clone())), zone_cost);
     }
     let mut placed = widen(zones.linearize());
-    let open = partitions(history, model, budget.rules.narrow, &|key| {
-        zones.finding(key) == Finding::Unsuitable
-    });
+    let is_open = |key: &M::Key| zones.finding(key) == Finding::Unsuitable;
+    let open = if zones.is_legal() {
+        Vec::new()
+    } else {
+        partitions(history, model, budget.rules.narrow, &is_open)
+    };
     drop((zones, share));
     let (verdict, cost) =
         search_partitions(history, open, model, &since(budget, start), &mut placed);

@@ -124,10 +124,10 @@ impl<A> Builder<A> {
         }
         self.now = time;
         if let Event::Invoke(action) = event {
-            if let Some(open) = self.open(process) {
+            let position = *self.open.entry(process).or_insert(self.operations.len());
+            if let Some(Some(open)) = self.operations.get(position) {
                 return Err(EventError::TwoOpen { process, open: open.index });
             }
-            self.open.insert(process, self.operations.len());
             let operation =
                 Operation { process, action, invoked: time, returned: None, index: line };
             self.operations.push(Some(operation));
@@ -160,6 +160,7 @@ impl<A> Builder<A> {
     /// left out.
     #[must_use]
     pub fn finish(self) -> Vec<Operation<A>> {
-        self.operations.into_iter().flatten().collect()
+        #[expect(clippy::filter_map_identity, reason = "`flatten` would not reuse the allocation")]
+        self.operations.into_iter().filter_map(|it| it).collect()
     }
 }

@@ -33,11 +33,24 @@ fn scan(mut scanner: Scanner<'_>) -> Option<(Fields, usize)> {
     let mut fields = Fields::default();
     scanner.take(b'{')?;
     loop {
-        let name = scanner.name()?;
-        if name == "type" {
-            fields.set_kind(&scanner.string()?);
+        // The usual names are compared as whole words, which is faster than finding their ends.
+        if scanner.skips(b"\"f\":") {
+            fields.f = Some(scanner.value(0)?);
+        } else if scanner.skips(b"\"key\":") {
+            fields.key = Some(scanner.value(0)?);
+        } else if scanner.skips(b"\"process\":") {
+            fields.process = Some(scanner.value(0)?);
+        } else if scanner.skips(b"\"time\":") {
+            fields.time = Some(scanner.value(0)?);
+        } else if scanner.skips(b"\"value\":") {
+            fields.value = Some(scanner.value(0)?);
+        } else if scanner.skips(b"\"type\":") {
+            scanner.kind(&mut fields)?;
         } else {
-            fields.set(&name, scanner.value(0)?);
+            match &*scanner.name()? {
+                "type" => scanner.kind(&mut fields)?,
+                name => fields.set(name, scanner.value(0)?),
+            }
         }
         if !scanner.continues(b'}')? {
             return Some((fields, scanner.at));
@@ -74,6 +87,27 @@ impl<'a> Scanner<'a> {
 
     fn take(&mut self, byte: u8) -> Option<()> {
         (self.peek()? == byte).then(|| self.at += 1)
+    }
+
+    /// Consumes these bytes if they come next.
+    fn skips<const LENGTH: usize>(&mut self, word: &[u8; LENGTH]) -> bool {
+        let is_next = self.text.as_bytes()[self.at..].first_chunk() == Some(word);
+        if is_next {
+            self.at += LENGTH;
+        }
+        is_next
+    }
+
+    /// Reads the value of the field `type`.
+    fn kind(&mut self, fields: &mut Fields) -> Option<()> {
+        if self.skips(b"\"invoke\"") {
+            fields.set_kind("invoke");
+        } else if self.skips(b"\"ok\"") {
+            fields.set_kind("ok");
+        } else {
+            fields.set_kind(&self.string()?);
+        }
+        Some(())
     }
 
     /// Consumes a comma (true) or the closing bracket (false).
@@ -146,7 +180,25 @@ impl<'a> Scanner<'a> {
         i64::try_from(number).ok().map(|number| if negative { -number } else { number })
     }
 
+    /// Reads any value. Most are small whole numbers, whose code is short enough to be inlined.
+    #[expect(clippy::inline_always, reason = "a call costs as much as a small number")]
+    #[inline(always)]
     fn value(&mut self, depth: usize) -> Option<Datum> {
+        let rest = &self.text.as_bytes()[self.at..];
+        let (mut digits, mut number) = (0, 0_i64);
+        while let Some(digit @ b'0'..=b'9') = rest.get(digits) {
+            number = number.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
+            digits += 1;
+        }
+        let is_whole = matches!(rest.get(digits), Some(b',' | b'}' | b']'));
+        if is_whole && (digits == 1 || (2..=18).contains(&digits) && rest[0] != b'0') {
+            self.at += digits;
+            return Some(Datum::Number(number));
+        }
+        self.other_value(depth)
+    }
+
+    fn other_value(&mut self, depth: usize) -> Option<Datum> {
         match self.peek()? {
             b'"' => self.string().map(|text| Datum::Text(text.into_owned())),
             b'n' => self.literal("null", Datum::Nil),
@@ -187,7 +239,7 @@ mod tests {
 
     #[test]
     fn the_scanner_agrees_with_serde_json_or_declines() {
-        let common = r#"0 -7 9223372036854775807 "é" "" null true [] [[1,"a"],{}] {"a":[null]} 1.5 1e3 9223372036854775808 "a\"b\u00e9""#;
+        let common = r#"0 -7 999999999999999999 9223372036854775807 "é" "" null true [] [[1,"a"],{}] {"a":[null]} 1.5 1e3 9223372036854775808 "a\"b\u00e9""#;
         let other = r#"01 - 1. 1e "a\x" nul [1,] [1 {"a"} {"a":1,}"#;
         let line = |value| format!(r#"{{"process":1, "type":"ok","time":2,"value": {value}}}"#);
         for line in common.split(' ').map(line) {

@@ -23,6 +23,7 @@ impl<M: Model> Decided<'_, M> {
         let mut emission = Emission {
             decided: self,
             reads: &reads,
+            first_reads: first_reads(&reads, self.zones.clusters.len()),
             now: vec![0; self.zones.states.len()],
             placed: Vec::with_capacity(history.len()),
             eased: BTreeMap::new(),
@@ -120,6 +121,18 @@ fn sort_reads(reads: &mut [(u32, u32)], invoked: &dyn Fn(u32) -> u64) {
     }
 }
 
+/// For each cluster, the position of its first read among the sorted reads.
+fn first_reads(reads: &[(u32, u32)], clusters: usize) -> Vec<u32> {
+    let (mut first, mut position) = (vec![0; clusters], 0);
+    for same in reads.chunk_by(|one, other| one.0 == other.0) {
+        if let Some(slot) = first.get_mut(same[0].0 as usize) {
+            *slot = position;
+        }
+        position += u32::try_from(same.len()).expect("positions have 32 bits");
+    }
+    first
+}
+
 fn sort_by_invocation(positions: &mut [u32], invoked: &dyn Fn(u32) -> u64) {
     positions.sort_unstable_by_key(|at| invoked(*at));
 }
@@ -129,6 +142,8 @@ struct Emission<'a, 'b, M: Model> {
     decided: &'a Decided<'b, M>,
     /// By cluster, and by invocation within a cluster.
     reads: &'a [(u32, u32)],
+    /// For each cluster, the position in `reads` at which its reads begin, if it has any.
+    first_reads: Vec<u32>,
     /// For each key, the moment of its last operation.
     now: Vec<u64>,
     placed: Placed,
@@ -159,7 +174,7 @@ impl<M: Model> Emission<'_, '_, M> {
         while cluster != NONE {
             let found = &self.decided.zones.clusters[cluster as usize];
             self.place(key, found.write);
-            let from = self.reads.partition_point(|(other, _)| *other < cluster);
+            let from = self.first_reads[cluster as usize] as usize;
             for (_, at) in self.reads[from..].iter().take_while(|(other, _)| *other == cluster) {
                 self.place(key, *at);
             }
