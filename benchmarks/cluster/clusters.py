@@ -1,4 +1,4 @@
-"""Three-node clusters of Ringleader and of etcd on this machine, and the load generator."""
+"""Three-node clusters of Ringleader, of etcd and of nginx on this machine, and the load generator."""
 
 from __future__ import annotations
 
@@ -349,3 +349,34 @@ class Etcd(Cluster):
         read = {"key": "AA==", "count_only": True}
         address = self.clients[FOUNDERS]
         self.wait_for("a read", lambda: fetch(address, "/v3/kv/range", read), patience)
+
+
+class Stub(Cluster):
+    """nginx, which answers every request with `{}` and stores nothing. It shows what the client and the kernel allow."""
+
+    protocol = "http"
+
+    def __init__(self, tools: Tools) -> None:
+        super().__init__("stub", tools)
+
+    def start_node(self, node: int) -> None:
+        kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+        lines = [
+            f"daemon off; master_process off; pid {node}.pid;",
+            "events { worker_connections 4096; }",
+            "http { access_log off; keepalive_requests 1000000000;",
+            *(f"{kind}_temp_path {kind};" for kind in kinds),
+            f"server {{ listen {self.clients[node]}; return 200 '{{}}'; }} }}",
+        ]
+        config = self.directory / f"{node}.conf"
+        config.write_text("\n".join(lines))
+        self.spawn(["nginx", "-e", "stderr", "-p", self.directory, "-c", config])
+
+    def leads(self, address: str) -> bool:
+        return fetch(address, "/") == "{}"
+
+    def elections(self) -> int:
+        return 0
+
+    def add_replica(self, patience: float) -> None:
+        raise BenchmarkError("the stub has no data to copy")

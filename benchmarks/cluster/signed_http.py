@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Measures what an AWS client gets: signed HTTP, beside etcd's gRPC on equal data.
+"""Measures what an AWS client gets: signed HTTP, beside etcd's gRPC on equal data. It needs `etcd` and `nginx`.
 
     cargo build --profile dist --bin ringleader --example load
     benchmarks/cluster/signed_http.py
 
 Measurements:
-  puts      puts on 10,000 keys, at the leader and through all nodes, unsplit and split
+  puts      puts on 10,000 keys, at the leader and through all nodes, unsplit and split, and on a server
+            that stores nothing
   features  the same on split tables with a stream, an index, transactions and admission, and on /kv
   latency   one client's puts, on the disk and in /dev/shm; the disk alone; reads and puts at half load
 
@@ -29,7 +30,7 @@ from itertools import chain
 from pathlib import Path
 from statistics import median, quantiles
 
-from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Signed, Tools
+from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Signed, Stub, Tools
 from large_tables import DIST, Run, failures, fill, show
 
 KEYS = 10_000
@@ -37,7 +38,7 @@ KEYS = 10_000
 SPLIT = "split_bytes = 220000"
 PARTITIONS = 8
 BLOCK, BLOCKS = 4_096, 8_192
-UNSPLIT = "unsplit, leader"
+UNSPLIT, STUB = "unsplit, leader", "stores nothing"
 # Admission control does all its work, but its limits are out of reach.
 ADMISSION = ['admission = "global"', "[admission_settings]"] + [
     f"{limit}_units = 10000000" for limit in ("partition_read", "partition_write", "table", "node")
@@ -66,7 +67,7 @@ def compare(run: Run, title: str, rows: list[Row]) -> None:
         for row in rows[:: -1 if turn % 2 else 1]:
             options = [*row.options, "--seconds", run.arguments.seconds]
             row.reports.append(row.cluster.load(*options, everywhere=row.everywhere, protocol=row.protocol))
-    peers = [it for it in rows if it.name in ("etcd", UNSPLIT)]
+    peers = [it for it in rows if it.name in ("etcd", UNSPLIT, STUB)]
     table = {
         row.name: {
             "per second": row.median("per_second"),
@@ -105,6 +106,7 @@ def puts(run: Run, stack: ExitStack) -> None:
         split := Row("split, all nodes", start(run, stack, SPLIT), everywhere=True),
         Row("unsplit, all nodes", plain, everywhere=True),
         Row("two front-end threads", threaded),
+        Row(STUB, stack.enter_context(Stub(run.tools)), everywhere=True),
     ]
     before = threaded.leader_ticks()
     compare(run, f"Puts on {KEYS:,} keys", rows)
