@@ -323,19 +323,27 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         mut entries: Vec<Entry<C>>,
     ) -> Result<(LogEnd, Vec<Entry<C>>), &'static str> {
         let start = self.log.start();
-        if prev.index == start.index && prev.term != start.term {
+        let ends = (prev.index.0..start.index.0).zip(&entries);
+        let ends =
+            ends.map(|(index, entry)| LogEnd { term: entry.term, index: LogIndex(index + 1) });
+        if self.contradicts_start(prev) || ends.last().is_some_and(|it| self.contradicts_start(it))
+        {
             return Err("COMMIT-3: an append contradicts a committed entry");
         }
         let Some(before @ 1..) = start.index.0.checked_sub(prev.index.0) else {
             return Ok((prev, entries));
         };
         let before = usize::try_from(before).unwrap_or(usize::MAX);
-        let Some(at_start) = entries.get(before - 1) else { return Ok((start, Vec::new())) };
-        if at_start.term != start.term {
-            return Err("COMMIT-3: an append contradicts a committed entry");
-        }
-        entries.drain(..before);
+        entries.drain(..before.min(entries.len()));
         Ok((start, entries))
+    }
+
+    /// Whether a log with this entry cannot also hold the committed entry at which our log starts. Terms never fall
+    /// along a log, so this also shows for earlier entries, whose terms we have forgotten.
+    pub(super) fn contradicts_start(&self, entry: LogEnd) -> bool {
+        let start = self.log.start();
+        entry.index == start.index && entry.term != start.term
+            || entry.index < start.index && entry.term > start.term
     }
 
     /// Appends those of `entries` that are new. Matching entries stay: the append may be stale, and

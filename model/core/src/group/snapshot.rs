@@ -317,6 +317,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         self.follow(Some(from), effects);
         self.arm_election(effects);
+        if self.contradicts_start(mark.end) {
+            self.halt("COMMIT-3: a snapshot contradicts a committed entry", effects);
+            return;
+        }
         let begun = mark.end.index <= self.log.start().index;
         if begun || self.log.term_at(mark.end.index) == Some(mark.end.term) {
             self.skip_snapshot(from, mark, effects);

@@ -267,6 +267,28 @@ fn an_append_may_begin_before_the_log() {
     assert!(!one.replica.is_halted());
 }
 
+/// The leader has lost committed entries, which this replica has trimmed. It must not acknowledge their successors.
+#[test]
+fn another_history_is_noticed_before_it_reaches_the_start_of_the_log() {
+    for (message, halts) in [
+        (append(2, end(1, 1), &[1], 0), false),
+        (part(mark(2, 1), 0, true), false),
+        (append(2, end(1, 1), &[2], 0), true),
+        (append(2, end(1, 1), &[1, 2, 2], 0), true),
+        (append(2, end(2, 2), &[], 0), true),
+        (part(mark(2, 2), 0, true), true),
+        (part(mark(3, 2), 0, true), true),
+    ] {
+        let mut durable = disk(2, &[(1, 'a'), (1, 'b'), (1, 'c')]);
+        durable.log.release(LogIndex(3));
+        durable.log.trim(LogIndex(3));
+        let config = Config { log_replicas: ReplicaSet::default().with(ReplicaId(0)), ..trims() };
+        let (mut one, _) = One::recover(&config, durable);
+        one.hears(1, message.clone());
+        assert_eq!(one.replica.is_halted(), halts, "{message:?}");
+    }
+}
+
 /// Found by the model `pull-trimmed`: the rejection is older than the checkpoint.
 #[test]
 fn a_late_rejection_brings_no_snapshot_to_a_voter_that_holds_what_was_trimmed() {
