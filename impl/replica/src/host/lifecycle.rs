@@ -213,6 +213,7 @@ impl<S: ReplicatedState> Host<S> {
             .retain(|it| !matches!(it, HostAction::Halted { group: of, .. } if *of == group));
         if let Some(hosted) = self.replicas.remove(&group) {
             self.streams.remove(&hosted.stream);
+            self.sleeping.neighbors = None;
             hosted.queued_at.inspect(|&at| _ = self.timers.remove(&(at, group)));
         }
         self.ready.retain(|&ready| ready != group);
@@ -262,6 +263,7 @@ impl<S: ReplicatedState> Host<S> {
                             "HOST-3: group {group} goes from {old:?} to {new:?}"
                         );
                         hosted.record = record;
+                        self.sleeping.neighbors = None;
                     }
                 }
             }

@@ -135,6 +135,7 @@ impl<S: ReplicatedState> Host<S> {
     /// Sets the other nodes of the cluster.
     pub fn set_peers(&mut self, peers: impl IntoIterator<Item = NodeId>) {
         self.peers = peers.into_iter().filter(|&peer| peer != self.config.node).collect();
+        self.sleeping.neighbors = None;
     }
 
     /// Passes a request to this node's replica of a group; a [`HostAction::Reply`] ends it. Returns false if

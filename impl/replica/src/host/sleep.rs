@@ -12,17 +12,21 @@ use ringleader_core::ids::Tick;
 use ringleader_wire::Command;
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::packet::Packet;
+use std::collections::BTreeSet;
 
 /// The core's machine, and the timer that drives it.
 pub(super) struct Sleeping {
     pub(super) rules: Sleep,
     /// When the next beat is due, by the clock of timers.
     beat_due: Tick,
+    /// The peers that get beats. `None` if the peers, the replicas or a peer list have changed since they were found.
+    pub(super) neighbors: Option<Vec<NodeId>>,
 }
 
 impl Sleeping {
     pub(super) fn new(config: &HostConfig) -> Self {
-        Self { rules: Sleep::new(Config::of(&config.group), config.seed), beat_due: Tick(0) }
+        let rules = Sleep::new(Config::of(&config.group), config.seed);
+        Self { rules, beat_due: Tick(0), neighbors: None }
     }
 }
 
@@ -51,10 +55,23 @@ impl<S: ReplicatedState> Host<S> {
         self.sleeping.beat_due = Tick((due.0 + interval).max(now.timers.0 + interval.div_ceil(2)));
         let beat = self.sleeping.rules.beat();
         let send = |&to| HostAction::Send { to, packet: Packet::Beat(beat.clone()) };
-        self.actions.extend(self.peers.iter().map(send));
+        let neighbors = self.sleeping.neighbors.take().unwrap_or_else(|| self.find_neighbors());
+        self.actions.extend(neighbors.iter().map(send));
+        self.sleeping.neighbors = Some(neighbors);
         let mut outputs = Vec::new();
         self.sleeping.rules.tick(&mut outputs);
         self.obey(now, outputs)
+    }
+
+    /// The peers that share a group with this node. No other peer has a use for its beats.
+    fn find_neighbors(&self) -> Vec<NodeId> {
+        let rosters = || self.replicas.values().map(|it| &it.record.roster);
+        let listed: BTreeSet<_> = rosters().flat_map(|it| &it.members).map(|it| it.node).collect();
+        // A home group without a peer list may be on any configured node.
+        let lacks_a_list = rosters().any(|it| it.version == 0);
+        let is_neighbor =
+            |it: &NodeId| listed.contains(it) || lacks_a_list && it.configured().is_some();
+        self.peers.iter().copied().filter(is_neighbor).collect()
     }
 
     pub(super) fn on_beat(&mut self, from: NodeId, beat: &Beat) {

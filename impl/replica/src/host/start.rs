@@ -226,6 +226,7 @@ impl<S: ReplicatedState> Host<S> {
         let owner = self.streams.insert(stream, group);
         assert_eq!(owner, None, "HOST-1: group {group} takes over stream {stream}");
         self.log_space.hold(stream, needed);
+        self.sleeping.neighbors = None;
         self.touch(group);
         Ok(())
     }

@@ -171,9 +171,11 @@ impl Hosts {
 }
 
 #[test]
-fn idle_groups_send_nothing_but_one_beat_per_pair_of_nodes() {
+fn idle_groups_send_nothing_but_one_beat_per_pair_of_nodes_that_share_a_group() {
     let mut hosts = Hosts::new(FeatureLevel::THIRD);
     assert!(hosts.all_sleep());
+    // The further nodes have joined, and hold no replica of these groups.
+    hosts.nodes.iter_mut().for_each(|it| it.host.set_peers((0..3).chain(64..90).map(NodeId)));
     hosts.sent = (0, 0);
     hosts.run(100 * HEARTBEAT);
     assert_eq!(hosts.sent, (6 * 100, 0));

@@ -197,7 +197,7 @@ impl Sleep {
         self.phases.get(&group).is_some_and(Phase::is_asleep)
     }
 
-    /// What the host sends to every other node at each tick.
+    /// What the host sends at each tick to every node with which it shares a group.
     #[must_use]
     pub const fn beat(&self) -> &Beat {
         &self.own

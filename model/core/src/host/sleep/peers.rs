@@ -1,4 +1,4 @@
-//! Beats: the one heartbeat that a node sends to each other node, and what a node concludes from them.
+//! Beats: the one heartbeat that a node sends to each of its neighbors, and what a node concludes from them.
 
 use crate::host::{GroupId, NodeId};
 use alloc::collections::BTreeMap;
