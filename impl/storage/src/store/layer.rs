@@ -160,6 +160,12 @@ impl Layers {
                 Lookup::Unknown => UNKNOWN_VALUE_BYTES,
             } as u64;
         }
+        // Growing a large delta step by step would hold up its thread for milliseconds each time.
+        if let Some(last) = self.frozen.as_ref().and_then(|it| it.shards.get(&space))
+            && !self.delta.shards.contains_key(&space)
+        {
+            self.delta.shard(space).rows = last.rows.next();
+        }
         self.delta.set(space, hash, key, value);
     }
 

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-/// The default of [`StoreOptions::file_bytes`]. Each file is synced as a whole, which delays the log.
+/// The default of [`StoreOptions::file_bytes`].
 const FILE_BYTES: u64 = 32 << 20;
 
 /// The settings of a [`Store`](super::Store).

@@ -7,6 +7,7 @@
 //! A checkpoint holds one version of the tree, which keeps exactly that version's files. So compaction
 //! never has to keep overwritten values, and readers take no lock that a writer holds during a sync.
 
+mod behind;
 mod compact;
 mod files;
 mod long;
@@ -30,8 +31,9 @@ use lsm_tree::{
     UserValue,
 };
 
+use self::behind::WriteBehind;
 use self::compact::Postponed;
-use self::pacer::{Pacer, PacingFilter};
+use self::pacer::{Pacer, PacingFilter, STEP_BYTES};
 use self::reclaim::Reclaimer;
 use self::scrub::Scrub;
 use self::version::{Version, find};
@@ -143,7 +145,11 @@ impl Lsm {
         files::tidy(path).map_err(StoreError::disk)?;
         let (sequence, pacer) = (
             SequenceNumberCounter::default(),
-            Pacer::new(options.compaction_percent, volume.clone()),
+            Pacer::new(
+                options.compaction_percent,
+                volume.clone(),
+                WriteBehind::new(path.to_owned()),
+            ),
         );
         let cached_files = options.open_files.saturating_sub(UNCACHED_FILES).max(4);
         // Partitioned indexes and filters live in the cache, so memory does not grow with the data.
@@ -160,6 +166,7 @@ impl Lsm {
                 let is_new = !path.ends_with(DIRECTORY);
                 if is_new { error } else { files::verify_closed(path).err().unwrap_or(error) }
             })?;
+        pacer.behind.watch(&tree);
         sequence.set(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
         Ok(Self {
             tree,
@@ -199,12 +206,20 @@ impl Lsm {
         rows: impl Iterator<Item = Result<(Vec<u8>, Option<V>)>>,
     ) -> Result<()> {
         let mut ingestion = self.tree.ingestion().map_err(convert)?;
+        let mut unsynced_bytes = 0;
         for row in rows {
-            match row? {
-                (key, Some(value)) => ingestion.write(key, value),
-                (key, None) => ingestion.write_tombstone(key),
+            let (key, value) = row?;
+            let value: Option<UserValue> = value.map(Into::into);
+            unsynced_bytes += key.len() + value.as_ref().map_or(0, |it| it.len());
+            match value {
+                Some(value) => ingestion.write(key, value),
+                None => ingestion.write_tombstone(key),
             }
             .map_err(convert)?;
+            if unsynced_bytes >= STEP_BYTES {
+                unsynced_bytes = 0;
+                self.pacer.behind.catch_up().map_err(|error| of_disk(&error))?;
+            }
         }
         self.volume.before_commit().map_err(|error| of_disk(&error))?;
         ingestion.finish().map_err(convert)

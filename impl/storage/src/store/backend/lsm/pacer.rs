@@ -9,11 +9,12 @@ use std::time::{Duration, Instant};
 
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 
+use super::behind::WriteBehind;
 use crate::disk::Volume;
 use crate::store::backend::Shape;
 
-/// Compaction looks at the clock after this many bytes.
-const STEP_BYTES: usize = 256 << 10;
+/// Compaction looks at the clock after this many bytes, and all work looks for a table to sync.
+pub(super) const STEP_BYTES: usize = 256 << 10;
 
 /// A pause is cut into sleeps of this length, so that it ends soon after an interruption.
 const SLEEP_MAX: Duration = Duration::from_millis(20);
@@ -22,6 +23,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(20);
 pub(super) struct Pacer {
     percent: u32,
     volume: Volume,
+    pub(super) behind: WriteBehind,
     /// The running compaction fails when less than this is free.
     spare_bytes: AtomicU64,
     /// When the current stretch of work began, and whether a pause follows it.
@@ -38,10 +40,11 @@ fn micros(duration: Duration) -> u64 {
 }
 
 impl Pacer {
-    pub(super) fn new(percent: u8, volume: Volume) -> Arc<Self> {
+    pub(super) fn new(percent: u8, volume: Volume, behind: WriteBehind) -> Arc<Self> {
         Arc::new(Self {
             percent: percent.clamp(1, 100).into(),
             volume,
+            behind,
             spare_bytes: AtomicU64::new(0),
             stretch: Mutex::new((Instant::now(), false)),
             is_interrupted: AtomicBool::new(false),
@@ -144,6 +147,7 @@ impl CompactionFilter for PacingFilter {
         self.unpaced_bytes += item.key().len() + item.value()?.len();
         if self.unpaced_bytes >= STEP_BYTES {
             self.pacer.bytes.fetch_add(std::mem::take(&mut self.unpaced_bytes) as u64, Relaxed);
+            self.pacer.behind.catch_up()?;
             self.pacer.pause();
             if self.pacer.is_interrupted() {
                 return Err(std::io::Error::other("the store is closing").into());
