@@ -26,6 +26,7 @@ pub struct IndexId {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexUpdate {
     pub(crate) sequence: u64,
+    #[serde(serialize_with = "serde_bytes::serialize", deserialize_with = "super::bytes_at_once")]
     pub(crate) place: Vec<u8>,
     /// None removes the entry.
     pub(crate) entry: Option<PackedItem>,

@@ -15,3 +15,8 @@ pub(crate) mod two_phase;
 
 pub use command::{Answer, Command, Operation, Session, Version, Written};
 pub use read::{Found, Read};
+
+/// Decodes a `Vec<u8>` in one step instead of byte by byte. The encoded form is the same.
+fn bytes_at_once<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+    serde_bytes::deserialize(from).map(std::borrow::Cow::<[u8]>::into_owned)
+}

@@ -16,6 +16,7 @@ pub struct Location {
     /// Its table's id.
     pub id: TableId,
     /// Its key inside the table, which begins with its token.
+    #[serde(serialize_with = "serde_bytes::serialize", deserialize_with = "super::bytes_at_once")]
     pub key: Vec<u8>,
 }
 
