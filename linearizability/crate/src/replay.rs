@@ -152,9 +152,8 @@ impl Perform for CellAction {
     type Whole = BTreeMap<Token, Token>;
 
     fn perform(&self, cells: &mut Self::Whole) -> bool {
-        let found = cells.get(&self.key).copied();
         match self.call {
-            CellCall::Get { seen } => seen == found,
+            CellCall::Get { seen } => seen == cells.get(&self.key).copied(),
             CellCall::Put { value } => {
                 cells.insert(self.key, value);
                 true
@@ -164,16 +163,17 @@ impl Perform for CellAction {
                 true
             }
             CellCall::PutIf { condition, value, outcome } => {
+                let found = match outcome {
+                    PutIfOutcome::Applied => cells.insert(self.key, value),
+                    PutIfOutcome::Refused { .. } => cells.get(&self.key).copied(),
+                };
                 let holds = match condition {
                     Condition::Absent | Condition::EqualsNil => found.is_none(),
                     Condition::Exists => found.is_some(),
                     Condition::Equals(wanted) => found == Some(wanted),
                 };
                 match outcome {
-                    PutIfOutcome::Applied => {
-                        cells.insert(self.key, value);
-                        holds
-                    }
+                    PutIfOutcome::Applied => holds,
                     PutIfOutcome::Refused { old } => !holds && old.is_none_or(|old| old == found),
                 }
             }

@@ -485,3 +485,34 @@ fn nobody_waits_longer_for_an_input_that_never_ends() {
     let (code, printed, _) = waits(&["--json"]);
     assert!(code == Some(3) && printed.contains(r#""model":null"#), "{code:?} {printed}");
 }
+
+/// A long file is read in pieces, and standard input as a whole.
+#[test]
+fn a_long_file_gets_the_answer_of_the_same_text_on_standard_input() {
+    let event = |number: usize, kind: &str, f: &str, value: &str| {
+        let (process, time) = (number % 3, 2 * number + usize::from(kind == "ok"));
+        format!(
+            r#"{{"process":"é{process}","type":"{kind}","f":"{f}","key":"k","value":{value},"time":{time}}}"#
+        ) + "\n"
+    };
+    let call =
+        |number, f, value: &str| event(number, "invoke", f, value) + &event(number, "ok", f, value);
+    let mut text: String = (0..8_000).map(|it| call(it, "put", &it.to_string())).collect();
+    text += &call(8_000, "put", &format!("{:?}", "longer than a piece ".repeat(10_000)));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("long.jsonl");
+    let (file, stale) = (path.to_str().unwrap(), call(8_001, "get", "7"));
+    for (end, code) in [("", 0), (stale.trim_end(), 1), ("\r\n{\"type\":", 2)] {
+        let text = text.clone() + end;
+        fs::write(&path, &text).unwrap();
+        let [long, whole] = [(file, ""), ("-", &text)].map(|(name, input)| {
+            let output = lincheck(&["check", name], input);
+            assert_eq!(output.status.code(), Some(code), "{name}");
+            let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+            let printed = printed.replace(file, "-");
+            let words = printed.split_whitespace().filter(|it| !it.contains('.'));
+            words.collect::<Vec<_>>().join(" ")
+        });
+        assert_eq!(long, whole);
+    }
+}

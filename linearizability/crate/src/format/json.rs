@@ -14,6 +14,8 @@ use super::record::Fields;
 const DEPTH_MAX: usize = 127;
 
 /// The object at the start of `text` and its length in bytes, if it is well formed and on one line.
+#[expect(clippy::inline_always, reason = "a call would copy the fields")]
+#[inline(always)]
 pub(super) fn common_object(text: &str) -> Option<(Fields, usize)> {
     scan(Scanner { text, at: 0, spans_lines: false })
 }
@@ -29,8 +31,15 @@ pub(super) fn whole_value(text: &str) -> Option<Datum> {
     scanner.value(0).filter(|_| scanner.peek().is_none())
 }
 
-fn scan(mut scanner: Scanner<'_>) -> Option<(Fields, usize)> {
+#[expect(clippy::inline_always, reason = "a call would copy the fields")]
+#[inline(always)]
+fn scan(scanner: Scanner<'_>) -> Option<(Fields, usize)> {
     let mut fields = Fields::default();
+    let length = scan_into(scanner, &mut fields)?;
+    Some((fields, length))
+}
+
+fn scan_into(mut scanner: Scanner<'_>, fields: &mut Fields) -> Option<usize> {
     scanner.take(b'{')?;
     loop {
         // The usual names are compared as whole words, which is faster than finding their ends.
@@ -45,15 +54,15 @@ fn scan(mut scanner: Scanner<'_>) -> Option<(Fields, usize)> {
         } else if scanner.skips(b"\"value\":") {
             fields.value = Some(scanner.value(0)?);
         } else if scanner.skips(b"\"type\":") {
-            scanner.kind(&mut fields)?;
+            scanner.kind(fields)?;
         } else {
             match &*scanner.name()? {
-                "type" => scanner.kind(&mut fields)?,
+                "type" => scanner.kind(fields)?,
                 name => fields.set(name, scanner.value(0)?),
             }
         }
         if !scanner.continues(b'}')? {
-            return Some((fields, scanner.at));
+            return Some(scanner.at);
         }
     }
 }

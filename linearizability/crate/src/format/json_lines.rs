@@ -28,28 +28,7 @@ pub fn read(
     text: &str,
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
 ) -> Result<(), FormatError> {
-    let (mut rest, mut line) = (text, 0);
-    let mut reader = Reader::default();
-    while !rest.is_empty() {
-        line += 1;
-        // A common object has no line break in it, so the line need not be looked for first.
-        let entry = match json::common_object(rest) {
-            Some((fields, length)) if rest.as_bytes().get(length) == Some(&b'\n') => {
-                rest = &rest[length + 1..];
-                reader.numbered(fields)
-            }
-            _ => {
-                let content;
-                (content, rest) = rest.split_once('\n').unwrap_or((rest, ""));
-                match content.trim() {
-                    "" => continue,
-                    content => reader.entry(content),
-                }
-            }
-        };
-        entry.and_then(|entry| each(line, entry)).map_err(|problem| problem.at(line))?;
-    }
-    Ok(())
+    Reader::default().lines(text, &mut 0, each)
 }
 
 /// Calls `each` for every event, in any layout: lines, an array, or indented objects. Events that
@@ -88,6 +67,41 @@ impl Reader {
         self.numbered(fields(content)?)
     }
 
+    /// Reads the next lines, and adds their number to `line`.
+    ///
+    /// # Errors
+    /// Names the first line that is wrong, or that `each` refuses.
+    #[doc(hidden)]
+    pub fn lines(
+        &mut self,
+        mut rest: &str,
+        line: &mut usize,
+        each: Each<'_>,
+    ) -> Result<(), FormatError> {
+        while !rest.is_empty() {
+            *line += 1;
+            // A common object has no line break in it, so the line need not be looked for first.
+            let entry = match json::common_object(rest) {
+                Some((fields, length)) if rest.as_bytes().get(length) == Some(&b'\n') => {
+                    rest = &rest[length + 1..];
+                    self.numbered(fields)
+                }
+                _ => {
+                    let content;
+                    (content, rest) = rest.split_once('\n').unwrap_or((rest, ""));
+                    match content.trim() {
+                        "" => continue,
+                        content => self.entry(content),
+                    }
+                }
+            };
+            entry.and_then(|entry| each(*line, entry)).map_err(|problem| problem.at(*line))?;
+        }
+        Ok(())
+    }
+
+    #[expect(clippy::inline_always, reason = "a call would copy the fields")]
+    #[inline(always)]
     fn numbered(&mut self, mut fields: Fields) -> Result<Entry, Problem> {
         if let Some(process @ Datum::Text(name)) = &fields.process
             && process.lenient_whole().is_none()

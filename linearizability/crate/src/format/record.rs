@@ -155,6 +155,8 @@ impl Fields {
     }
 
     /// The entry, by the rules of lincheck's own formats.
+    #[expect(clippy::inline_always, reason = "a call would copy the fields")]
+    #[inline(always)]
     pub(super) fn entry(self) -> Result<Entry, Problem> {
         if self.is_fault() {
             return Ok(Entry::Fault(self.fault(whole("time", self.time.as_ref())?)?));
@@ -165,6 +167,8 @@ impl Fields {
         self.record(process, kind, time).map(Entry::Event)
     }
 
+    #[expect(clippy::inline_always, reason = "a call would copy the fields")]
+    #[inline(always)]
     pub(super) fn record(self, process: u64, kind: Kind, time: u64) -> Result<Record, Problem> {
         let f = match self.f {
             None => None,

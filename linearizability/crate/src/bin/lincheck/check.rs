@@ -17,6 +17,7 @@ use crate::names::{FormatName, LevelName, ModelName};
 use crate::output::{complain, progress, read, read_start, say, size};
 use crate::process::{Whose, cpu_seconds, peak_bytes, resident_bytes};
 use crate::report::{as_json, as_junit};
+use crate::source::{LongFile, Source};
 use crate::subject::{Answer, Known, Question, decide, model_of};
 use crate::{text, ticker};
 
@@ -387,6 +388,12 @@ fn check_file(file: &str, question: &Question, known: &Known) -> Result<Decided,
     if file != "-" && Path::new(file).is_dir() {
         return Err(folder::why_empty(Path::new(file)));
     }
+    // If this fails, the file is read as a whole, which may show another format or a better error.
+    if let Some(long) = LongFile::open(file, question.format)
+        && let Ok(answer) = decide(file, Source::Lines(&long), question, &limits, known)
+    {
+        return Ok(Decided::new(answer, start, cpu_seconds(whose) - cpu_start));
+    }
     let is_too_large =
         limits.bytes_left().is_some_and(|room| size(file).is_some_and(|size| size > room));
     let answer = if is_too_large {
@@ -395,7 +402,7 @@ fn check_file(file: &str, question: &Question, known: &Known) -> Result<Decided,
         Answer::given_up(Some(model_of(&start, question)?), (0, 0), Duration::ZERO, reason)
     } else {
         let bytes = read(file).map_err(|error| error.to_string())?;
-        decide(file, &bytes, question, &limits, known)?
+        decide(file, Source::Bytes(&bytes), question, &limits, known)?
     };
     Ok(Decided::new(answer, start, cpu_seconds(whose) - cpu_start))
 }

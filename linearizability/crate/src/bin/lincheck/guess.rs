@@ -9,6 +9,7 @@ use lincheck::format::record::{Entry, Kind, Record};
 
 use crate::names::{FormatName, LevelName, ModelName};
 use crate::order;
+use crate::source::Source;
 
 /// At least so many events are looked at; more while they fit several models.
 const EVENTS_MIN: usize = 1_000;
@@ -63,11 +64,11 @@ impl Sample {
     /// Reads as much of a history as it takes to tell what was not `given`.
     pub(crate) fn of(
         format: FormatName,
-        bytes: &[u8],
+        source: Source<'_>,
         given: (Option<ModelName>, Option<LevelName>),
     ) -> Result<Self, String> {
         let mut sample = Self { is_porcupine: format == FormatName::Porcupine, ..Self::default() };
-        let read = format.read(bytes, &mut |_, entry| {
+        let read = source.read(format, &mut |_, entry| {
             let Entry::Event(record) = entry else { return Ok(()) };
             sample.add(&record);
             let is_enough = match given {

@@ -13,7 +13,7 @@ const NATIVE_FIELDS: [&str; 9] =
     ["key", "if", "failed", "old", "seen", "sum", "context", "phase", "ordered_by"];
 
 /// How many events decide the format before the file is read.
-const EVENTS_MAX: usize = 1_000;
+pub(crate) const EVENTS_MAX: usize = 1_000;
 
 /// Drops the zero bytes of UTF-16, which leaves the ASCII names of the fields.
 fn narrow(bytes: &[u8]) -> Cow<'_, [u8]> {

@@ -14,6 +14,7 @@ mod order;
 mod output;
 mod process;
 mod report;
+mod source;
 mod store;
 mod subject;
 mod text;

@@ -30,6 +30,7 @@ use crate::guess::Sample;
 use crate::names::{FormatName, LevelName, ModelName, name};
 use crate::order::{self, Clock, Order};
 use crate::process::resident_bytes;
+use crate::source::Source;
 use crate::store::{self, TestMap};
 use readings::Doubt;
 
@@ -214,7 +215,7 @@ struct Asked<'a> {
     known: &'a Known,
     survey: &'a Survey,
     file: &'a str,
-    bytes: &'a [u8],
+    source: Source<'a>,
     format: FormatName,
     is_jepsen: bool,
     is_ordered_by_time: bool,
@@ -229,7 +230,7 @@ struct Asked<'a> {
 /// Why it is no history, or none that can be judged so.
 pub(crate) fn decide(
     file: &str,
-    bytes: &[u8],
+    source: Source<'_>,
     question: &Question,
     limits: &ResourceLimits,
     known: &Known,
@@ -243,8 +244,8 @@ pub(crate) fn decide(
             .or(level.filter(|it| question.model.is_none_or(|model| model.has(*it)))),
         ..question.clone()
     };
-    FormatName::attempt(question.format, bytes, |format| {
-        let sample = Sample::of(format, bytes, (question.model, question.level))?;
+    source.attempt(question.format, |format| {
+        let sample = Sample::of(format, source, (question.model, question.level))?;
         let model = question.model.map_or_else(|| sample.model(), Ok)?;
         let follows_test = question.level.is_none() && model.level().is_isolation();
         let at = |level| {
@@ -255,7 +256,7 @@ pub(crate) fn decide(
                 known,
                 survey: &Survey::default(),
                 file,
-                bytes,
+                source,
                 format,
                 is_jepsen: sample.is_jepsen(),
                 is_ordered_by_time: sample.is_ordered_by_time(),
@@ -318,7 +319,7 @@ pub(crate) fn model_of(
     question: &Question,
 ) -> Result<(ModelName, LevelName), String> {
     let sample = FormatName::attempt(question.format, start, |format| {
-        Sample::of(format, start, (question.model, question.level))
+        Sample::of(format, Source::Bytes(start), (question.model, question.level))
     });
     let sample = match question.model {
         Some(_) => sample.unwrap_or_default(),
@@ -494,7 +495,7 @@ impl Asked<'_> {
             self.survey.must_sort.get() || self.is_jepsen && self.order() == Some(Order::Time);
         let read = if must_sort {
             let mut entries = Vec::new();
-            self.format.read(self.bytes, &mut |line, entry| {
+            self.source.read(self.format, &mut |line, entry| {
                 entries.push((line, entry));
                 self.limits.look_at(line).map_err(Problem::GivenUp)
             })?;
@@ -503,7 +504,7 @@ impl Asked<'_> {
                 take(line, entry).map_err(|problem| FormatError { line, problem })
             })
         } else {
-            self.format.read(self.bytes, &mut take)
+            self.source.read(self.format, &mut take)
         };
         // Some callers stop early on purpose, and must not replace what a full pass found.
         if read.is_ok() || clock.is_unsorted {
