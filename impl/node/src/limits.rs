@@ -204,8 +204,10 @@ pub(crate) const ANNOUNCEMENT_TICKS: u32 = 2;
 /// A peer from which nothing has come for this many ticks is mute: three announcements are missing.
 pub(crate) const MUTE_TICKS: u32 = 7;
 
-/// A connection that seems to carry nothing is replaced after this many ticks. The wait doubles up to the second.
+/// A connection that seems to carry nothing is replaced after this many ticks.
 pub(crate) const REDIAL_TICKS_MIN: u32 = 4;
+
+/// That wait doubles while the replacements do no better, up to this many ticks.
 pub(crate) const REDIAL_TICKS_MAX: u32 = 64;
 
 /// The connection for snapshots counts as stuck if no part has been acknowledged for this many ticks.
