@@ -1,4 +1,4 @@
-"""Three-node clusters of Ringleader, of etcd and of nginx on this machine, and the load generator."""
+"""Clusters of Ringleader, of etcd and of nginx on this machine, and the load generator."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import time
 import urllib.request
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self, TypeVar
@@ -24,6 +24,8 @@ Json = dict[str, Any]
 T = TypeVar("T")
 
 FOUNDERS = 3
+# These are below the ports of outgoing connections, which could take one before its node listens.
+PORTS = iter(range(10_000 + os.getpid() % 200 * 100, 32_768))
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -32,12 +34,11 @@ class BenchmarkError(Exception):
 
 
 def free_addresses(count: int) -> list[str]:
-    with ExitStack() as stack:
-        held = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-            for _ in range(count)
-        ]
-        return [f"127.0.0.1:{one.getsockname()[1]}" for one in held]
+    addresses: list[str] = []
+    while len(addresses) < count:
+        with suppress(OSError), socket.create_server(("127.0.0.1", port := next(PORTS))):
+            addresses.append(f"127.0.0.1:{port}")
+    return addresses
 
 
 def fetch(address: str, path: str, body: Json | None = None) -> str:
@@ -60,14 +61,15 @@ class Tools:
 
 
 class Cluster(ABC):
-    """Three nodes, and addresses for a fourth. Leaving the `with` block removes everything."""
+    """`size` nodes, and addresses for one more. Leaving the `with` block removes everything."""
 
     protocol: str
+    size = FOUNDERS
 
     def __init__(self, name: str, tools: Tools) -> None:
         self.name, self.tools = name, tools
         self.directory = Path(tempfile.mkdtemp(prefix="bench-", dir=tools.directory))
-        addresses = free_addresses(2 * (FOUNDERS + 1))
+        addresses = free_addresses(2 * (self.size + 1))
         self.clients, self.peers = addresses[::2], addresses[1::2]
         self.processes: list[subprocess.Popen[bytes]] = []
 
@@ -87,7 +89,7 @@ class Cluster(ABC):
 
     def __enter__(self) -> Self:
         try:
-            for node in range(FOUNDERS):
+            for node in range(self.size):
                 self.start_node(node)
             self.leader()
         except BaseException:
@@ -96,18 +98,20 @@ class Cluster(ABC):
         return self
 
     def __exit__(self, *_: object) -> None:
-        for process in self.processes:
-            process.kill()
-            process.wait()
+        self.kill()
         shutil.rmtree(self.directory)
 
-    def restart(self) -> None:
-        """Kills all nodes, and starts them again on their data."""
+    def kill(self) -> None:
         for process in self.processes:
             process.kill()
+        for process in self.processes:
             process.wait()
         self.processes.clear()
-        for node in range(FOUNDERS):
+
+    def restart(self) -> None:
+        """Kills all nodes, and starts them again on their data. Their logs, and the count of elections, start over."""
+        self.kill()
+        for node in range(self.size):
             self.start_node(node)
         self.leader()
 
@@ -148,8 +152,8 @@ class Cluster(ABC):
 
     def load(self, *options: object, everywhere: bool = False, protocol: str = "") -> Json:
         """Runs the load generator against the leader or all nodes, and returns its report."""
-        servers = ",".join(str(process.pid) for process in self.processes[:FOUNDERS])
-        nodes = ",".join(self.clients[:FOUNDERS]) if everywhere else self.leader()
+        servers = ",".join(str(process.pid) for process in self.processes[: self.size])
+        nodes = ",".join(self.clients[: self.size]) if everywhere else self.leader()
         command = [self.tools.load, protocol or self.protocol, nodes, "--servers", servers]
 
         def run() -> Json | None:
@@ -207,20 +211,21 @@ class Ringleader(Cluster):
 
     def start_node(self, node: int) -> None:
         lines = [
-            f"id = {node}",
             f"data_dir = {json.dumps(str(self.directory / f'data-{node}'))}",
             f'api_address = "{self.clients[node]}"',
             f'peer_address = "{self.peers[node]}"',
-            f"members = {list(range(FOUNDERS))}",
-            *self.settings,
         ]
-        for replica, address in enumerate(self.peers[: self.listed]):
-            lines += ["[[replicas]]", f"id = {replica}", f'address = "{address}"']
+        if node < self.listed:
+            lines += [f"id = {node}", f"members = {list(range(FOUNDERS))}", *self.settings]
+            for replica, address in enumerate(self.peers[: self.listed]):
+                lines += ["[[replicas]]", f"id = {replica}", f'address = "{address}"']
+        else:
+            lines += [f"join = {json.dumps(self.peers[:FOUNDERS])}", *self.settings]
         config = self.directory / f"{node}.toml"
         config.write_text("\n".join(lines))
-        is_new = not (self.directory / f"data-{node}").exists()
+        founds = node < self.listed and not (self.directory / f"data-{node}").exists()
         self.spawn(
-            [self.server, "serve", "--config", config, *["--bootstrap"] * is_new],
+            [self.server, "serve", "--config", config, *["--bootstrap"] * founds],
             RINGLEADER_LOG="info,lsm_tree=warn,ringleader_node::driver::membership=debug",
         )
 
@@ -282,7 +287,10 @@ class Signed(Ringleader):
 
     protocol = "http"
 
-    def __init__(self, name: str, tools: Tools, server: Path, settings: Sequence[str] = ()) -> None:
+    def __init__(
+        self, name: str, tools: Tools, server: Path, settings: Sequence[str] = (), size: int = FOUNDERS
+    ) -> None:
+        self.size = size
         super().__init__(name, tools, server)
         file = self.directory / "credentials"
         file.write_text(CREDENTIALS)

@@ -7,7 +7,7 @@
 
 Measurements:
   small     puts and strong reads on 10,000 keys, in turns with an earlier build
-  puts      uniform puts on 3 million keys
+  puts      uniform puts on 3 million keys, after a restart
   memory    the same on 10 million keys, with the peak of resident memory
   catch-up  a new replica of a 3 GB table, under steady writes
   idle      the processor time of 5,000 idle groups
@@ -114,11 +114,13 @@ def fill(cluster: Cluster, keys: int, *options: object) -> Json:
 
 
 def overwrite(run: Run, keys: int, at_half_load: bool) -> dict[str, Json]:
-    """Stores every key in each system, and then overwrites keys uniformly."""
+    """Stores every key in each system, restarts it, and then overwrites keys uniformly."""
     rows = {}
     for cluster in run.everybody():
         with cluster:
             filled = fill(cluster, keys)
+            earlier_elections, earlier_peak = cluster.elections(), cluster.peak_resident_bytes()
+            cluster.restart()
             puts = ["--put", "--keys", keys, "--seconds"]
             full = cluster.load(*puts, run.arguments.seconds)
             reports = [filled, full]
@@ -132,15 +134,17 @@ def overwrite(run: Run, keys: int, at_half_load: bool) -> dict[str, Json]:
             }
             if at_half_load:
                 rate = ["--rate", full["per_second"] / 2]
-                reports.append(cluster.load(*puts, run.arguments.seconds / 2, *rate))
+                reports.append(cluster.load(*puts, run.arguments.seconds, *rate))
+                row["p99 at half load, ms"] = reports[-1]["p99_us"] / 1e3
                 row["p99.9 at half load, ms"] = reports[-1]["p999_us"] / 1e3
             row["files of a node, MiB"] = cluster.disk_bytes(0) / MIB
-            row["peak resident memory, MiB"] = cluster.peak_resident_bytes() / MIB
+            row["peak resident memory, MiB"] = max(earlier_peak, cluster.peak_resident_bytes()) / MIB
             if isinstance(cluster, Ringleader):
                 budget = cluster.metric("ringleader_store_memory_budget_bytes")
                 row["memory budget, MiB"] = budget / MIB
                 row["store, MiB"] = cluster.metric("ringleader_store_disk_bytes") / MIB
             rows[cluster.name] = row | failures(cluster, reports)
+            rows[cluster.name]["elections"] += earlier_elections
     show(f"Uniform puts on {keys:,} keys", rows)
     return rows
 
@@ -152,6 +156,8 @@ def puts(run: Run) -> None:
         if etcd:
             ratio = row["puts per second"] / etcd["puts per second"]
             run.check(ratio >= 2.5, f"{name}: {ratio:.2f} times etcd, at least 2.5")
+            ours, theirs = row["p99.9 at half load, ms"], etcd["p99.9 at half load, ms"]
+            run.check(ours <= theirs, f"{name}: p99.9 at half load {ours:.0f} ms, at most etcd's {theirs:.0f}")
         run.check(row["elections"] == 0, f"{name}: no election")
         run.check(row["unknown outcomes"] == 0, f"{name}: no unknown outcome")
 

@@ -105,6 +105,7 @@ def puts(run: Run, stack: ExitStack) -> None:
         unsplit := Row(UNSPLIT, plain),
         split := Row("split, all nodes", start(run, stack, SPLIT), everywhere=True),
         Row("unsplit, all nodes", plain, everywhere=True),
+        Row("unsplit, through hyper", plain, ("--put", "--through-hyper")),
         Row("two front-end threads", threaded),
         Row(STUB, stack.enter_context(Stub(run.tools)), everywhere=True),
     ]
@@ -112,6 +113,10 @@ def puts(run: Run, stack: ExitStack) -> None:
     compare(run, f"Puts on {KEYS:,} keys", rows)
     protocol, process = (b - a for a, b in zip(before, threaded.leader_ticks(), strict=True))
     run.check((ratio := unsplit.ratio_to(etcd)) >= 2.5, f"{ratio:.2f} times etcd, at least 2.5")
+    has_sha = "sha_ni" in Path("/proc/cpuinfo").read_text()
+    goal, why = (2.6, "with") if has_sha else (2, "without")
+    ratio = split.ratio_to(etcd)
+    run.check(ratio >= goal, f"split: {ratio:.2f} times etcd, at least {goal} {why} SHA instructions")
     run.check((ratio := split.ratio_to(unsplit)) >= 0.7, f"split: {ratio:.2f} of unsplit, at least 0.7")
     run.check((ratio := protocol / process) <= 0.35, f"protocol thread: {ratio:.1%} of the leader, at most 35%")
 
