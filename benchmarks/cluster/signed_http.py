@@ -105,7 +105,6 @@ def puts(run: Run, stack: ExitStack) -> None:
         unsplit := Row(UNSPLIT, plain),
         split := Row("split, all nodes", start(run, stack, SPLIT), everywhere=True),
         Row("unsplit, all nodes", plain, everywhere=True),
-        Row("unsplit, through hyper", plain, ("--put", "--through-hyper")),
         Row("two front-end threads", threaded),
         Row(STUB, stack.enter_context(Stub(run.tools)), everywhere=True),
     ]

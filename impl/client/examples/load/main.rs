@@ -51,7 +51,6 @@ const BACKOFF: Duration = Duration::from_millis(20);
 const FILL_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Parser)]
-#[expect(clippy::struct_excessive_bools, reason = "flags")]
 struct Arguments {
     /// What the server speaks.
     protocol: Protocol,
@@ -72,9 +71,6 @@ struct Arguments {
     /// Store every key, report the failures on the way, and stop.
     #[arg(long)]
     fill_only: bool,
-    /// Begin each HTTP connection with a `GET`, after which the server answers it with hyper and not on its short path.
-    #[arg(long)]
-    through_hyper: bool,
     /// Clients that ask at the same time.
     #[arg(long, default_value_t = 256)]
     clients: usize,
@@ -187,11 +183,8 @@ async fn measure(mut arguments: Arguments) -> Result<()> {
     for &address in
         arguments.addresses.iter().cycle().take(arguments.connections.min(arguments.clients))
     {
-        let connection = Connection::open(arguments.protocol, address, arguments.table).await?;
-        if let (Connection::Http(node, _), true) = (&connection, arguments.through_hyper) {
-            node.send(("GET", "/"), "", "").await?;
-        }
-        connections.push(Rc::new(connection));
+        connections
+            .push(Rc::new(Connection::open(arguments.protocol, address, arguments.table).await?));
     }
     connections[0].prepare().await?;
     if arguments.fill_only {

@@ -2,7 +2,6 @@
 //! Without such threads, the protocol thread runs the same code and calls itself.
 
 use super::calls::Writes;
-use super::http::short::Scratch;
 use super::relay::Outbox;
 use super::state::{Client, Server, Shared};
 use crate::access::{Caller, Precheck, Requester};
@@ -24,7 +23,6 @@ pub(super) struct Front {
     pub(super) shared: Arc<Shared>,
     pub(super) requests: Requests,
     pub(super) random: Random,
-    pub(super) scratch: Scratch,
     precheck: RefCell<Precheck>,
     pub(super) way: Way,
 }
@@ -47,7 +45,6 @@ impl Front {
             shared,
             requests,
             random: Random::seeded(),
-            scratch: Scratch::default(),
             precheck: RefCell::default(),
             way,
         })

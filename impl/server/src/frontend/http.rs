@@ -7,7 +7,6 @@ mod kv;
 pub(super) mod origin;
 mod other_service;
 mod replication;
-pub(super) mod short;
 
 use super::connections::Activity;
 use super::front::Front;
@@ -16,7 +15,6 @@ use super::state::{Client, Ends, Server};
 use crate::access::{Caller, Requester};
 use crate::kv::Reply;
 use crate::limits::{HEAD_BYTES_MAX, HEADER_BYTES_MAX};
-use futures_util::future::maybe_done;
 use hyper::body::Incoming;
 use hyper::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
@@ -28,7 +26,6 @@ use hyper::service::service_fn;
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use ringleader_api::{ApiError, ErrorKind, header};
-use short::Rewound;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::rc::Rc;
@@ -44,25 +41,6 @@ const EXPOSED: &str = "x-amzn-requestid, x-amz-crc32, x-ringleader-session";
 
 /// Answers the requests of one connection until it ends.
 pub(super) async fn serve(
-    front: &Rc<Front>,
-    mut stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-    client: &Arc<Client>,
-    stop: impl Future<Output = ()>,
-) {
-    let mut stop = pin!(maybe_done(stop));
-    match front.serve_short(&mut stream, client, stop.as_mut()).await {
-        Ok(Some(unread)) => {
-            Box::pin(serve_any(front, Rewound { unread, stream }, client, stop)).await;
-        }
-        Ok(None) => {}
-        Err(error) => {
-            tracing::debug!(client = %client.ends.client, %error, "closed a client's connection");
-        }
-    }
-}
-
-/// The same with hyper, which takes every request.
-async fn serve_any(
     front: &Rc<Front>,
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     client: &Arc<Client>,
@@ -109,8 +87,7 @@ impl Front {
         let content_type = api::content_type(request.headers());
         let mut response = match content_type {
             Some(of) if refusal.is_none() && is_api && request.method() == Method::POST => {
-                let request = request.map(body::Source::Arriving).into_parts();
-                self.answer_api(request, of, from, client).await.into()
+                self.answer_api(request.into_parts(), of, from, client).await
             }
             _ if refusal.is_none() && kv::is_route(request.uri().path()) => {
                 if request.method() == Method::OPTIONS && is_allowed.is_some() {

@@ -4,7 +4,7 @@
 //! date; read the body, bounded in bytes and in time; check the signature; inflate; parse; find the region;
 //! authorize; execute.
 
-use super::body::{self, Share, Source};
+use super::body::{self, Share};
 use super::coding::{self, COMPRESSED_LENGTH_MIN, Coding};
 use super::other_service;
 use crate::access::Requester;
@@ -19,6 +19,7 @@ use crate::frontend::tables::tables_of;
 use crate::limits::{BODY_TIMEOUT, BODY_UNIT_LENGTH};
 use crate::workers;
 use bytes::Bytes;
+use hyper::body::Incoming;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
@@ -35,7 +36,7 @@ use tokio::time::timeout;
 pub(super) static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
 /// Is the same in all attempts of one call of an SDK.
-pub(super) static INVOCATION: HeaderName = HeaderName::from_static("amz-sdk-invocation-id");
+static INVOCATION: HeaderName = HeaderName::from_static("amz-sdk-invocation-id");
 
 static SESSION: HeaderName = HeaderName::from_static(session::HEADER);
 
@@ -69,11 +70,11 @@ enum Received {
 impl Front {
     pub(super) async fn answer_api(
         &self,
-        (parts, body): (Parts, Source),
+        (parts, body): (Parts, Incoming),
         content_type: &'static str,
         from: Requester,
         client: &Arc<Client>,
-    ) -> ApiResponse<'_> {
+    ) -> HttpResponse {
         let (begun, activity) = (from.begun, &client.activity);
         let mut share = self.shared.bodies.share();
         let accepted = Coding::accepted(&parts.headers);
@@ -105,9 +106,13 @@ impl Front {
         self.requests.count_tables(&tables, status, took);
         let is_long = body.len() >= COMPRESSED_LENGTH_MIN;
         let coding = if is_long { accepted } else { Coding::Identity };
-        let response = respond(status, (content_type, coding), body, activity).await;
+        let mut response = respond(status, (content_type, coding), body, activity).await;
         activity.set_busy(false);
-        ApiResponse { session, ..response }
+        if let Some(token) = session {
+            let token = HeaderValue::from_str(&token).expect("a token is base64");
+            response.headers_mut().insert(&SESSION, token);
+        }
+        response
     }
 
     /// Begins to execute a call, or to record why there is none. Returns the name of the operation too.
@@ -170,7 +175,7 @@ impl Front {
     async fn receive(
         &self,
         parts: &Parts,
-        mut body: Source,
+        mut body: Incoming,
         share: &mut Share<'_>,
         from: &Requester,
         client: &Arc<Client>,
@@ -183,18 +188,12 @@ impl Front {
                 let message = "The body has a Content-Encoding other than gzip or deflate";
                 ApiError::new(ErrorKind::Serialization, message)
             })?;
-            let sent = match &mut body {
-                Source::Whole(sent) => std::mem::take(sent),
-                Source::Arriving(body) => body::read(body, share).await?,
-            };
-            Ok((claim, coding, sent))
+            Ok((claim, coding, body::read(&mut body, share).await?))
         };
         let (claim, coding, sent) = match in_time(admitted).await? {
             Ok(admitted) => admitted,
             Err(error) => {
-                if let Source::Arriving(body) = body {
-                    Box::pin(in_time(body::discard(body))).await?;
-                }
+                Box::pin(in_time(body::discard(body))).await?;
                 return Err(Box::pin(self.refusal(target, error)).await);
             }
         };
@@ -258,7 +257,7 @@ async fn respond(
     (content_type, coding): (&'static str, Coding),
     body: Vec<u8>,
     activity: &Activity,
-) -> ApiResponse<'static> {
+) -> HttpResponse {
     let unsent = (body.len() > BODY_UNIT_LENGTH).then(|| {
         activity.touch();
         activity.hold(body.len())
@@ -271,34 +270,13 @@ async fn respond(
         Some(unsent) => Bytes::from_owner(LongBody { body, _unsent: unsent }),
         None => Bytes::from(body),
     };
-    ApiResponse { status, content_type, coding, checksum, body, session: None }
-}
-
-/// The answer to an API request.
-pub(super) struct ApiResponse<'a> {
-    pub(super) status: StatusCode,
-    pub(super) content_type: &'static str,
-    pub(super) coding: Coding,
-    pub(super) checksum: u32,
-    pub(super) body: Bytes,
-    pub(super) session: Option<Cow<'a, str>>,
-}
-
-impl From<ApiResponse<'_>> for HttpResponse {
-    fn from(
-        ApiResponse { status, content_type, coding, checksum, body, session }: ApiResponse<'_>,
-    ) -> Self {
-        let mut response = plain(status, content_type, body);
-        let headers = response.headers_mut();
-        if coding != Coding::Identity {
-            headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
-        }
-        headers.insert(&CHECKSUM, checksum.into());
-        if let Some(token) = session {
-            headers.insert(&SESSION, HeaderValue::from_str(&token).expect("a token is base64"));
-        }
-        response
+    let mut response = plain(status, content_type, body);
+    let headers = response.headers_mut();
+    if coding != Coding::Identity {
+        headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
     }
+    headers.insert(&CHECKSUM, checksum.into());
+    response
 }
 
 /// A body that, if it is long, counts towards the bound on unsent answers.

@@ -77,13 +77,6 @@ fn too_long() -> ApiError {
     ApiError::new(ErrorKind::RequestTooLarge, message)
 }
 
-/// The body of an API request.
-pub(super) enum Source {
-    /// It is short, and has arrived with its head.
-    Whole(Bytes),
-    Arriving(Incoming),
-}
-
 /// Reads a body as it was sent. Most come in one piece, which is not copied.
 pub(super) async fn read(body: &mut Incoming, share: &mut Share<'_>) -> Result<Bytes, ApiError> {
     if body.size_hint().lower() > BODY_LENGTH_MAX as u64 {
