@@ -43,6 +43,12 @@ fn a_run_of_servers_is_reported_and_drawn() {
     assert_eq!(document["events"]["log: leading the control plane"]["seeds"], 1);
     assert!(document["diagram"].as_str().unwrap().contains("monitor sends GET"), "{document}");
     assert_eq!(simulate(&["server", "--seeds", "0"]).status.code(), Some(2));
+
+    let output = simulate(&[&arguments[..5], &["--json", "--seed", "7", "--also", "3"]].concat());
+    assert_eq!(output.status.code(), Some(3), "two seeds do not reach every event");
+    let document: Value = serde_json::from_slice(&output.stdout).expect("one JSON document");
+    let event = &document["events"]["log: leading the control plane"];
+    assert_eq!((&event["seeds"], &event["first_seed"]), (&2.into(), &7.into()));
 }
 
 #[test]

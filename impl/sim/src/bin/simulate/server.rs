@@ -31,6 +31,10 @@ pub(crate) struct Arguments {
     /// How many consecutive seeds to run.
     #[arg(long, default_value_t = 20, value_name = "N")]
     seeds: u64,
+    /// Further seeds to run after those. The batch must then reach every rare event, however small it is. With `--json`,
+    /// a large batch names a seed for each event.
+    #[arg(long, value_name = "S,...", value_delimiter = ',', conflicts_with = "having")]
+    also: Vec<u64>,
     /// Client operations in each run. A longer run has as many faults, further apart.
     #[arg(long, default_value_t = OPERATIONS, value_name = "N", value_parser = clap::value_parser!(u32).range(..=100_000))]
     operations: u32,
@@ -82,6 +86,8 @@ pub(crate) struct Arguments {
 struct Sum {
     /// For each event, how often it occurred and in how many seeds.
     counts: BTreeMap<&'static str, (u64, u64)>,
+    /// For each event, the first seed that has reached it.
+    first_seeds: BTreeMap<&'static str, u64>,
     digest: u64,
     virtual_ms: u64,
 }
@@ -89,10 +95,11 @@ struct Sum {
 impl Sum {
     fn of(reports: &[(u64, Report)]) -> Self {
         let mut sum = Self::default();
-        for (_, report) in reports {
+        for (seed, report) in reports {
             for (name, count) in &report.counts {
                 let (total, seeds) = sum.counts.entry(name).or_default();
                 (*total, *seeds) = (*total + count, *seeds + 1);
+                sum.first_seeds.entry(name).or_insert(*seed);
             }
             sum.digest = sum.digest.rotate_left(1) ^ report.digest;
             sum.virtual_ms += report.virtual_ms;
@@ -120,7 +127,9 @@ fn is_violated(report: &Report) -> bool {
 impl Arguments {
     /// Runs the chosen seeds, up to the first that fails unless `--keep-going` is given.
     fn run_all(&self, preset: Preset) -> Result<Vec<(u64, Report)>> {
-        let run = |seed| {
+        let run = |number: u64| {
+            let further = number.checked_sub(self.seeds).and_then(|it| usize::try_from(it).ok());
+            let seed = further.map_or_else(|| self.seed + number, |at| self.also[at]);
             let plan = self.plan(seed, preset);
             let has = |text: &String| plan.summary().to_lowercase().contains(&text.to_lowercase());
             let is_chosen = self.having.iter().all(has);
@@ -130,7 +139,8 @@ impl Arguments {
         let is_last = |ran: &Option<(u64, Report)>| {
             ran.as_ref().is_some_and(|it| is_violated(&it.1)) && !self.keep_going
         };
-        let all = run_seeds(self.seed..self.seed + self.seeds, self.threads, run, is_last);
+        let count = self.seeds.saturating_add(self.also.len() as u64);
+        let all = run_seeds(0..count, self.threads, run, is_last);
         let ran: Vec<_> = all.into_iter().flatten().collect();
         ensure!(!ran.is_empty(), "--having: none of these seeds has {:?}", self.having);
         Ok(ran)
@@ -161,9 +171,10 @@ impl Arguments {
         }
         let seconds = start.elapsed().as_secs_f64();
         let sum = Sum::of(&reports);
-        let must_reach_all = self.operations >= OPERATIONS
+        let is_large = self.operations >= OPERATIONS
             && reports.len() >= EVERY_EVENT_SEEDS
             && self.having.is_empty();
+        let must_reach_all = is_large || reports.len() as u64 > seeds;
         let missing: Vec<_> = required_events(preset)
             .into_iter()
             .filter(|it| must_reach_all && !sum.counts.contains_key(it))
@@ -187,7 +198,11 @@ impl Arguments {
         let failures = failed.iter().filter_map(|(seed, it)| Some((*seed, it.violation.as_ref()?)));
         if self.json {
             let events = sum.counts.iter().map(|(name, (count, seeds))| {
-                ((*name).to_owned(), json!({ "count": count, "seeds": seeds }))
+                let first_seed = sum.first_seeds[name];
+                (
+                    (*name).to_owned(),
+                    json!({ "count": count, "seeds": seeds, "first_seed": first_seed }),
+                )
             });
             let failures = failures.map(|(seed, it)| json!({ "seed": seed, "check": it.check, "detail": it.detail, "replay": self.replay(seed, preset) }));
             let document = json!({
