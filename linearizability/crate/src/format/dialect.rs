@@ -132,10 +132,10 @@ pub fn read_with<D: Dialect>(
             faults.push(fault);
             Ok(())
         }
-        Entry::Event(record) => {
+        Entry::Event(ref record) => {
             events += 1;
             let open = builder.open(record.process).map(|open| (&open.action, open.index));
-            let event = event(dialect, &record, &mut names, open)?;
+            let event = event(dialect, record, &mut names, open)?;
             Ok(builder.event(record.process, record.time, line, event)?)
         }
     })?;

@@ -14,13 +14,16 @@ use super::record::Fields;
 const DEPTH_MAX: usize = 127;
 
 /// The object at the start of `text` and its length in bytes, if it is well formed and on one line.
-#[expect(clippy::inline_always, reason = "a call would copy the fields")]
-#[inline(always)]
 pub(super) fn common_object(text: &str) -> Option<(Fields, usize)> {
     scan(Scanner { text, at: 0, spans_lines: false })
 }
 
-/// The same for an object that may span lines.
+/// Like [`common_object`], but fills in the caller's fields, which saves copying them.
+pub(super) fn common_object_into(text: &str, fields: &mut Fields) -> Option<usize> {
+    scan_into(Scanner { text, at: 0, spans_lines: false }, fields)
+}
+
+/// Like [`common_object`], for an object that may span lines.
 pub(super) fn indented_object(text: &str) -> Option<(Fields, usize)> {
     scan(Scanner { text, at: 0, spans_lines: true })
 }
@@ -31,8 +34,6 @@ pub(super) fn whole_value(text: &str) -> Option<Datum> {
     scanner.value(0).filter(|_| scanner.peek().is_none())
 }
 
-#[expect(clippy::inline_always, reason = "a call would copy the fields")]
-#[inline(always)]
 fn scan(scanner: Scanner<'_>) -> Option<(Fields, usize)> {
     let mut fields = Fields::default();
     let length = scan_into(scanner, &mut fields)?;
@@ -44,7 +45,7 @@ fn scan_into(mut scanner: Scanner<'_>, fields: &mut Fields) -> Option<usize> {
     loop {
         // The usual names are compared as whole words, which is faster than finding their ends.
         if scanner.skips(b"\"f\":") {
-            fields.f = Some(scanner.value(0)?);
+            fields.f = Some(scanner.operation()?);
         } else if scanner.skips(b"\"key\":") {
             fields.key = Some(scanner.value(0)?);
         } else if scanner.skips(b"\"process\":") {
@@ -105,6 +106,17 @@ impl<'a> Scanner<'a> {
             self.at += LENGTH;
         }
         is_next
+    }
+
+    /// Reads the value of the field `f`.
+    fn operation(&mut self) -> Option<Datum> {
+        if self.skips(b"\"read\"") {
+            Some(Datum::Text("read".to_owned()))
+        } else if self.skips(b"\"write\"") {
+            Some(Datum::Text("write".to_owned()))
+        } else {
+            self.other_value(0)
+        }
     }
 
     /// Reads the value of the field `type`.

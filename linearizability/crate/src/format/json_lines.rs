@@ -81,21 +81,23 @@ impl Reader {
         while !rest.is_empty() {
             *line += 1;
             // A common object has no line break in it, so the line need not be looked for first.
-            let entry = match json::common_object(rest) {
-                Some((fields, length)) if rest.as_bytes().get(length) == Some(&b'\n') => {
+            let mut fields = Fields::default();
+            let length = json::common_object_into(rest, &mut fields);
+            let taken = match length.filter(|at| rest.as_bytes().get(*at) == Some(&b'\n')) {
+                Some(length) => {
                     rest = &rest[length + 1..];
-                    self.numbered(fields)
+                    self.numbered(fields).and_then(|entry| each(*line, entry))
                 }
-                _ => {
+                None => {
                     let content;
                     (content, rest) = rest.split_once('\n').unwrap_or((rest, ""));
                     match content.trim() {
                         "" => continue,
-                        content => self.entry(content),
+                        content => self.entry(content).and_then(|entry| each(*line, entry)),
                     }
                 }
             };
-            entry.and_then(|entry| each(*line, entry)).map_err(|problem| problem.at(*line))?;
+            taken.map_err(|problem| problem.at(*line))?;
         }
         Ok(())
     }
