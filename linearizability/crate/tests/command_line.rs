@@ -498,10 +498,11 @@ fn a_long_file_gets_the_answer_of_the_same_text_on_standard_input() {
     let call =
         |number, f, value: &str| event(number, "invoke", f, value) + &event(number, "ok", f, value);
     let mut text: String = (0..8_000).map(|it| call(it, "put", &it.to_string())).collect();
-    text += &call(8_000, "put", &format!("{:?}", "longer than a piece ".repeat(10_000)));
+    text += &call(8_000, "get", "7999");
+    text += &call(8_001, "put", &format!("{:?}", "longer than a piece ".repeat(10_000)));
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("long.jsonl");
-    let (file, stale) = (path.to_str().unwrap(), call(8_001, "get", "7"));
+    let (file, stale) = (path.to_str().unwrap(), call(8_002, "get", "7"));
     for (end, code) in [("", 0), (stale.trim_end(), 1), ("\r\n{\"type\":", 2)] {
         let text = text.clone() + end;
         fs::write(&path, &text).unwrap();

@@ -388,21 +388,23 @@ fn check_file(file: &str, question: &Question, known: &Known) -> Result<Decided,
     if file != "-" && Path::new(file).is_dir() {
         return Err(folder::why_empty(Path::new(file)));
     }
-    // If this fails, the file is read as a whole, which may show another format or a better error.
-    if let Some(long) = LongFile::open(file, question.format)
-        && let Ok(answer) = decide(file, Source::Lines(&long), question, &limits, known)
-    {
-        return Ok(Decided::new(answer, start, cpu_seconds(whose) - cpu_start));
-    }
+    let in_pieces = LongFile::open(file, question.format)
+        .map(|long| decide(file, Source::Lines(&long), question, &limits, known));
     let is_too_large =
-        limits.bytes_left().is_some_and(|room| size(file).is_some_and(|size| size > room));
-    let answer = if is_too_large {
-        let start = read_start(file).map_err(|error| error.to_string())?;
-        let reason = "memory ran out before the file was read";
-        Answer::given_up(Some(model_of(&start, question)?), (0, 0), Duration::ZERO, reason)
-    } else {
-        let bytes = read(file).map_err(|error| error.to_string())?;
-        decide(file, Source::Bytes(&bytes), question, &limits, known)?
+        || limits.bytes_left().is_some_and(|room| size(file).is_some_and(|size| size > room));
+    let answer = match in_pieces {
+        Some(Ok(answer)) => answer,
+        Some(Err(error)) if is_too_large() => return Err(error),
+        None if is_too_large() => {
+            let start = read_start(file).map_err(|error| error.to_string())?;
+            let reason = "memory ran out before the file was read";
+            Answer::given_up(Some(model_of(&start, question)?), (0, 0), Duration::ZERO, reason)
+        }
+        // After an error, the whole file may show that it has another format.
+        Some(Err(_)) | None => {
+            let bytes = read(file).map_err(|error| error.to_string())?;
+            decide(file, Source::Bytes(&bytes), question, &limits, known)?
+        }
     };
     Ok(Decided::new(answer, start, cpu_seconds(whose) - cpu_start))
 }
