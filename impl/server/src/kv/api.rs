@@ -113,8 +113,7 @@ impl Kv {
                 answer::describe(&self.table(local, name).await?)
             }
             ("DELETE", Resource::Table(name)) => {
-                self.refresh(local).await;
-                let table = self.table(local, name).await?;
+                let table = Box::pin(self.current_table(local, name)).await?;
                 Box::pin(self.delete(local, &table)).await?;
                 answer::describe(&table)
             }

@@ -142,6 +142,18 @@ impl Kv {
         table.ok_or_else(|| if is_fresh { no_such_table(name) } else { no_control_plane() })
     }
 
+    /// The table that has this name now, by the control plane. The cached one may have been deleted and created again.
+    pub(super) async fn current_table(&self, local: &Local, name: &str) -> Result<Table, Problem> {
+        let deadline = Instant::now() + UPDATE_TIMEOUT;
+        while !self.refresh(local).await {
+            if Instant::now() >= deadline {
+                return Err(no_control_plane());
+            }
+            sleep(RETRY_DELAY).await;
+        }
+        self.table(local, name).await
+    }
+
     /// Applies `change` to the current layout until it needs no further change. It concerns a table with `n` replicas.
     async fn update(
         &self,

@@ -107,6 +107,31 @@ fn a_node_does_not_refuse_by_the_definition_of_a_deleted_kv_table() {
 }
 
 #[test]
+fn a_node_that_has_missed_a_new_kv_table_does_not_delete_the_old_one_in_its_place() {
+    on_founders(|world| async move {
+        let (client, table) = (&mut Connections::new(&world, "client".to_owned()), "/kv/carts");
+        sleep_ms(3_000).await;
+        served(client, 2, ("PUT", table), "").await;
+        isolate(&world, 2, true);
+        sleep_ms(3_000).await;
+        served(client, 0, ("DELETE", table), "").await;
+        assert_eq!(served(client, 0, ("PUT", table), "").await.status, 200);
+
+        // The deletion begins while the node is still cut off.
+        let healing = async {
+            sleep_ms(2_500).await;
+            isolate(&world, 2, false);
+        };
+        let (deleted, ()) = tokio::join!(served(client, 2, ("DELETE", table), ""), healing);
+        assert_eq!(deleted.status, 200);
+        assert_eq!(
+            client.http(0, ("GET", "/kv"), &[], b"").await.unwrap().body["tables"],
+            json!([])
+        );
+    });
+}
+
+#[test]
 fn a_founder_that_is_lost_before_its_first_report_can_be_drained() {
     on_founders(|world| async move {
         let leader = world.record.watch("log: leading the control plane").await.unwrap();
