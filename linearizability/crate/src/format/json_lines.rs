@@ -83,18 +83,16 @@ impl Reader {
             // A common object has no line break in it, so the line need not be looked for first.
             let mut fields = Fields::default();
             let length = json::common_object_into(rest, &mut fields);
-            let taken = match length.filter(|at| rest.as_bytes().get(*at) == Some(&b'\n')) {
-                Some(length) => {
-                    rest = &rest[length + 1..];
-                    self.numbered(fields).and_then(|entry| each(*line, entry))
-                }
-                None => {
-                    let content;
-                    (content, rest) = rest.split_once('\n').unwrap_or((rest, ""));
-                    match content.trim() {
-                        "" => continue,
-                        content => self.entry(content).and_then(|entry| each(*line, entry)),
-                    }
+            let length = length.filter(|at| rest.as_bytes().get(*at) == Some(&b'\n'));
+            let taken = if let Some(length) = length {
+                rest = &rest[length + 1..];
+                self.numbered(fields).and_then(|entry| each(*line, entry))
+            } else {
+                let content;
+                (content, rest) = rest.split_once('\n').unwrap_or((rest, ""));
+                match content.trim() {
+                    "" => continue,
+                    content => self.entry(content).and_then(|entry| each(*line, entry)),
                 }
             };
             taken.map_err(|problem| problem.at(*line))?;
