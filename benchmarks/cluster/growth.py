@@ -10,7 +10,6 @@ nodes. One cluster runs at a time. The exit code is 1 if a check fails.
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import sys
@@ -22,7 +21,7 @@ from pathlib import Path
 from statistics import NormalDist, median
 
 from clusters import FOUNDERS, BenchmarkError, Json, Signed, Tools, cpu_ticks, fetch
-from large_tables import DIST, Run, failures, fill, note, show
+from large_tables import Run, common_parser, failures, fill, note, show
 
 # These are for every three nodes.
 PARTITIONS, CLIENTS = 8, 256
@@ -146,15 +145,11 @@ def measure(run: Run, nodes: int) -> Json:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = common_parser(__doc__)
     add = parser.add_argument
     add("--nodes", type=int, nargs="+", default=[3, 9, 27], help="the sizes of the clusters")
-    add("--server", type=Path, default=DIST / "ringleader")
-    add("--load", type=Path, default=DIST / "examples/load")
-    add("--setting", action="append", default=[], help="a line of the configuration")
     add("--seconds", type=float, default=6, help="of each round")
     add("--rounds", type=int, default=3)
-    add("--directory", type=Path, help="where the data is")
     arguments = parser.parse_args()
     if min(arguments.nodes) < FOUNDERS:
         parser.error(f"a cluster has at least {FOUNDERS} nodes")

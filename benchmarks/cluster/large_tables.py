@@ -9,7 +9,7 @@ Measurements:
   small     puts and strong reads on 10,000 keys, in turns with an earlier build
   puts      uniform puts on 3 million keys, after a restart
   memory    the same on 10 million keys, with the peak of resident memory
-  catch-up  a new replica of a 3 GB table, under steady writes
+  catch-up  a new replica of a 3 GB table, under steady writes; it needs 25 GB of disk
   idle      the processor time of 5,000 idle groups
 
 Each system has three nodes and default settings, and 256 clients send to its leader. Except in `small`,
@@ -300,23 +300,28 @@ MEASUREMENTS: dict[str, Callable[[Run], None]] = {
 }
 
 
-def parse() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
+def common_parser(description: str | None) -> argparse.ArgumentParser:
+    """Returns a parser with the options that name the programs, the settings and the place of the data."""
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("measurements", nargs="*", metavar="MEASUREMENT", help="default: all")
     add("--server", type=Path, default=DIST / "ringleader")
     add("--load", type=Path, default=DIST / "examples/load")
+    add("--setting", action="append", default=[], help="a line of the configuration")
+    add("--directory", type=Path, help="where the data is")
+    return parser
+
+
+def parse() -> argparse.Namespace:
+    parser = common_parser(__doc__)
+    add = parser.add_argument
+    add("measurements", nargs="*", metavar="MEASUREMENT", help="default: all")
     add("--baseline", type=Path, help="the earlier build that `small` compares with")
     add("--engine", action="append", choices=["lsm", "btree"], help="may be repeated")
-    add("--setting", action="append", default=[], help="a line of the configuration")
     add("--no-etcd", action="store_true", help="measure only Ringleader")
     add("--seconds", type=float, default=30, help="of load; a tenth in `small`")
     add("--rounds", type=int, default=5, help="turns of each system in `small`")
     add("--patience", type=float, default=900, help="seconds for a copy or all splits")
     add("--scale", type=float, default=1, help="multiplies all sizes, for a quick try")
-    add("--directory", type=Path, help="where the data is; `catch-up` needs 25 GB")
     arguments = parser.parse_args()
     for name in set(arguments.measurements) - set(MEASUREMENTS):
         parser.error(f"{name} is not one of {', '.join(MEASUREMENTS)}")

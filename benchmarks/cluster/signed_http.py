@@ -16,7 +16,6 @@ if a check fails.
 
 from __future__ import annotations
 
-import argparse
 import mmap
 import os
 import sys
@@ -31,7 +30,7 @@ from pathlib import Path
 from statistics import median, quantiles
 
 from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Signed, Stub, Tools
-from large_tables import DIST, Run, failures, fill, show
+from large_tables import Run, common_parser, failures, fill, show
 
 KEYS = 10_000
 # The table has 1.2 MB, so this makes eight partitions.
@@ -176,15 +175,11 @@ MEASUREMENTS: dict[str, Callable[[Run, ExitStack], None]] = {"puts": puts, "feat
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = common_parser(__doc__)
     add = parser.add_argument
     add("--only", action="append", choices=list(MEASUREMENTS), help="may be repeated")
-    add("--server", type=Path, default=DIST / "ringleader")
-    add("--load", type=Path, default=DIST / "examples/load")
-    add("--setting", action="append", default=[], help="a line of the configuration")
     add("--seconds", type=float, default=3, help="of each turn")
     add("--rounds", type=int, default=7)
-    add("--directory", type=Path, help="where the data is")
     arguments = parser.parse_args()
     run = Run(arguments, Tools(arguments.load.resolve(), arguments.directory))
     for name in arguments.only or MEASUREMENTS:
