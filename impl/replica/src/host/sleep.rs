@@ -19,7 +19,7 @@ pub(super) struct Sleeping {
     pub(super) rules: Sleep,
     /// When the next beat is due, by the clock of timers.
     beat_due: Tick,
-    /// The peers that get beats. `None` if the peers, the replicas or a peer list have changed since they were found.
+    /// Caches the peers that get beats. Any change of the peers, the replicas or a peer list resets it to `None`.
     pub(super) neighbors: Option<Vec<NodeId>>,
 }
 
@@ -65,10 +65,11 @@ impl<S: ReplicatedState> Host<S> {
 
     /// The peers that share a group with this node. No other peer has a use for its beats.
     fn find_neighbors(&self) -> Vec<NodeId> {
-        let rosters = || self.replicas.values().map(|it| &it.record.roster);
-        let listed: BTreeSet<_> = rosters().flat_map(|it| &it.members).map(|it| it.node).collect();
+        let peer_lists = || self.replicas.values().map(|it| &it.record.roster);
+        let listed: BTreeSet<_> =
+            peer_lists().flat_map(|it| &it.members).map(|it| it.node).collect();
         // A home group without a peer list may be on any configured node.
-        let lacks_a_list = rosters().any(|it| it.version == 0);
+        let lacks_a_list = peer_lists().any(|it| it.version == 0);
         let is_neighbor =
             |it: &NodeId| listed.contains(it) || lacks_a_list && it.configured().is_some();
         self.peers.iter().copied().filter(is_neighbor).collect()

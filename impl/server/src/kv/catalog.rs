@@ -142,7 +142,7 @@ impl Kv {
         table.ok_or_else(|| if is_fresh { no_such_table(name) } else { no_control_plane() })
     }
 
-    /// The table that has this name now, by the control plane. The cached one may have been deleted and created again.
+    /// Asks the control plane which table has this name now. The cached table may have been deleted and created again.
     pub(super) async fn current_table(&self, local: &Local, name: &str) -> Result<Table, Problem> {
         let deadline = Instant::now() + UPDATE_TIMEOUT;
         while !self.refresh(local).await {

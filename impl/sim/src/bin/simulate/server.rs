@@ -31,8 +31,8 @@ pub(crate) struct Arguments {
     /// How many consecutive seeds to run.
     #[arg(long, default_value_t = 20, value_name = "N")]
     seeds: u64,
-    /// Further seeds to run after those. The batch must then reach every rare event, however small it is. With `--json`,
-    /// a large batch names a seed for each event.
+    /// Seeds to run after the consecutive ones. The batch must then reach every rare event, however few seeds it has.
+    /// To choose them, run a large batch with `--json`, which names the first seed that reached each event.
     #[arg(long, value_name = "S,...", value_delimiter = ',', conflicts_with = "having")]
     also: Vec<u64>,
     /// Client operations in each run. A longer run has as many faults, further apart.

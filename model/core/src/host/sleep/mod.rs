@@ -1,4 +1,4 @@
-//! Sleeping groups: an idle group sends no heartbeats, and one [`Beat`] per pair of nodes replaces them.
+//! Sleeping groups: an idle group sends no heartbeats, and its nodes exchange one [`Beat`] for all their groups.
 //!
 //! A replica sleeps when its host withholds its timers. Raft's safety does not depend on timers, so every
 //! rule here is about progress. A sleeping replica still gets messages and serves eventual reads.

@@ -1,6 +1,6 @@
-//! Syncs tables in small steps while the crate writes them.
+//! Syncs the table files of the LSM tree in small steps while they are written.
 //!
-//! The crate syncs a table once, when it is complete. The disk then has tens of megabytes to write, and every commit of
+//! `lsm-tree` syncs a table once, when it is complete. The disk then has tens of megabytes to write, and every commit of
 //! the log waits behind them. Durability does not depend on this module.
 
 use std::collections::BTreeMap;
