@@ -168,7 +168,7 @@ impl<S: ReplicatedState> Driver<S> {
                 self.requests.client(number).into_iter().for_each(|client| client.meets(obstacle));
                 return;
             }
-            obstacle = Obstacle::NoLeader;
+            obstacle = Obstacle::Unreachable;
         }
         self.requests.postpone(number, obstacle);
     }
@@ -248,7 +248,10 @@ impl<S: ReplicatedState> Driver<S> {
         let (group, asked) = (*group, *asked);
         let (obstacle, leader) = match response {
             Response::NotLeader(leader) => (Obstacle::NoLeader, leader),
-            Response::NoReplica => (Obstacle::NoReplica, None),
+            Response::NoReplica => {
+                client.misses_replica();
+                (Obstacle::NoReplica, None)
+            }
             Response::Behind => {
                 self.requests.postpone(number, Obstacle::Behind);
                 return;

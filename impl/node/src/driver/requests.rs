@@ -32,21 +32,12 @@ pub(super) enum Stage {
 pub(super) enum Obstacle {
     /// No node that was asked has a replica of the group.
     NoReplica,
-    /// Some node has a replica or cannot be reached, and none leads.
+    /// Some node cannot be reached, and no other that was asked has a replica.
+    Unreachable,
+    /// Some node has a replica, and none leads.
     NoLeader,
     /// The leader's store is behind.
     Behind,
-}
-
-impl Obstacle {
-    /// At which age a request gives up.
-    fn timeout(self) -> Duration {
-        match self {
-            Self::NoReplica => NO_REPLICA_MAX,
-            Self::NoLeader => LEADERLESS_MAX,
-            Self::Behind => BEHIND_MAX,
-        }
-    }
 }
 
 /// A request of this node's own clients.
@@ -57,15 +48,38 @@ pub(super) struct ClientRequest {
     /// How many nodes its search for the leader has asked.
     pub(super) hops: usize,
     obstacle: Obstacle,
+    /// Whether the request has hints, and a node that it was sent to has no replica.
+    has_stale_hints: bool,
     since: Instant,
     reply: Reply,
 }
 
 impl ClientRequest {
-    /// Notes what a try has found. One node without a replica does not outweigh another that has one.
+    /// Notes what a try has found. A node that has a replica says more about the group than a node that cannot be
+    /// reached, and either says more than a node without a replica.
     pub(super) fn meets(&mut self, obstacle: Obstacle) {
-        if obstacle != Obstacle::NoReplica {
-            self.obstacle = obstacle;
+        match (obstacle, self.obstacle) {
+            (Obstacle::NoReplica, _)
+            | (Obstacle::Unreachable, Obstacle::NoLeader | Obstacle::Behind) => {}
+            (Obstacle::Unreachable | Obstacle::NoLeader | Obstacle::Behind, _) => {
+                self.obstacle = obstacle;
+            }
+        }
+    }
+
+    /// Notes that a node has answered that it has no replica of the group.
+    pub(super) fn misses_replica(&mut self) {
+        self.has_stale_hints = self.request.hints.is_some();
+    }
+
+    /// Returns the age at which the request gives up, if no leader has taken it.
+    fn patience(&self) -> Duration {
+        match self.obstacle {
+            Obstacle::NoReplica => NO_REPLICA_MAX,
+            // The group has probably left all the hinted nodes, and the caller can get better hints.
+            Obstacle::Unreachable if self.has_stale_hints => NO_REPLICA_MAX,
+            Obstacle::Unreachable | Obstacle::NoLeader => LEADERLESS_MAX,
+            Obstacle::Behind => BEHIND_MAX,
         }
     }
 
@@ -74,7 +88,7 @@ impl ClientRequest {
         match self.stage {
             Stage::Unsent => Outcome::Refused(match self.obstacle {
                 Obstacle::NoReplica => RefusedBecause::NoReplica,
-                Obstacle::NoLeader => RefusedBecause::NoLeader,
+                Obstacle::Unreachable | Obstacle::NoLeader => RefusedBecause::NoLeader,
                 Obstacle::Behind => RefusedBecause::Behind,
             }),
             Stage::Here | Stage::Sent(_) if self.request.asked.is_write() => Outcome::Unknown,
@@ -117,7 +131,15 @@ impl Requests {
         }
         self.counts.insert(request.group, count + 1);
         let (number, stage, obstacle) = (self.next(), Stage::Unsent, Obstacle::NoReplica);
-        let client = ClientRequest { request, stage, hops: 0, obstacle, since: now, reply };
+        let client = ClientRequest {
+            request,
+            stage,
+            hops: 0,
+            obstacle,
+            has_stale_hints: false,
+            since: now,
+            reply,
+        };
         self.clients.insert(number, Box::new(client));
         self.by_age.push_back((now, number));
         Some(number)
@@ -177,7 +199,7 @@ impl Requests {
         let mut due = Vec::new();
         for number in std::mem::take(&mut self.unsent) {
             match self.clients.get(&number) {
-                Some(client) if client.since + client.obstacle.timeout() <= now => {
+                Some(client) if client.since + client.patience() <= now => {
                     self.end_without_answer(number);
                 }
                 Some(client) if is_due(client.request.group) => due.push(number),
@@ -202,7 +224,7 @@ impl Requests {
             if is_write {
                 self.end(number, Outcome::Unknown);
             } else {
-                self.postpone(number, Obstacle::NoLeader);
+                self.postpone(number, Obstacle::Unreachable);
             }
         }
     }
@@ -309,6 +331,33 @@ mod tests {
         let refused = Outcome::Refused(RefusedBecause::NoLeader);
         assert_eq!(case.write.try_recv().unwrap(), refused);
         assert_eq!(case.read.try_recv().unwrap(), refused);
+    }
+
+    #[test]
+    fn a_dead_node_among_stale_hints_does_not_prolong_a_search() {
+        use Obstacle::{NoLeader, NoReplica, Unreachable};
+        for (has_hints, met, gives_up_early) in [
+            (true, &[NoReplica, Unreachable][..], true),
+            (true, &[Unreachable, NoReplica], true),
+            (true, &[Unreachable], false),
+            (true, &[NoReplica, NoLeader, Unreachable], false),
+            (false, &[NoReplica, Unreachable], false),
+        ] {
+            let (mut requests, start) = (Requests::default(), Instant::now());
+            let (reply, mut answer) = oneshot::channel();
+            let hints = has_hints.then(|| [LEADER, NodeId(2)].into());
+            let read = Request { hints, ..request(0, Asked::Read) };
+            let number = requests.open(read, reply.into(), start).unwrap();
+            for &obstacle in met {
+                if obstacle == NoReplica {
+                    requests.client(number).unwrap().misses_replica();
+                }
+                requests.postpone(number, obstacle);
+            }
+            requests.take_unsent(start + NO_REPLICA_MAX, |_| false);
+            let expected = gives_up_early.then_some(Outcome::Refused(RefusedBecause::NoLeader));
+            assert_eq!(answer.try_recv().ok(), expected, "{has_hints} {met:?}");
+        }
     }
 
     #[test]
