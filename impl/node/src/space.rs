@@ -17,7 +17,9 @@ use ringleader_wire::frame::Incarnation;
 use ringleader_wire::peer::Ticket;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 
@@ -83,6 +85,8 @@ impl Notice {
 pub(crate) struct Space {
     report: Cell<Option<DiskReport>>,
     full: RefCell<BTreeMap<NodeId, FullDisk>>,
+    /// Notified at each measurement that finds this node's disk full.
+    pub(crate) found_full: Rc<Notify>,
 }
 
 /// What a node has announced.
@@ -209,6 +213,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         // No disk fills faster than by one byte a nanosecond.
         let until_full = Duration::from_nanos(usable.saturating_sub(needed));
         if is_full {
+            known.found_full.notify_one();
             FULL_INTERVAL
         } else {
             until_full.clamp(*SPACE_INTERVAL.start(), *SPACE_INTERVAL.end())

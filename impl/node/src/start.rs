@@ -12,7 +12,7 @@ use crate::repair;
 use crate::services::Services;
 use crate::system::Listener;
 use crate::tasks::Tasks;
-use crate::wal::{Journals, LogWriter, trim_log};
+use crate::wal::{Journals, LogWriter, release_spares, trim_log};
 use ringleader_core::group::Config;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::ReplicaId;
@@ -188,14 +188,16 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
     let journals = Rc::new(Journals::new(log.queue().clone(), journal_records, end));
     let (tasks, (inputs, receiver)) = (Tasks::default(), mpsc::channel(INPUTS_MAX));
     let spawner = tasks.spawner();
-    spawner.spawn(trim_log(journals.trim_below(), trimmer, inputs.clone()));
+    spawner.spawn(trim_log(journals.trim_below(), trimmer.clone(), inputs.clone()));
     if let Some(cluster) = &cluster {
         host.set_level(cluster.identity().level);
         spawner.spawn(follow_level(cluster.clone(), inputs.clone()));
     }
 
     let peers = Peers { id, incarnation: Incarnation(seed), addresses, tls, cluster };
-    let parts = parts(peers, Local::new(Some(host), home_groups), inputs, &tasks, &clocks);
+    let local = Local::new(Some(host), home_groups);
+    spawner.spawn(release_spares(Rc::clone(&local.space.found_full), trimmer, inputs.clone()));
+    let parts = parts(peers, local, inputs, &tasks, &clocks);
     let node = Node(Rc::new(Parts { journals: Some(Rc::clone(&journals)), store, ..parts }));
     let (askers, asked) = mpsc::channel(REPAIRS_MAX);
     let homes = (0..home_groups).map(|group| node.group(GroupId(group.into()), &[])).collect();

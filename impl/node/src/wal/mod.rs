@@ -6,5 +6,5 @@ mod writer;
 
 pub(crate) use journal::Journals;
 pub use journal::{Journal, JournalError};
-pub(crate) use trim::trim_log;
+pub(crate) use trim::{release_spares, trim_log};
 pub(crate) use writer::LogWriter;

@@ -1,11 +1,12 @@
-//! Trims the log, on a thread other than the protocol thread.
+//! Trims the log and releases its spare segments, on a thread other than the protocol thread.
 
 use crate::input::Input;
 use crate::limits::FULL_INTERVAL;
 use crate::system::{Work, blocking};
 use ringleader_storage::wal::{Lsn, WalTrimmer, WriteError};
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
-use tokio::sync::{mpsc, watch};
+use std::rc::Rc;
+use tokio::sync::{Notify, mpsc, watch};
 
 /// Trims the log up to what no stream needs any more, whenever that has moved.
 pub(crate) async fn trim_log(
@@ -28,6 +29,23 @@ pub(crate) async fn trim_log(
                 let _ = inputs.send(Input::Untrimmed(error)).await;
                 return;
             }
+        }
+    }
+}
+
+/// Gives the room of the log's spare segments back whenever the disk is found full. Deleting data cannot free it.
+pub(crate) async fn release_spares(
+    found_full: Rc<Notify>,
+    trimmer: WalTrimmer,
+    inputs: mpsc::Sender<Input>,
+) {
+    loop {
+        found_full.notified().await;
+        let trimmer = trimmer.clone();
+        if let Err(error) = blocking(Work::Write, move || trimmer.release_spares()).await {
+            // A closed channel means that the node is stopping anyway.
+            let _ = inputs.send(Input::Untrimmed(error)).await;
+            return;
         }
     }
 }

@@ -29,6 +29,9 @@ const RESERVE_PARTS: u64 = 3;
 /// Compaction leaves room for one segment of the log and a small flush.
 const SPARE_BYTES: u64 = 20 << 20;
 
+/// On a smaller disk, the segments that the log is using can leave less than the reserve.
+const LOG_DISK_BYTES_MIN: u64 = 128 << 20;
+
 /// The sizes that follow from a node's disks and its configuration.
 pub(crate) struct Space {
     pub(super) volume: Volume,
@@ -53,6 +56,14 @@ impl Space {
         let part = |volume: &Volume| (size(volume) / PARTS).max(PART_BYTES_MIN);
         let file_bytes = part(&volume).min(FILE_BYTES_MAX);
         let log_part = usize::try_from(part(log.as_ref().unwrap_or(&volume))).unwrap_or(usize::MAX);
+        let log_disk_bytes = size(log.as_ref().unwrap_or(&volume));
+        if log_disk_bytes < LOG_DISK_BYTES_MIN {
+            tracing::warn!(
+                disk_mib = log_disk_bytes >> 20,
+                needed_mib = LOG_DISK_BYTES_MIN >> 20,
+                "the disk is too small for the log: it may stay full after all data is deleted"
+            );
+        }
         let checkpoint_bytes = config.checkpoint_bytes.min(log_part);
         let for_log = SEGMENTS_BYTES + RESERVED_INTERVALS * checkpoint_bytes as u64;
         let usual = (for_log + RESERVED_FILES * file_bytes).min(size(&volume) / RESERVE_PARTS);

@@ -66,18 +66,28 @@ impl WalTrimmer {
         let before = self.shared.first();
         let (number, _) = files::locate(options, below);
         if number > before {
-            let failed = |file: &str, action, source| {
-                let file = file.to_owned();
-                WriteError::Io { action, file, source }
-            };
-            files::begin_with(disk, options, number)
-                .map_err(|(action, source)| failed(files::IDENTITY_NAME, action, source))?;
+            files::begin_with(disk, options, number).map_err(|(action, source)| {
+                WriteError::Io { action, file: files::IDENTITY_NAME.to_owned(), source }
+            })?;
             self.shared.publish_first(number);
-            for old in spares.add(before..number) {
-                let name = files::segment_name(old);
-                disk.remove(&name).map_err(|source| failed(&name, "remove", source))?;
-            }
+            spares.add(before..number).try_for_each(|old| self.remove(old))?;
         }
         Ok(files::segment_first(options, self.shared.first()))
+    }
+
+    /// Removes the trimmed segments that are kept for reuse, so that a full disk gets their room back.
+    ///
+    /// # Errors
+    /// What the disk reports.
+    #[doc(hidden)]
+    pub fn release_spares(&self) -> Result<(), WriteError> {
+        let mut spares = self.shared.spares.lock().expect("nothing panics under this lock");
+        std::iter::from_fn(|| spares.take()).try_for_each(|number| self.remove(number))
+    }
+
+    fn remove(&self, number: u64) -> Result<(), WriteError> {
+        let file = files::segment_name(number);
+        let removed = self.shared.disk.remove(&file);
+        removed.map_err(|source| WriteError::Io { action: "remove", file, source })
     }
 }

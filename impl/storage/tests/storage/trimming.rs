@@ -241,3 +241,26 @@ fn a_failure_while_trimming_is_reported_and_loses_nothing() {
         }
     }
 }
+
+#[test]
+fn released_spares_leave_the_disk_and_the_log_goes_on() {
+    let disk = shared(&SimulatedDisk::new());
+    let mut wal = Wal::create(&disk, OPTIONS).unwrap();
+    let commit = |wal: &mut Wal, number| {
+        let at = wal.append(1, &payload(number));
+        wal.commit().unwrap();
+        at
+    };
+    let positions: Vec<_> = (0..7).map(|number| commit(&mut wal, number)).collect();
+    wal.trimmer().trim(positions[6]).unwrap();
+    let files = disk.list().unwrap().len();
+    wal.trimmer().release_spares().unwrap();
+    assert_eq!(files - disk.list().unwrap().len(), 2);
+    for number in 7..RECORDS {
+        commit(&mut wal, number);
+    }
+    drop(wal);
+    let (_, recovered) = Wal::open(&disk, OPTIONS).unwrap();
+    let found: Vec<_> = recovered.records().map(|it| it.unwrap().payload).collect();
+    assert_eq!(found, (6..RECORDS).map(payload).collect::<Vec<_>>());
+}
