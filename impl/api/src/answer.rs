@@ -3,7 +3,9 @@
 mod account;
 mod table;
 
-use crate::value::{push_attributes, push_item, push_list, push_stored, push_text};
+use crate::output::{
+    Members, push_attributes, push_item, push_list, push_object, push_stored, push_text,
+};
 use account::{push_collections, push_consumed, push_consumed_list};
 use ringleader_item::{
     BatchedWrite, Called, Consumed, ItemCollection, KeysAndAttributes, PackedItem, Page,
@@ -12,30 +14,7 @@ use ringleader_item::{
 use std::collections::BTreeMap;
 pub(crate) use table::push_time;
 
-/// Where this cluster pretends to be; part of resource names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
-    /// The region's name.
-    pub region: String,
-    /// The account's twelve digits.
-    pub account: String,
-}
-
-impl Place {
-    /// The resource name of a table.
-    #[must_use]
-    pub fn table(&self, name: &TableName) -> String {
-        let Self { region, account } = self;
-        format!("arn:aws:dynamodb:{region}:{account}:table/{name}")
-    }
-}
-
-/// What a single machine without an account calls itself.
-impl Default for Place {
-    fn default() -> Self {
-        Self { region: "local".into(), account: "000000000000".into() }
-    }
-}
+pub use crate::place::Place;
 
 /// What is returned of a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -348,32 +327,7 @@ fn push_batched_write(out: &mut String, write: &BatchedWrite) {
     });
 }
 
-/// The members of an object that is being written.
-pub(crate) struct Members<'o> {
-    out: &'o mut String,
-    first: bool,
-}
-
 impl Members<'_> {
-    /// Begins the next member; the caller writes its value.
-    pub(crate) fn next(&mut self, name: &str) -> &mut String {
-        if !self.first {
-            self.out.push(',');
-        }
-        self.first = false;
-        push_text(self.out, name);
-        self.out.push(':');
-        self.out
-    }
-
-    pub(crate) fn text(&mut self, name: &str, value: &str) {
-        push_text(self.next(name), value);
-    }
-
-    pub(crate) fn number(&mut self, name: &str, value: u64) {
-        self.next(name).push_str(&value.to_string());
-    }
-
     pub(crate) fn consumed(&mut self, consumed: Option<&Consumed>) {
         if let Some(consumed) = consumed {
             push_consumed(self.next("ConsumedCapacity"), consumed);
@@ -391,10 +345,4 @@ impl Members<'_> {
             push_collections(self.next("ItemCollectionMetrics"), collections);
         }
     }
-}
-
-pub(crate) fn push_object(out: &mut String, write: impl FnOnce(&mut Members<'_>)) {
-    out.push('{');
-    write(&mut Members { out: &mut *out, first: true });
-    out.push('}');
 }

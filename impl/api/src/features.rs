@@ -4,10 +4,10 @@
 //! Infrastructure tools call them for every table. Without the feature the answers are true: the feature is off, the list is
 //! empty, the thing is not found. A request to switch a feature on is refused.
 
-use crate::answer::push_object;
 use crate::fields::Fields;
 use crate::insights::{InsightsAction, InsightsRequest};
 use crate::json::Json;
+use crate::output::push_object;
 use crate::request::parameters::table_name;
 use crate::request::table::on_resource;
 use crate::security::PolicyRequest;

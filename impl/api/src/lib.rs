@@ -10,12 +10,14 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | `output` | JSON as it is written: texts, lists, objects and items |
+//! | `place` | the region and the account in resource names |
 //! | [`error`] | every error answer, with type, status and text |
 //! | `json` | the JSON tree of a request, borrowed from its bytes |
 //! | `fields` | typed access to a request's members |
 //! | `shape` | the constraints of every operation's input, as data |
 //! | `constraint` | the violations of a request, collected into one answer |
-//! | `value` | attribute values from and to JSON |
+//! | `value` | attribute values from JSON |
 //! | `expression` | conditions, key conditions, projections, updates: words, placeholders, parsers |
 //! | `expansion` | the bound on what placeholders expand to |
 //! | [`request`] | one file per operation |
@@ -49,7 +51,9 @@ mod json;
 #[doc(hidden)]
 pub mod lines;
 pub mod native;
+mod output;
 pub mod partiql;
+mod place;
 #[doc(hidden)]
 pub mod regions;
 #[doc(hidden)]

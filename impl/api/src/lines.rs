@@ -4,7 +4,7 @@ use crate::ApiError;
 use crate::fields::Fields;
 use crate::json::Json;
 use crate::request::put_item::pack;
-use crate::value::{self, ValueReader};
+use crate::value::ValueReader;
 use ringleader_item::limits::HTTP_STRUCTURE_SIZE_MAX;
 use ringleader_item::{PackedItem, allowance};
 
@@ -25,5 +25,5 @@ pub fn parse_item(line: &[u8]) -> Result<PackedItem, ApiError> {
 
 /// Appends an item as `DynamoDB` JSON.
 pub fn push_item(out: &mut String, item: &PackedItem) {
-    value::push_item(out, item);
+    crate::output::push_item(out, item);
 }

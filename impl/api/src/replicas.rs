@@ -1,9 +1,8 @@
 //! `ReplicaUpdates`, and the replicas in a table's description. This module is no part of the stable interface.
 
 use crate::ApiError;
-use crate::answer::{Members, push_object};
 use crate::fields::Fields;
-use crate::value::push_list;
+use crate::output::{Members, push_list, push_object};
 use ringleader_core::global::{State, View};
 use ringleader_item::{TableDetails, TableName};
 

@@ -1,8 +1,8 @@
 //! Resource policies and `SSESpecification`. This module is no part of the stable interface.
 
 use crate::ApiError;
-use crate::answer::{Members, push_object};
 use crate::fields::Fields;
+use crate::output::{Members, push_object};
 use crate::streams::{label_text, stream_named};
 use ringleader_item::options::{Security, SecurityChange};
 use ringleader_item::{TableChange, TableName};

@@ -1,9 +1,7 @@
-//! The errors of throttled requests, with the reasons that AWS gives since 2025.
+//! Why a request was throttled, in the words that AWS has used since 2025.
 
-use crate::answer::push_object;
-use crate::error::Reason;
-use crate::value::push_list;
-use crate::{ApiError, ErrorKind};
+use crate::error::kind::ErrorKind;
+use crate::output::{push_list, push_object};
 
 /// The kind of limit that a request exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +42,7 @@ impl Throttled {
         Self { is_write: true, ..Self::read(limit, table, index) }
     }
 
-    fn kind(&self) -> ErrorKind {
+    pub(crate) fn kind(&self) -> ErrorKind {
         match self.limit {
             Limit::Provisioned | Limit::ProvisionedKeyRange => {
                 ErrorKind::ProvisionedThroughputExceeded
@@ -66,7 +64,7 @@ impl Throttled {
         format!("{resource}{operation}{limit}Exceeded")
     }
 
-    fn message(&self) -> &'static str {
+    pub(crate) fn message(&self) -> &'static str {
         match (self.limit, self.is_index) {
             (Limit::Provisioned | Limit::ProvisionedKeyRange, false) => {
                 "The level of configured provisioned throughput for the table was exceeded. Consider \
@@ -114,47 +112,10 @@ impl Throttled {
     }
 }
 
-impl ApiError {
-    /// The error of a request that was throttled for a reason, and maybe for others as well.
-    #[must_use]
-    pub fn throttled(first: Throttled, others: impl IntoIterator<Item = Throttled>) -> Self {
-        let error = Self::new(first.kind(), first.message());
-        let mut reasons = vec![first];
-        for other in others {
-            if !reasons.contains(&other) {
-                reasons.push(other);
-            }
-        }
-        error.with_throttling_reasons(reasons)
-    }
-
-    /// The error of a transaction with throttled parts. `parts` has an entry for each part.
-    #[must_use]
-    pub fn throttled_transaction<'a>(parts: impl Iterator<Item = Option<&'a Throttled>>) -> Self {
-        let code = |it: &Throttled| {
-            let is_provisioned = it.kind() == ErrorKind::ProvisionedThroughputExceeded;
-            if is_provisioned { "ProvisionedThroughputExceeded" } else { "ThrottlingError" }
-        };
-        let reason = |part: Option<&Throttled>| Reason {
-            code: part.map_or("None", code),
-            message: part.map(|it| it.message().to_owned()),
-            item: None,
-        };
-        Self::cancelled(parts.map(reason).collect())
-    }
-
-    /// Whether the request was refused for lack of capacity.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_throttling(&self) -> bool {
-        use ErrorKind::{ProvisionedThroughputExceeded, RequestLimitExceeded, Throttling};
-        matches!(self.kind(), ProvisionedThroughputExceeded | Throttling | RequestLimitExceeded)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ApiError;
 
     #[test]
     fn each_limit_has_its_error_and_its_reason() {

@@ -1,7 +1,7 @@
 //! Consumed capacity and item collection metrics in a response.
 
-use super::{Collections, Members, push_object};
-use crate::value::{push_attributes, push_list};
+use super::Collections;
+use crate::output::{Members, push_attributes, push_list, push_object};
 use ringleader_item::{Consumed, ConsumedKind, IndexName, ItemCollection, Units};
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Tables: descriptions, names, tags, expiry, limits.
 
-use super::{Members, Place, push_object};
+use super::Place;
+use crate::output::{Members, push_list, push_object, push_text};
 use crate::streams::label_text;
-use crate::value::{push_list, push_text};
 use ringleader_item::{
     BillingMode, Capacity, Extent, IndexProjection, KeyAttribute, KeyLayout, Rates, SourceKind,
     TableClass, TableDetails, TableName, TableStatus, Throughput, UpdateTimeToLive,

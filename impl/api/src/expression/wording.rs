@@ -2,7 +2,7 @@
 //! programs compare them.
 
 use super::cursor::display;
-use crate::value::push_value;
+use crate::output::push_value;
 use ringleader_item::projection::ProjectionError;
 use ringleader_item::{AttributeValue, Path};
 use std::fmt::{self, Display};

@@ -4,8 +4,9 @@ use super::condition::conjunction;
 use super::syntax::Verb;
 use super::{Bound, Kind, Statements, parser};
 use crate::fields::Fields;
+use crate::output::push_value;
 use crate::request::parameters::{capacity, on_failure};
-use crate::value::{NO_NUMBER, ValueReader, push_value};
+use crate::value::{NO_NUMBER, ValueReader};
 use crate::{ApiError, Call};
 use ringleader_item::{AttributeValue, ReturnCapacity, ReturnOld, ReturnValues};
 

@@ -2,8 +2,8 @@
 
 use super::names::{label_text, shard_text};
 use super::{SequenceNumber, ShardIterator, ShardPage, StreamName, StreamStatus};
-use crate::answer::{Members, push_object, push_time};
-use crate::value::{push_attributes, push_item, push_list};
+use crate::answer::push_time;
+use crate::output::{Members, push_attributes, push_item, push_list, push_object};
 use crate::{ApiError, ErrorKind, Place};
 use ringleader_core::changes::{Shard, ShardId};
 use ringleader_item::{Cause, ChangeRecord, Item, PackedItem, StreamDetails};

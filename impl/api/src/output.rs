@@ -1,0 +1,300 @@
+//! Writes JSON: texts, lists, objects, attribute values and items. Errors and answers both build on it.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ringleader_item::packed::{Container, PackedSink, Scalar};
+use ringleader_item::{AttributeValue, Item, Number, PackedItem};
+use std::fmt::Write as _;
+
+/// Appends an item as JSON.
+pub(crate) fn push_item(out: &mut String, item: &PackedItem) {
+    // Quotes, type names and braces are a good part of an item of short values.
+    out.reserve(item.as_bytes().len() + 128);
+    out.push('{');
+    let mut printer = Printer { out, is_text: true };
+    item.tell(&mut printer);
+    debug_assert!(printer.is_text, "the bytes were checked when the item was built");
+    out.push('}');
+}
+
+/// Appends an item in its stored form as JSON. False if the bytes are no item.
+pub(crate) fn push_stored(out: &mut Vec<u8>, stored: &[u8]) -> bool {
+    out.push(b'{');
+    let mut printer = Printer { out, is_text: true };
+    let is_item = PackedItem::tell_stored(stored, &mut printer).is_ok() && printer.is_text;
+    out.push(b'}');
+    is_item
+}
+
+/// Where JSON is printed.
+trait Output {
+    /// Appends what is JSON already.
+    fn json(&mut self, json: &str);
+    /// Appends a JSON string of these bytes. False if they are not UTF-8.
+    fn text(&mut self, text: &[u8]) -> bool;
+    fn number(&mut self, number: &Number);
+    fn bytes(&mut self, bytes: &[u8]);
+}
+
+impl Output for String {
+    fn json(&mut self, json: &str) {
+        self.push_str(json);
+    }
+
+    fn text(&mut self, text: &[u8]) -> bool {
+        std::str::from_utf8(text).map(|text| push_text(self, text)).is_ok()
+    }
+
+    fn number(&mut self, number: &Number) {
+        push_number(self, number);
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        push_bytes(self, bytes);
+    }
+}
+
+/// Without a second look at what was printed.
+impl Output for Vec<u8> {
+    fn json(&mut self, json: &str) {
+        self.extend_from_slice(json.as_bytes());
+    }
+
+    fn text(&mut self, text: &[u8]) -> bool {
+        if is_plain_ascii(text) {
+            self.push(b'"');
+            self.extend_from_slice(text);
+            self.push(b'"');
+            return true;
+        }
+        printed(self, |out| out.text(text))
+    }
+
+    fn number(&mut self, number: &Number) {
+        printed(self, |out| out.number(number));
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        printed(self, |out| out.bytes(bytes));
+    }
+}
+
+/// Appends what only a `String` takes.
+fn printed<T>(out: &mut Vec<u8>, print: impl FnOnce(&mut String) -> T) -> T {
+    let mut text = String::new();
+    let returned = print(&mut text);
+    out.extend_from_slice(text.as_bytes());
+    returned
+}
+
+/// Prints its input as JSON.
+struct Printer<'o, O> {
+    out: &'o mut O,
+    /// Whether all texts were UTF-8.
+    is_text: bool,
+}
+
+impl<O: Output> Printer<'_, O> {
+    fn comma(&mut self, first: bool) {
+        if !first {
+            self.out.json(",");
+        }
+    }
+
+    fn content(&mut self, scalar: Scalar<'_>) {
+        match scalar {
+            Scalar::S(text) => self.is_text &= self.out.text(text),
+            Scalar::N(number) => self.out.number(&number),
+            Scalar::B(bytes) => self.out.bytes(bytes),
+            Scalar::Bool(value) => self.out.json(if value { "true" } else { "false" }),
+            Scalar::Null => self.out.json("true"),
+        }
+    }
+}
+
+impl<O: Output> PackedSink for Printer<'_, O> {
+    fn name(&mut self, name: &[u8], first: bool) {
+        self.comma(first);
+        self.is_text &= self.out.text(name);
+        self.out.json(":");
+    }
+
+    fn element(&mut self, first: bool) {
+        self.comma(first);
+    }
+
+    fn scalar(&mut self, scalar: Scalar<'_>) {
+        self.out.json(match scalar {
+            Scalar::S(_) => "{\"S\":",
+            Scalar::N(_) => "{\"N\":",
+            Scalar::B(_) => "{\"B\":",
+            Scalar::Bool(_) => "{\"BOOL\":",
+            Scalar::Null => "{\"NULL\":",
+        });
+        self.content(scalar);
+        self.out.json("}");
+    }
+
+    fn member(&mut self, scalar: Scalar<'_>, first: bool) {
+        self.comma(first);
+        self.content(scalar);
+    }
+
+    fn begin(&mut self, container: Container) {
+        self.out.json(match container {
+            Container::M => "{\"M\":{",
+            Container::L => "{\"L\":[",
+            Container::Ss => "{\"SS\":[",
+            Container::Ns => "{\"NS\":[",
+            Container::Bs => "{\"BS\":[",
+        });
+    }
+
+    fn end(&mut self, container: Container) {
+        self.out.json(if container == Container::M { "}}" } else { "]}" });
+    }
+}
+
+/// Appends attributes as JSON.
+pub(crate) fn push_attributes(out: &mut String, attributes: &Item) {
+    push_members(out, attributes.iter());
+}
+
+fn push_members<'v>(
+    out: &mut String,
+    members: impl Iterator<Item = (&'v str, &'v AttributeValue)>,
+) {
+    out.push('{');
+    for (at, (name, value)) in members.enumerate() {
+        if at > 0 {
+            out.push(',');
+        }
+        push_text(out, name);
+        out.push(':');
+        push_value(out, value);
+    }
+    out.push('}');
+}
+
+pub(crate) fn push_value(out: &mut String, value: &AttributeValue) {
+    out.push_str("{\"");
+    out.push_str(value.type_name());
+    out.push_str("\":");
+    match value {
+        AttributeValue::S(text) => push_text(out, text),
+        AttributeValue::N(number) => push_number(out, number),
+        AttributeValue::B(bytes) => push_bytes(out, bytes),
+        AttributeValue::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+        AttributeValue::Null => out.push_str("true"),
+        AttributeValue::M(map) => {
+            push_members(out, map.iter().map(|(name, value)| (name.as_str(), value)));
+        }
+        AttributeValue::L(list) => push_list(out, list, push_value),
+        AttributeValue::Ss(set) => push_list(out, set, |out, text| push_text(out, text)),
+        AttributeValue::Ns(set) => push_list(out, set, push_number),
+        AttributeValue::Bs(set) => push_list(out, set, |out, bytes| push_bytes(out, bytes)),
+    }
+    out.push('}');
+}
+
+/// Appends a JSON list.
+pub(crate) fn push_list<T>(
+    out: &mut String,
+    elements: impl IntoIterator<Item = T>,
+    push: impl Fn(&mut String, T),
+) {
+    out.push('[');
+    for (at, element) in elements.into_iter().enumerate() {
+        if at > 0 {
+            out.push(',');
+        }
+        push(out, element);
+    }
+    out.push(']');
+}
+
+fn push_number(out: &mut String, number: &Number) {
+    out.push('"');
+    number.write_to(out).expect("a String takes every text");
+    out.push('"');
+}
+
+fn push_bytes(out: &mut String, bytes: &[u8]) {
+    out.push('"');
+    STANDARD.encode_string(bytes, out);
+    out.push('"');
+}
+
+/// Whether a text has only characters of ASCII that stand for themselves in a JSON string: most have.
+fn is_plain_ascii(text: &[u8]) -> bool {
+    // Without a branch, so that many bytes are looked at at once.
+    let special = |byte: u8| {
+        u8::from(byte.wrapping_sub(0x20) >= 0x60) | u8::from(byte == b'"') | u8::from(byte == b'\\')
+    };
+    text.iter().fold(0, |found, byte| found | special(*byte)) == 0
+}
+
+/// Appends a JSON string: quotes, backslashes and control characters escaped, the rest as it is.
+pub(crate) fn push_text(out: &mut String, text: &str) {
+    out.push('"');
+    if is_plain_ascii(text.as_bytes()) {
+        out.push_str(text);
+        out.push('"');
+        return;
+    }
+    let is_plain = |byte: &u8| *byte >= 0x20 && *byte != b'"' && *byte != b'\\';
+    let mut plain_from = 0;
+    for (at, byte) in text.bytes().enumerate() {
+        if is_plain(&byte) {
+            continue;
+        }
+        out.push_str(&text[plain_from..at]);
+        plain_from = at + 1;
+        match byte {
+            b'"' => out.push_str("\\\""),
+            b'\\' => out.push_str("\\\\"),
+            b'\n' => out.push_str("\\n"),
+            b'\r' => out.push_str("\\r"),
+            b'\t' => out.push_str("\\t"),
+            control => {
+                write!(out, "\\u{control:04x}").expect("a String takes every text");
+            }
+        }
+    }
+    out.push_str(&text[plain_from..]);
+    out.push('"');
+}
+
+/// The members of an object that is being written.
+pub(crate) struct Members<'o> {
+    out: &'o mut String,
+    first: bool,
+}
+
+impl Members<'_> {
+    /// Begins the next member; the caller writes its value.
+    pub(crate) fn next(&mut self, name: &str) -> &mut String {
+        if !self.first {
+            self.out.push(',');
+        }
+        self.first = false;
+        push_text(self.out, name);
+        self.out.push(':');
+        self.out
+    }
+
+    pub(crate) fn text(&mut self, name: &str, value: &str) {
+        push_text(self.next(name), value);
+    }
+
+    pub(crate) fn number(&mut self, name: &str, value: u64) {
+        self.next(name).push_str(&value.to_string());
+    }
+}
+
+/// Appends an object whose members `write` adds.
+pub(crate) fn push_object(out: &mut String, write: impl FnOnce(&mut Members<'_>)) {
+    out.push('{');
+    write(&mut Members { out: &mut *out, first: true });
+    out.push('}');
+}
