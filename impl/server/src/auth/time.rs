@@ -1,59 +1,28 @@
-//! Times in the form that signatures use.
+//! Times in the form that signatures use, such as `20150830T123600Z`.
 
-/// Seconds since 1970 of a time like `20150830T123600Z`; none if it is no such time.
+use chrono::{DateTime, Datelike as _, NaiveDate, Timelike as _};
+
+/// Reads such a time as seconds since 1970. Every field must have its full width.
 pub(super) fn unix_seconds(text: &str) -> Option<u64> {
     let bytes = text.as_bytes();
-    let shape = bytes.len() == 16 && bytes[8] == b'T' && bytes[15] == b'Z';
-    let digits = |from: usize, to: usize| -> Option<u64> {
-        let part = bytes.get(from..to)?;
-        part.iter()
-            .try_fold(0, |sum, it| it.is_ascii_digit().then(|| sum * 10 + u64::from(it - b'0')))
-    };
-    let (year, month, day) = (digits(0, 4)?, digits(4, 6)?, digits(6, 8)?);
-    let (hour, minute, second) = (digits(9, 11)?, digits(11, 13)?, digits(13, 15)?);
-    let exists = shape
-        && year >= 1970
-        && (1..=12).contains(&month)
-        && (1..=days_in(year, month)).contains(&day)
-        && hour < 24
-        && minute < 60
-        && second < 61;
-    if !exists {
+    if bytes.len() != 16 || bytes[8] != b'T' || bytes[15] != b'Z' {
         return None;
     }
-    let days_through = |year: u64| year * 365 + year / 4 - year / 100 + year / 400;
-    let years = days_through(year - 1) - days_through(1969);
-    let months: u64 = (1..month).map(|month| days_in(year, month)).sum();
-    Some((((years + months + day - 1) * 24 + hour) * 60 + minute) * 60 + second)
+    let field = |from: usize, to: usize| -> Option<u32> {
+        bytes[from..to].iter().try_fold(0, |sum, &it| Some(sum * 10 + char::from(it).to_digit(10)?))
+    };
+    let date = NaiveDate::from_ymd_opt(field(0, 4)?.cast_signed(), field(4, 6)?, field(6, 8)?)?;
+    let minute = date.and_hms_opt(field(9, 11)?, field(11, 13)?, 0)?.and_utc().timestamp();
+    // A leap second counts as the first second of the next minute.
+    let second = field(13, 15).filter(|&it| it <= 60)?;
+    Some(u64::try_from(minute).ok()? + u64::from(second))
 }
 
-fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-fn days_in(year: u64, month: u64) -> u64 {
-    match month {
-        2 => 28 + u64::from(is_leap(year)),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// A time like `20150830T123600Z`.
+/// Writes seconds since 1970 as such a time.
 pub(super) fn basic_format(unix: u64) -> String {
-    let (mut days, seconds) = (unix / 86_400, unix % 86_400);
-    let mut year = 1970;
-    while let length = if is_leap(year) { 366 } else { 365 }
-        && days >= length
-    {
-        days -= length;
-        year += 1;
-    }
-    let mut month = 1;
-    while days >= days_in(year, month) {
-        days -= days_in(year, month);
-        month += 1;
-    }
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}{month:02}{:02}T{hour:02}{minute:02}{second:02}Z", days + 1)
+    let time = i64::try_from(unix).ok().and_then(|it| DateTime::from_timestamp(it, 0));
+    let time = time.unwrap_or(DateTime::<chrono::Utc>::MAX_UTC);
+    let (year, month, day) = (time.year(), time.month(), time.day());
+    let (hour, minute, second) = (time.hour(), time.minute(), time.second());
+    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
 }
