@@ -221,7 +221,8 @@ impl Directory<'_> {
         toml::from_str(&text).map_err(|it| self.damaged(it.message()))
     }
 
-    /// Comes before any tree is removed: an earlier release would take a missing tree for an empty one.
+    /// Records the current format in `node.toml`. Call this before removing a tree, because an earlier release would
+    /// take a missing tree for an empty one.
     fn mark_format(&self) -> Result<(), Failure> {
         let marker = self.read_marker()?;
         if marker.format.is_none() {

@@ -59,7 +59,7 @@ pub(crate) struct Source {
     pub(crate) times: Option<(u64, u64)>,
     /// What is wrong with its manifest. A series is then described by its last intact round.
     pub(crate) damage: Vec<String>,
-    /// These belong to a backup.
+    /// The backup's name, if this is a backup.
     pub(crate) name: Option<String>,
     pub(crate) files: u64,
     pub(crate) items: Option<u64>,

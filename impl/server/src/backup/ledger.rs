@@ -66,7 +66,7 @@ impl Changes {
     }
 }
 
-/// Returns whether a key is new.
+/// Applies changes to a map, and returns whether any key is new.
 fn apply<K: Ord, V>(map: &mut BTreeMap<K, V>, changes: BTreeMap<K, Option<V>>) -> bool {
     let mut is_new = false;
     for (key, value) in changes {
@@ -184,6 +184,9 @@ impl Ledger {
         if self.is_stale() {
             return Err(deposed());
         }
+        // Loading finds a document by its own id, so one under another name could never be deleted.
+        assert!(tables.iter().all(|(id, it)| it.as_ref().is_none_or(|it| it.id == *id)));
+        assert!(jobs.iter().all(|(id, it)| it.as_ref().is_none_or(|it| it.id == *id)));
         let mut texts: Vec<_> =
             tables.iter().map(|(id, it)| (format!("table/{id}"), it.as_ref().map(json))).collect();
         texts.extend(jobs.iter().map(|(id, it)| (format!("job/{id}"), it.as_ref().map(json))));
@@ -197,6 +200,7 @@ impl Ledger {
             return Err(answer.err().unwrap_or_else(deposed));
         }
         let documents = &mut *self.documents.borrow_mut();
+        assert_eq!(documents.revision, revision, "two changes of the ledger overlap");
         documents.revision += 1;
         if apply(&mut documents.tables, tables) || !jobs.is_empty() {
             self.changed.notify_one();

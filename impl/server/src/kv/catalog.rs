@@ -92,6 +92,13 @@ impl Kv {
         version: u64,
         layout: Layout,
     ) -> Result<Reports, PutError> {
+        if let (cached, Some(stored)) = self.stored_layout()
+            && cached == version
+        {
+            debug_assert!(layout.epoch > stored.epoch, "nodes would ignore the new layout");
+        }
+        let is_found = |table: &Table| layout.table_named(&table.name) == Some(table);
+        debug_assert!(layout.tables.iter().all(is_found), "two tables have one name");
         let nodes = layout.nodes();
         for name in nodes.iter().map(|node| hold(*node)) {
             if self.registry.value(&name).is_none() {

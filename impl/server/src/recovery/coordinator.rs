@@ -404,7 +404,15 @@ impl Coordinator<'_> {
         .await
     }
 
+    /// Sends each request to its node, and waits for all answers.
     async fn take(&self, mut steps: Vec<(NodeId, Request)>) -> Result<(), String> {
+        let Attempt { is_open, rewound, .. } = &self.attempt;
+        for (_, request) in &steps {
+            assert!(*is_open || matches!(request, Request::Store(_)), "a step follows the end");
+            if let Request::Force(group, _) | Request::Recreate(group, _) = request {
+                assert!(rewound.contains(group), "group {group} goes back, but still takes writes");
+            }
+        }
         while !steps.is_empty() {
             let some = steps.split_off(steps.len().saturating_sub(CONCURRENT_STEPS_MAX));
             let asking = some.into_iter().map(|(to, request)| {

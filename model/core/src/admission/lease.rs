@@ -163,6 +163,7 @@ impl Lease {
     }
 
     fn ask(&mut self, cost: u64, extra: u64) -> Ask {
+        debug_assert!(self.pending.is_none(), "the debt of the pending `Ask` would be lost");
         self.serial += 1;
         let ask = Ask {
             serial: self.serial,

@@ -116,6 +116,13 @@ impl Outbox {
         }
         (self.roll, self.is_closed) = (roll, is_closed);
         self.seal(view.earliest);
+        self.assert_invariants();
+    }
+
+    fn assert_invariants(&self) {
+        let is_in_log = |position: u64| position <= self.next;
+        debug_assert!(self.links.values().all(|it| is_in_log(it.cursor)), "a cursor skips records");
+        debug_assert!(is_in_log(self.sealed_at), "the seal lies beyond the log");
     }
 
     /// The table is no longer global, so every record and stamp may be deleted.
@@ -176,6 +183,7 @@ impl Outbox {
             link.passes.clear();
             link.begin(Pass::Resend);
         }
+        self.assert_invariants();
     }
 
     /// Gives up each backlog of more than so many bytes. The stamps say what such a region lacks, deletes included.
