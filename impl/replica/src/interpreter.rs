@@ -6,7 +6,7 @@
 //! side of the contract is halted, with one of the constants of this module as the invariant.
 //!
 //! Not supported: log trimming, checkpoints and wiped disks. Why the group has [`crate::Replica`]
-//! instead: `docs/internals/decisions/two-interpreters.md`.
+//! instead: `docs/internals/decisions/raft.md`.
 
 use crate::action::LogRecord;
 use crate::barrier::Barrier;

@@ -11,7 +11,7 @@
 //! | `access` | decides whether a caller may make a request, and what is audited |
 //! | `audit`, `check`, `policy` | write the audit log; compare replicas, indexes and regions; parse and evaluate policies |
 //! | `backup`, `global`, `health` | run backups, restores, exports and imports; replicate between regions; check the cluster and this node |
-//! | `admission`, `kv`, `recovery` | throttle requests; serve Dynamo mode; recover from the loss of a majority |
+//! | `admission`, `kv`, `recovery`, `rotation`, `settings` | throttle requests; serve Dynamo mode; recover from the loss of a majority; reload keys and certificates; keep the settings of the cluster |
 //! | `service` | turns a request into commands and reads, and runs the leaders' background work |
 //! | `router` | finds the group that owns a key, sends to it, and retries |
 //! | `archive`, `control`, `store` | read and write the archive; run the control plane; open the data directory |

@@ -3,7 +3,7 @@
 use ringleader_core::group::Drift;
 use ringleader_core::ids::Tick;
 
-/// How far the rate of a clock may be off, as in production (`docs/internals/model-options.md`).
+/// How far the rate of a clock may be off, as in production.
 pub(crate) const DRIFT: Drift = Drift { parts: 1, of: 10 };
 
 /// The rates that [`DRIFT`] allows, in parts of a million.

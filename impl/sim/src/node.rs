@@ -36,7 +36,7 @@ const SNAPSHOT_PART_BYTES: usize = 200;
 /// tree is whole and a checkpoint older. Only the log shows that, and the node refuses to start as for other damage.
 const LATEST_COMMIT_BIT: u64 = 9 * 8;
 
-/// As in production (`docs/internals/model-options.md`).
+/// As in production.
 pub(crate) const ELECTION_TIMEOUT: u64 = 300 * MS;
 const HEARTBEAT_INTERVAL: u64 = 50 * MS;
 

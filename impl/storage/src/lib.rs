@@ -24,7 +24,7 @@
 //! * [`engine`]: the ordered map that holds the tables, with the index of the last applied log entry;
 //! * [`store`]: one such map for all replicas of a node, which never makes its caller wait for a disk.
 //!
-//! `docs/format.md` in this crate describes every file byte by byte.
+//! `docs/reference/storage-format.md` describes every file byte by byte.
 
 #![cfg_attr(
     not(all(feature = "btree", feature = "lsm")),

@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::node::Node;
 
 /// Blocks of the log, and pages of the tree; the first of each file is its header
-/// (`impl/storage/docs/format.md`).
+/// (`docs/reference/storage-format.md`).
 const BLOCK_LENGTH: usize = 4096;
 
 const BTREES: [&str; 2] = ["store.btree", "store.encrypted"];

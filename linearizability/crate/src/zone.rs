@@ -2,7 +2,7 @@
 //!
 //! Source: Gibbons and Korach, "Testing shared memories" (1997), section 4 (zones), extended by
 //! compare-and-sets, unknown outcomes and the value before the first write. The lemma and its proof
-//! are in `docs/internals/decisions/zones.md`; a test covers all histories of up to 5 operations.
+//! are in `linearizability/crate/src/zone/proof.md`; a test covers all histories of up to 5 operations.
 //!
 //! A *block* is a write with the reads of its value; a compare-and-set extends the block of the
 //! value it found. With distinct values, nothing of another block can take effect inside a block. For

@@ -1,4 +1,4 @@
-//! The lemma of `docs/internals/decisions/zones.md`, on all small histories of registers with
+//! The lemma of `linearizability/crate/src/zone/proof.md`, on all small histories of registers with
 //! distinct values, the zones' verdict is that of trying every order.
 //!
 //! All histories of up to four operations, and those of five that only read and write, are in every

@@ -1,5 +1,5 @@
 //! What reading the JSON of a request allocates; see
-//! `docs/internals/decisions/request-memory-budget.md`.
+//! `docs/internals/decisions/storage.md`.
 
 use ringleader_api::native::parse_json;
 

@@ -1,5 +1,5 @@
 //! The bytes of requests and responses. Logs and snapshots store them, so they never change within a
-//! version: see `impl/storage/docs/format.md`.
+//! version: see `docs/reference/storage-format.md`.
 
 use super::members::TableEdit;
 use crate::state::StateError;

@@ -1,5 +1,5 @@
 //! What decoding the content of a native request allocates. The frames around it are measured in
-//! `impl/wire/tests/wire/hostile.rs`; see `docs/internals/decisions/request-memory-budget.md`.
+//! `impl/wire/tests/wire/hostile.rs`; see `docs/internals/decisions/storage.md`.
 
 use ringleader_api::native::{self, NativeRequest};
 use ringleader_item::{

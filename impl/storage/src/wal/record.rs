@@ -189,7 +189,7 @@ mod tests {
         bytes
     }
 
-    /// The bytes of `docs/format.md`: a change here needs a new format version.
+    /// The bytes of `docs/reference/storage-format.md`: a change here needs a new format version.
     #[test]
     fn golden_bytes() {
         let mut bytes = encoded(b"abc");

@@ -1,4 +1,4 @@
-//! The format versions of the tree and of snapshot parts (`docs/format.md`), and the upgrade between them.
+//! The format versions of the tree and of snapshot parts (`docs/reference/storage-format.md`), and the upgrade between them.
 
 use std::collections::BTreeMap;
 use std::io::Read;

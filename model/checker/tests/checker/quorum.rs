@@ -45,17 +45,19 @@ fn the_textbook_claim_is_refuted() {
     assert!(!write_back.holds(Guarantee::Regular));
 }
 
-/// The rows of `docs/internals/quorums.md` for a single copy are those that the search finds now.
 #[test]
-fn the_documented_table_is_generated() {
+fn the_table_for_a_single_copy_has_the_known_rows() {
     let explored: Vec<Explored> = cells(1).into_iter().map(Cell::explore).collect();
     let table = markdown(&explored);
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/quorums.md");
-    let documented = std::fs::read_to_string(path).unwrap();
-    let mut rest = documented.as_str();
-    for line in table.lines().filter(|line| !line.is_empty()) {
-        let position = rest.find(line);
-        let position = position.unwrap_or_else(|| panic!("quorums.md lacks {line:?}"));
-        rest = &rest[position + line.len()..];
-    }
+    let rows: Vec<_> = table.lines().filter(|line| line.starts_with("| 1 1 1 |")).collect();
+    let row = |cells: [String; 4]| format!("| 1 1 1 | {} |", cells.join(" | "));
+    let strong = || "linearizable".to_owned();
+    let weak = |guarantee, steps| format!("eventual; {guarantee} violated in {steps}");
+    let stale = || weak("read-your-writes", 9);
+    let expected = [
+        row([strong(), strong(), strong(), strong()]),
+        row([stale(), stale(), stale(), strong()]),
+        row([9, 9, 9, 10].map(|steps| weak("monotonic", steps))),
+    ];
+    assert_eq!(rows, expected);
 }

@@ -1,5 +1,5 @@
-//! Checks the Markdown: links and their anchors resolve, named paths exist, the status page names
-//! its evidence, and the changelog keeps its format.
+//! Checks the Markdown: links and their anchors resolve, named paths exist, the manual works as a site, the
+//! status page names its evidence, and the changelog keeps its format.
 
 use crate::checkout::{File, files, root};
 use crate::{assert_none, assert_one};
@@ -103,6 +103,25 @@ fn complaints_about_links(file: &File, read: &dyn Fn(&Path) -> Option<String>) -
     found
 }
 
+/// Checks a page of the manual. The site has only the pages that `summary` lists, and nothing from outside `docs`.
+fn complaints_about_site(file: &File, summary: &str) -> Vec<String> {
+    let Some(page) = file.path.strip_prefix("docs/").filter(|it| *it != "SUMMARY.md") else {
+        return Vec::new();
+    };
+    let mut found = Vec::new();
+    if !summary.contains(&format!("]({page})")) {
+        found.push(format!("{} is not in docs/SUMMARY.md", file.path));
+    }
+    for (number, target) in links(&file.text).into_iter().filter(|it| !it.1.contains("://")) {
+        // mdBook renames `README.md`, but not the links to it.
+        if target.matches("../").count() > page.matches('/').count() || target.contains("README.md")
+        {
+            found.push(format!("{}:{number}: the site cannot link to {target}", file.path));
+        }
+    }
+    found
+}
+
 /// A path within backquotes that starts with one of these is a path in this checkout.
 const FOLDERS: [&str; 8] = [
     "tooling/",
@@ -170,6 +189,22 @@ fn links_lead_somewhere() {
     };
     let documents = files().into_iter().filter(|file| file.is("md"));
     assert_none(&documents.flat_map(|it| complaints_about_links(&it, &read)).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_manual_works_as_a_site() {
+    let (summary, pages) = (read("docs/SUMMARY.md"), files().into_iter().filter(|it| it.is("md")));
+    assert_none(&pages.flat_map(|it| complaints_about_site(&it, &summary)).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_page_that_the_site_cannot_show_is_noticed() {
+    let check = |path, text| complaints_about_site(&File::new(path, text), "- [A](guide/a.md)");
+    assert_none(&check("docs/guide/a.md", "[b](../status.md) [c](https://x.org/README.md)"));
+    assert_none(&check("impl/README.md", "[b](../README.md)"));
+    assert_one(&check("docs/guide/b.md", ""), "not in docs/SUMMARY.md");
+    assert_one(&check("docs/guide/a.md", "[b](../../LICENSE)"), "cannot link to ../../LICENSE");
+    assert_one(&check("docs/guide/a.md", "[b](../README.md)"), "cannot link to ../README.md");
 }
 
 #[test]

@@ -20,8 +20,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
   model quorum --markdown
 
 Each line gives the strongest guarantee that holds within the bounds, and the length of the shortest
-counterexample to the next stronger one. docs/internals/quorums.md in the repository defines the
-bounds and the guarantees.")]
+counterexample to the next stronger one.
+
+Guarantees:
+  linearizable      one order of all operations respects real time and explains every result
+  regular           each read returns the last acknowledged write or a concurrent one
+  read-your-writes  no client reads a value older than its own last acknowledged write
+  monotonic         no client reads a value older than one that it has read before
+  eventual          once all messages are delivered, all owners hold the latest version
+
+Bounds: messages are delayed, lost, duplicated and reordered, and no node crashes.
+  one writer        one client writes and reads, or writes twice, while another reads twice
+  two writers       each writes and then reads, so monotonic reads are not tested
+  sloppy            one write and up to two reads, with two fallback nodes and one retry each")]
 pub(crate) struct QuorumTable {
     /// The largest replication factor N.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=3))]
