@@ -20,11 +20,15 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tooling" / "python"))
+
+import launch
 
 HERE = Path(__file__).resolve().parent
 PROBE = {"k": {"S": "probe"}}
@@ -62,40 +66,29 @@ class Node:
         return bool(json.load(self.connection.getresponse())["role"] == "leader")
 
 
-def wait_for(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 20
-    while not holds():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting for {what}")
-        time.sleep(0.1)
-
-
 @contextmanager
 def regions(arguments: argparse.Namespace, delay: int) -> Iterator[tuple[Node, Node]]:
     """The leaders of two new regions that share an empty table."""
-    command = [arguments.server, "dev", "--regions=east,west", "--no-encryption", f"--port={arguments.port}"]
+    flags = ["--regions=east,west", "--no-encryption", f"--replication-delay-ms={delay}"]
     with (
         tempfile.TemporaryDirectory(dir=arguments.directory) as data,
-        subprocess.Popen([*command, f"--data={data}", f"--replication-delay-ms={delay}"], stdout=subprocess.PIPE) as dev,
+        launch.dev(Path(arguments.server), Path(data), *flags, port=arguments.port) as started,
     ):
-        try:
-            if not any(line.startswith(b"ready") for line in dev.stdout or []):
-                sys.exit("the regions did not start")
-            nodes = [Node(arguments.port + it) for it in range(6)]
-            call = nodes[0].call
-            call(
-                "CreateTable",
-                AttributeDefinitions=[{"AttributeName": "k", "AttributeType": "S"}],
-                KeySchema=[{"AttributeName": "k", "KeyType": "HASH"}],
-                BillingMode="PAY_PER_REQUEST",
-            )
-            call("PutItem", Item={**PROBE, "count": {"N": "0"}})
-            call("UpdateTable", ReplicaUpdates=[{"Create": {"RegionName": "west"}}])
-            wait_for("the replica", lambda: call("DescribeTable")["Table"]["Replicas"][0]["ReplicaStatus"] == "ACTIVE")
-            east, west = filter(Node.leads, nodes)
-            yield east, west
-        finally:
-            dev.terminate()
+        nodes = [Node(it.port) for it in started]
+        call = nodes[0].call
+        call(
+            "CreateTable",
+            AttributeDefinitions=[{"AttributeName": "k", "AttributeType": "S"}],
+            KeySchema=[{"AttributeName": "k", "KeyType": "HASH"}],
+            BillingMode="PAY_PER_REQUEST",
+        )
+        call("PutItem", Item={**PROBE, "count": {"N": "0"}})
+        call("UpdateTable", ReplicaUpdates=[{"Create": {"RegionName": "west"}}])
+        launch.wait_for(
+            "the replica is active", lambda: call("DescribeTable")["Table"]["Replicas"][0]["ReplicaStatus"] == "ACTIVE"
+        )
+        east, west = filter(Node.leads, nodes)
+        yield east, west
 
 
 def load(node: Node, seconds: int, rate: float | None = None) -> float:

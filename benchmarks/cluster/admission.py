@@ -17,16 +17,22 @@ import contextlib
 import hashlib
 import itertools
 import json
+import os
 import random
 import re
-import socket
+import signal
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tooling" / "python"))
+
+import launch
 
 NODES = 3
 CONNECTIONS_MAX = 200
@@ -41,11 +47,9 @@ class Write:
 
 @dataclass
 class Cluster:
-    server: str
-    directory: str
-    port: int
-    processes: dict[int, int] = field(default_factory=dict)
-    restarted: dict[int, asyncio.subprocess.Process] = field(default_factory=dict)
+    server: Path
+    nodes: list[launch.DevNode]
+    restarted: list[subprocess.Popen[bytes]] = field(default_factory=list)
     idle: dict[int, list[tuple[asyncio.StreamReader, asyncio.StreamWriter]]] = field(default_factory=dict)
     slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(CONNECTIONS_MAX))
 
@@ -55,7 +59,7 @@ class Cluster:
         async with self.slots:
             try:
                 reader, writer = (
-                    idle.pop() if idle else await asyncio.open_connection("127.0.0.1", self.port + node)
+                    idle.pop() if idle else await asyncio.open_connection("127.0.0.1", self.nodes[node].port)
                 )
                 writer.write(f"{head}content-length: {len(body)}\r\n\r\n{body}".encode())
                 headers = await reader.readuntil(b"\r\n\r\n")
@@ -99,46 +103,24 @@ class Cluster:
             writes.append(asyncio.create_task(self.put(table, key())))
         return list(await asyncio.gather(*writes))
 
-    async def crash(self, node: int, seconds: float) -> None:
-        subprocess.run(["kill", "-9", str(self.processes[node])], check=True)  # noqa: ASYNC221
+    async def crash(self, number: int, seconds: float) -> None:
+        node = self.nodes[number]
+        os.kill(node.process, signal.SIGKILL)
         await asyncio.sleep(seconds)
-        config = f"{self.directory}/node-{node}.toml"
-        process = await asyncio.create_subprocess_exec(
-            self.server, "serve", "--config", config, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
-        )
-        self.restarted[node], self.processes[node] = process, process.pid
-        assert process.stdout and b"ready" in await process.stdout.readline()
-
-
-def free_ports() -> int:
-    for port in range(19100, 30000, 10):
-        with contextlib.suppress(OSError), contextlib.ExitStack() as held:
-            for node in range(NODES):
-                held.enter_context(socket.create_server(("127.0.0.1", port + node)))
-            return port
-    raise RuntimeError("no free ports")
+        self.restarted.append(await asyncio.to_thread(launch.serve_until_ready, self.server, node.config, node.log))
+        node.process = self.restarted[-1].pid
 
 
 @contextlib.asynccontextmanager
 async def started(server: str, mode: str, *settings: str) -> AsyncIterator[Cluster]:
-    with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster(server, directory, free_ports())
-        flags = ["--port", str(cluster.port), "--data", directory, "--admission", mode, "--no-encryption"]
-        flags += [f"--admission-setting={it}" for it in settings]
-        dev = await asyncio.create_subprocess_exec(server, "dev", *flags, stdout=subprocess.PIPE)
+    flags = [f"--admission={mode}", "--no-encryption", *(f"--admission-setting={it}" for it in settings)]
+    with tempfile.TemporaryDirectory() as data, launch.dev(Path(server), Path(data), *flags) as nodes:
+        cluster = Cluster(Path(server), nodes)
         try:
-            assert dev.stdout
-            async for line in dev.stdout:
-                if node := re.match(rb"node (\d+) .*\(process (\d+)\)", line):
-                    cluster.processes[int(node[1])] = int(node[2])
-                if line.startswith(b"ready"):
-                    break
             yield cluster
         finally:
-            for process in [dev, *cluster.restarted.values()]:
-                with contextlib.suppress(ProcessLookupError):
-                    process.terminate()
-                await process.wait()
+            for process in cluster.restarted:
+                process.communicate()
 
 
 def keys_of(partition: int) -> Iterator[str]:
@@ -281,8 +263,8 @@ async def overhead(arguments: argparse.Namespace) -> bool:
 
     def seconds_used(cluster: Cluster) -> float:
         total = 0
-        for process in cluster.processes.values():
-            with open(f"/proc/{process}/stat") as file:
+        for node in cluster.nodes:
+            with open(f"/proc/{node.process}/stat") as file:
                 total += sum(map(int, file.read().split()[13:15]))
         return total / 100
 

@@ -6,26 +6,27 @@ import json
 import os
 import re
 import shutil
-import socket
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.request
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
 from signing import CREDENTIALS
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tooling" / "python"))
+
+import launch
+
 Json = dict[str, Any]
 T = TypeVar("T")
 
 FOUNDERS = 3
-# These are below the ports of outgoing connections, which could take one before its node listens.
-PORTS = iter(range(10_000 + os.getpid() % 200 * 100, 32_768))
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -34,11 +35,7 @@ class BenchmarkError(Exception):
 
 
 def free_addresses(count: int) -> list[str]:
-    addresses: list[str] = []
-    while len(addresses) < count:
-        with suppress(OSError), socket.create_server(("127.0.0.1", port := next(PORTS))):
-            addresses.append(f"127.0.0.1:{port}")
-    return addresses
+    return [launch.new_address() for _ in range(count)]
 
 
 def fetch(address: str, path: str, body: Json | None = None) -> str:
@@ -68,7 +65,7 @@ class Cluster(ABC):
 
     def __init__(self, name: str, tools: Tools) -> None:
         self.name, self.tools = name, tools
-        self.directory = Path(tempfile.mkdtemp(prefix="bench-", dir=tools.directory))
+        self.directory = Path(tempfile.mkdtemp(prefix="bench-", dir=tools.directory)).resolve()
         addresses = free_addresses(2 * (self.size + 1))
         self.clients, self.peers = addresses[::2], addresses[1::2]
         self.processes: list[subprocess.Popen[bytes]] = []
@@ -115,13 +112,9 @@ class Cluster(ABC):
             self.start_node(node)
         self.leader()
 
-    def spawn(self, command: Sequence[str | Path], **variables: str) -> None:
+    def spawn(self, command: Sequence[str | Path]) -> None:
         with self.log_of(len(self.processes)).open("w") as log:
-            self.processes.append(
-                subprocess.Popen(
-                    command, stdout=log, stderr=log, env=os.environ | variables
-                )
-            )
+            self.processes.append(subprocess.Popen(command, stdout=log, stderr=log))
 
     def log_of(self, node: int) -> Path:
         return self.directory / f"{node}.log"
@@ -210,24 +203,18 @@ class Ringleader(Cluster):
         self.listed = FOUNDERS + has_spare
 
     def start_node(self, node: int) -> None:
-        lines = [
-            f"data_dir = {json.dumps(str(self.directory / f'data-{node}'))}",
-            f'api_address = "{self.clients[node]}"',
-            f'peer_address = "{self.peers[node]}"',
-        ]
-        if node < self.listed:
-            lines += [f"id = {node}", f"members = {list(range(FOUNDERS))}", *self.settings]
-            for replica, address in enumerate(self.peers[: self.listed]):
-                lines += ["[[replicas]]", f"id = {replica}", f'address = "{address}"']
+        is_listed = node < self.listed
+        if is_listed:
+            lines = [f"id = {node}", f"members = {list(range(FOUNDERS))}", *self.settings]
+            lines.append(launch.replicas(self.peers[: self.listed]))
         else:
-            lines += [f"join = {json.dumps(self.peers[:FOUNDERS])}", *self.settings]
-        config = self.directory / f"{node}.toml"
-        config.write_text("\n".join(lines))
-        founds = node < self.listed and not (self.directory / f"data-{node}").exists()
-        self.spawn(
-            [self.server, "serve", "--config", config, *["--bootstrap"] * founds],
-            RINGLEADER_LOG="info,lsm_tree=warn,ringleader_node::driver::membership=debug",
-        )
+            lines = [f"join = {json.dumps(self.peers[:FOUNDERS])}", *self.settings]
+        config, log = self.directory / f"{node}.toml", self.log_of(len(self.processes))
+        launch.configure(config, f"data-{node}", self.clients[node], self.peers[node], "\n".join(lines))
+        flags = ["--bootstrap"] if is_listed and not (self.directory / f"data-{node}").exists() else []
+        environment = os.environ | {"RINGLEADER_LOG": "info,lsm_tree=warn,ringleader_node::driver::membership=debug"}
+        log.unlink(missing_ok=True)
+        self.processes.append(launch.serve(self.server, config, log, *flags, environment=environment))
 
     def leads(self, address: str) -> bool:
         return bool(

@@ -14,7 +14,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 
-from local_nodes import Answer, Node, wait_for
+from launch import wait_for
+from local_nodes import Answer, Node
 
 # With this setting, the table "split" splits and the others do not.
 SPLIT_SETTING = "split_bytes = 65536"

@@ -1,19 +1,16 @@
 """Ringleader processes on loopback, controlled as an operator would control them."""
 
 import http.client
-import itertools
 import json
 import os
 import signal
-import socket
 import ssl
 import subprocess
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-PORTS = itertools.count(int(os.environ.get("RINGLEADER_FIRST_PORT", "26000")))
+from launch import configure, new_address, replicas, serve, wait_for
 
 # The HTTP status and the body, parsed if it is JSON. The status is 0 if there was no answer.
 Answer = tuple[int, Any]
@@ -23,25 +20,6 @@ def program(variable: str = "RINGLEADER") -> Path:
     if variable not in os.environ:
         raise RuntimeError(f"set {variable} to the path of a ringleader binary")
     return Path(os.environ[variable]).resolve(strict=True)
-
-
-def new_address() -> str:
-    """A free address that this process has never used."""
-    while True:
-        port = next(PORTS)
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-        return f"127.0.0.1:{port}"
-
-
-def wait_for(what: str, observe: Callable[[], Any], accept: Callable[[Any], object] = bool) -> None:
-    deadline = time.monotonic() + 180
-    while not accept(seen := observe()):
-        assert time.monotonic() < deadline, f"timed out waiting until {what}; last seen: {seen}"
-        time.sleep(0.2)
 
 
 class Endpoint:
@@ -79,8 +57,7 @@ class Node(Endpoint):
         self.inject("")
 
     def configure(self, settings: str) -> None:
-        own = f'data_dir = "data"\napi_address = "{self.address}"\npeer_address = "{self.peer}"\n'
-        (self.directory / "node.toml").write_text(own + settings)
+        configure(self.directory / "node.toml", "data", self.address, self.peer, settings)
 
     def inject(self, faults: str) -> None:
         """Replaces the faults of a node that has the flag `--inject-faults=faults.toml`."""
@@ -88,9 +65,7 @@ class Node(Endpoint):
         (self.directory / "faults.new").rename(self.directory / "faults.toml")
 
     def start(self, *flags: str) -> None:
-        command = [str(self.binary), "serve", "--config=node.toml", "--stop-with-stdin", *self.flags, *flags]
-        with (self.directory / "node.log").open("a") as log:
-            self.process = subprocess.Popen(command, cwd=self.directory, stdin=subprocess.PIPE, stdout=log, stderr=log)
+        self.process = serve(self.binary, self.directory / "node.toml", self.directory / "node.log", *self.flags, *flags)
 
     def stop(self, how: signal.Signals = signal.SIGKILL) -> int:
         """Returns the exit code, or the negated signal."""
@@ -141,10 +116,10 @@ class Cluster:
 
     def bootstrap(self, count: int, tls: ssl.SSLContext | None = None) -> None:
         founders = self.nodes or [self.add() for _ in range(count)]
-        replicas = "".join(f'[[replicas]]\nid = {n}\naddress = "{it.peer}"\n' for n, it in enumerate(founders))
+        listed = replicas([it.peer for it in founders])
         for number, node in enumerate(founders):
             node.tls = tls
-            node.configure(f"id = {number}\n{self.settings}\n{replicas}")
+            node.configure(f"id = {number}\n{self.settings}\n{listed}")
             node.start("--bootstrap")
         for node in founders:
             node.wait_for_200("/readyz")

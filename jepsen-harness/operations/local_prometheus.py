@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from local_nodes import Endpoint, Node, wait_for
+from launch import wait_for
+from local_nodes import Endpoint, Node
 
 MONITORING = Path(__file__).resolve().parents[2] / "deploy" / "monitoring"
 RULE_FILES = ["recording-rules.yml", "alert-rules.yml"]

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-from local_nodes import Cluster, Node, program, wait_for
+from launch import wait_for
+from local_nodes import Cluster, Node, program
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from pathlib import Path
 import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
-from local_nodes import new_address, wait_for
+from launch import new_address, wait_for
 
 KEY, SECRET, REGION = "test", "test-secret", "us-east-1"
 ENVIRONMENT = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_EC2_METADATA_DISABLED": "true"}

@@ -14,7 +14,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from local_nodes import Cluster, wait_for
+from launch import wait_for
+from local_nodes import Cluster
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "linearizability" / "python"))
 

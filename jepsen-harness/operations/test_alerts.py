@@ -9,7 +9,8 @@ from contextlib import closing, contextmanager
 
 import pytest
 from checked_load import SPLIT_SETTING, Load
-from local_nodes import Cluster, program, wait_for
+from launch import wait_for
+from local_nodes import Cluster, program
 from local_prometheus import MONITORING, Prometheus
 from local_regions import add_replica, regions, switch
 

@@ -13,7 +13,8 @@ from datetime import datetime
 
 import bank
 import pytest
-from local_nodes import Cluster, program, wait_for
+from launch import wait_for
+from local_nodes import Cluster, program
 from local_s3 import ENVIRONMENT, REGION, S3
 
 KEY, NUMBER = {"AttributeName": "id", "KeyType": "HASH"}, {"AttributeName": "n", "KeyType": "RANGE"}

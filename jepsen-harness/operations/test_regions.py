@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from local_nodes import program, wait_for
+from launch import wait_for
+from local_nodes import program
 from local_regions import add_replica, check, regions, switch
 from regional_load import TABLE, RegionalLoad
 

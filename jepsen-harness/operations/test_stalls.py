@@ -8,7 +8,8 @@ from contextlib import closing, contextmanager, nullcontext
 
 import pytest
 from checked_load import SPLIT_SETTING, Load
-from local_nodes import Cluster, program, wait_for
+from launch import wait_for
+from local_nodes import Cluster, program
 
 RESUME_SECONDS = 5
 

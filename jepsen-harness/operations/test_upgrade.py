@@ -13,7 +13,8 @@ from functools import partial
 
 import pytest
 from checked_load import SPLIT_SETTING, Client, Load, Rotation
-from local_nodes import Cluster, Node, program, wait_for
+from launch import wait_for
+from local_nodes import Cluster, Node, program
 from local_regions import add_replica, check, regions
 
 

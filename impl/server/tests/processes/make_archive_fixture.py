@@ -22,6 +22,10 @@ import time
 import urllib.request
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tooling" / "python"))
+
+import launch
+
 
 def fill(program: str, endpoint: str) -> str:
     """Returns the time at which `orders` had a, b and c."""
@@ -77,13 +81,8 @@ def fill(program: str, endpoint: str) -> str:
 
 def main(program: str, name: str, port: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
-        command = [program, "dev", "--data", folder, "--port", port]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as cluster:
-            try:
-                next(line for line in cluster.stdout or [] if "ready" in line)
-                Path(folder, "time").write_text(fill(program, f"http://127.0.0.1:{port}"))
-            finally:
-                cluster.terminate()
+        with launch.dev(Path(program), Path(folder), port=int(port)):
+            Path(folder, "time").write_text(fill(program, f"http://127.0.0.1:{port}"))
         with tarfile.open(Path(__file__).parent / "fixtures" / f"{name}.tar.gz", "w:gz") as tar:
             for part in ["archive", "time"]:
                 tar.add(Path(folder, part), part)

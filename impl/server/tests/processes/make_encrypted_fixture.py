@@ -10,7 +10,6 @@ have the key planted-0 in the store and in a backup, and planted-1 only in the l
 from __future__ import annotations
 
 import json
-import socket
 import subprocess
 import sys
 import tempfile
@@ -20,21 +19,22 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tooling" / "python"))
+
+import launch
+
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def fill(program: Path, folder: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
-        api, peer = (f"127.0.0.1:{it.getsockname()[1]}" for it in (one, other))
+    api, peer = launch.new_address(), launch.new_address()
     (folder / "key").write_text("1" * 64)
-    (folder / "0.toml").write_text(
-        f'id = 0\ndata_dir = "data-0"\napi_address = "{api}"\npeer_address = "{peer}"\narchive = "archive"\n'
-        f'encryption_key_file = "key"\nreplicas = [{{ id = 0, address = "{peer}" }}]\n'
-    )
+    settings = f'id = 0\narchive = "archive"\nencryption_key_file = "key"\n{launch.replicas([peer])}'
+    launch.configure(folder / "0.toml", "data-0", api, peer, settings)
 
     @contextmanager
     def running(*flags: str) -> Iterator[subprocess.Popen[bytes]]:
-        with subprocess.Popen([program, "serve", "--config", "0.toml", *flags], cwd=folder) as node:
+        with launch.serve(program, folder / "0.toml", folder / "0.log", *flags) as node:
             try:
                 time.sleep(5)
                 yield node

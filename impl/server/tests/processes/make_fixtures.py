@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import socket
 import subprocess
 import sys
 import tempfile
@@ -27,9 +26,12 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tooling" / "python"))
+
+import launch
 
 Json = dict[str, Any]
 
@@ -40,21 +42,8 @@ STREAM_OPERATIONS = {"DescribeStream", "GetShardIterator", "GetRecords"}
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        held = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-            for _ in range(count)
-        ]
-        return [one.getsockname()[1] for one in held]
-
-
 def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 120
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting until {what}")
-        time.sleep(0.1)
+    launch.wait_for(what, condition)
 
 
 class Cluster:
@@ -63,36 +52,23 @@ class Cluster:
     ) -> None:
         self.binary, self.directory = binary, directory
         self.settings = f"groups = {groups}\nmembers = {members}\n"
-        self.ports, peers = free_ports(4), free_ports(4)
-        self.peer_ports = peers
+        apis, peers = ([launch.new_address() for _ in range(4)] for _ in range(2))
+        self.ports, self.peer_ports = ([int(it.rpartition(":")[2]) for it in each] for each in (apis, peers))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        replicas = "".join(
-            f'[[replicas]]\nid = {node}\naddress = "127.0.0.1:{port}"\n'
-            for node, port in enumerate(peers)
-        )
-        for node, (port, peer) in enumerate(zip(self.ports, peers)):
-            (directory / f"{node}.toml").write_text(
-                f'id = {node}\ndata_dir = "data-{node}"\napi_address = "127.0.0.1:{port}"\n'
-                f'peer_address = "127.0.0.1:{peer}"\nelection_timeout_ms = 1500\n'
-                f"{self.settings}{replicas}"
-            )
+        for node, (api, peer) in enumerate(zip(apis, peers)):
+            settings = f"id = {node}\nelection_timeout_ms = 1500\n{self.settings}{launch.replicas(peers)}"
+            launch.configure(directory / f"{node}.toml", f"data-{node}", api, peer, settings)
         offset_ms = int((EPOCH_S - time.time()) * 1000)
         (directory / "clock.toml").write_text(
             f"number = 1\nclock.wall_offset_ms = {offset_ms}\n"
         )
 
     def start(self, node: int, *arguments: str) -> None:
-        serve = ["serve", "--stop-with-stdin", "--config", f"{node}.toml"]
-        process = subprocess.Popen(
-            [self.binary, *serve, "--inject-faults", "clock.toml", *arguments],
-            cwd=self.directory,
-            env={"RINGLEADER_LOG": "info"},
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=(self.directory / f"{node}.log").open("w"),
+        config, log = self.directory / f"{node}.toml", self.directory / f"{node}.log"
+        log.unlink(missing_ok=True)
+        self.processes[node] = launch.serve_until_ready(
+            self.binary, config, log, "--inject-faults=clock.toml", *arguments, environment={"RINGLEADER_LOG": "info"}
         )
-        self.processes[node] = process
-        assert process.stdout and b"ready" in process.stdout.readline()
 
     def kill(self) -> None:
         for process in self.processes.values():
