@@ -1,5 +1,6 @@
 //! Verdicts, the table that shows them, and the exit codes they become.
 
+use lincheck::page::escape_xml;
 use std::fmt::{self, Write as _};
 
 use serde::Serialize;
@@ -99,7 +100,7 @@ pub fn junit(suite: &str, rows: &[Row]) -> String {
     let mut text = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
          <testsuite name=\"{}\" tests=\"{}\" failures=\"{}\" skipped=\"0\" errors=\"{}\">\n",
-        escape(suite),
+        escape_xml(suite),
         rows.len(),
         count(Verdict::Violated),
         count(Verdict::Void),
@@ -113,29 +114,13 @@ pub fn junit(suite: &str, rows: &[Row]) -> String {
         writeln!(
             text,
             "  <testcase name=\"{}\">{open}{}{close}</testcase>",
-            escape(&row.part),
-            escape(&row.detail)
+            escape_xml(&row.part),
+            escape_xml(&row.detail)
         )
         .expect("a string takes everything");
     }
     text.push_str("</testsuite>\n");
     text
-}
-
-fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            // Not allowed in XML 1.0 at all, not even escaped.
-            control if control.is_control() && !matches!(control, '\n' | '\t') => {}
-            other => escaped.push(other),
-        }
-    }
-    escaped
 }
 
 /// A number with a comma between thousands.

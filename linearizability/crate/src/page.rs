@@ -265,6 +265,16 @@ impl Page {
     }
 }
 
+/// Escapes text for XML, such as a JUnit report, and drops the characters that XML cannot hold.
+#[doc(hidden)]
+#[must_use]
+pub fn escape_xml(text: &str) -> String {
+    let is_allowed = |it: &char| {
+        !matches!(it, '\u{fffe}' | '\u{ffff}') && (!it.is_control() || "\n\t".contains(*it))
+    };
+    escape(&text.chars().filter(is_allowed).collect::<String>())
+}
+
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

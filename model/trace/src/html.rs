@@ -248,6 +248,16 @@ fn sends(note: &str) -> Option<(Vec<u8>, &str)> {
     Some((receivers.ok()?, what))
 }
 
+/// Escapes text for XML, such as a JUnit report, and drops the characters that XML cannot hold.
+#[doc(hidden)]
+#[must_use]
+pub fn escape_xml(text: &str) -> String {
+    let is_allowed = |it: &char| {
+        !matches!(it, '\u{fffe}' | '\u{ffff}') && (!it.is_control() || "\n\t".contains(*it))
+    };
+    escape(&text.chars().filter(is_allowed).collect::<String>())
+}
+
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
@@ -291,6 +301,7 @@ mod tests {
         assert_eq!(page.matches("<line class=\"lost\"").count(), 1);
         assert!(page.contains("commit 2</text>"), "a long label is wrapped, not cut");
         assert!(page.contains("&lt;&amp;&gt;") && !page.contains("<&>"));
+        assert_eq!(escape_xml("a\u{1b}<\u{ffff}\n"), "a&lt;\n");
         assert!(!page.contains("src=") && !page.contains("href="), "it needs nothing else");
     }
 }

@@ -3,6 +3,7 @@
 use super::list::Tier;
 use super::output::{BROKEN, UNDECIDED, VIOLATED, grouped};
 use crate::check::{Listed, Report, Verdict};
+use ringleader_trace::html::escape_xml;
 use ringleader_trace::{Trace, diagram};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -190,7 +191,7 @@ pub(super) fn junit(checked: &[Checked]) -> String {
         "<testsuite name=\"model\" tests=\"{count}\" failures=\"{failures}\"{errors}>"
     );
     for it in checked {
-        let (name, seconds) = (escape(it.entry.name()), it.report.elapsed.as_secs_f64());
+        let (name, seconds) = (escape_xml(it.entry.name()), it.report.elapsed.as_secs_f64());
         let _ =
             write!(text, "  <testcase classname=\"model\" name=\"{name}\" time=\"{seconds:.3}\">");
         if !is_as_expected(it) {
@@ -204,15 +205,12 @@ pub(super) fn junit(checked: &[Checked]) -> String {
                 Verdict::Holds => String::new(),
             };
             let tag = if it.has_panicked { "error" } else { "failure" };
-            let _ = write!(text, "<{tag} message=\"{}: {}\"/>", verdict_name(it), escape(&detail));
+            let _ =
+                write!(text, "<{tag} message=\"{}: {}\"/>", verdict_name(it), escape_xml(&detail));
         }
         text.push_str("</testcase>\n");
     }
     text + "</testsuite>\n"
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;")
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The verdicts as JSON and as `JUnit` XML.
 
+use lincheck::page::escape_xml;
 use std::fmt::Write as _;
 
 use lincheck::judge::Finding;
@@ -107,7 +108,7 @@ pub(crate) fn as_junit(checked: &[Checked], inputs: &Inputs) -> String {
         checked.len()
     );
     for one in checked {
-        let file = escape(&one.file);
+        let file = escape_xml(&one.file);
         let (level, time) = one.result.as_ref().map_or((String::new(), 0.0), |decided| {
             let seconds = decided.answer.judgement.elapsed.as_secs_f64();
             (decided.answer.asked.map(|(_, level)| name(level)).unwrap_or_default(), seconds)
@@ -139,20 +140,11 @@ fn output(text: &str) -> String {
     if text.is_empty() {
         String::new()
     } else {
-        format!("<system-out>{}</system-out>", escape(text))
+        format!("<system-out>{}</system-out>", escape_xml(text))
     }
 }
 
 fn element(element: &str, kind: &str, message: &str, text: &str) -> String {
-    let (message, text) = (escape(message), escape(text));
+    let (message, text) = (escape_xml(message), escape_xml(text));
     format!("<{element} type=\"{kind}\" message=\"{message}\">{text}</{element}>")
-}
-
-/// Without what XML reserves, and without the characters that it cannot hold.
-fn escape(text: &str) -> String {
-    let printable = |c: &char| {
-        !matches!(c, '\u{fffe}' | '\u{ffff}') && (!c.is_control() || "\n\t".contains(*c))
-    };
-    let text: String = text.chars().filter(printable).collect();
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
