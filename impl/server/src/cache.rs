@@ -205,7 +205,7 @@ impl Cache {
             "Entries, including those that are no longer valid.",
             &[("", entries)],
         );
-        add("bytes", "gauge", "The memory that they take.", &[("", bytes)]);
+        add("bytes", "gauge", "The memory that the router's cache takes.", &[("", bytes)]);
         add("limit_bytes", "gauge", "The setting cache_bytes.", &[("", self.settings.bytes)]);
         text
     }

@@ -41,7 +41,7 @@ const READINGS: [(&str, &str, Read); 7] = [
     ("ringleader_commit_index", "The last entry known to be committed.", |it| it.commit.0),
     ("ringleader_applied_index", "The last entry that is applied.", |it| it.applied.0),
     ("ringleader_last_index", "The last entry of the log.", |it| it.last.0),
-    ("ringleader_members", "Who takes part in the group.", |it| u64::from(it.voters.size())),
+    ("ringleader_members", "The number of voters in the group.", |it| u64::from(it.voters.size())),
 ];
 
 /// Everything that a node counts.

@@ -67,7 +67,7 @@ impl ByTable {
             "# HELP {REQUESTS} Requests on the items of a table that ended.\n# TYPE {REQUESTS} counter\n"
         );
         let mut seconds = format!(
-            "# HELP {SECONDS} The latency of those requests.\n# TYPE {SECONDS} histogram\n"
+            "# HELP {SECONDS} The latency of requests on items, by table.\n# TYPE {SECONDS} histogram\n"
         );
         // Writing to a string cannot fail.
         for (table, counts) in tables {

@@ -227,7 +227,8 @@ pub(super) fn receive(node: &mut Node<GroupProtocol>, ask: Ask<Value>) {
     }
 }
 
-/// What must hold where disks may be lost, instead of what counts every copy.
+/// `DISK-2`: after a disk is lost, the rest of every majority still holds each committed entry. It replaces
+/// `COMMIT-1`, which counts every copy.
 pub(super) fn survival() -> Vec<Property<GroupProtocol>> {
     vec![always("DISK-2", |_, it| {
         // Of a majority that held it, those who are left.

@@ -2,6 +2,13 @@
 //!
 //! A pinned count detects an accidental change of the protocol or the world. A deliberate change updates
 //! the number in the same commit.
+//!
+//! A check for traps demands that one of these goals stays reachable:
+//!
+//! * `PROGRESS-1`: a leader has committed in its own term, and every replica has applied its log;
+//! * `PROGRESS-2`: a connected majority has a leader, or in the other protocols, a request gets a response;
+//! * `PROGRESS-4`: a read is answered;
+//! * `PROGRESS-5`: a learner receives the state and becomes a voter.
 
 mod changes;
 pub mod ladder;
