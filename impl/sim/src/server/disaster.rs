@@ -8,7 +8,7 @@ use super::files::{DATA, FileSystem};
 use super::machine::{Ending, Machine, Role, Sequel};
 use super::plan::{DISASTER_TAIL_MS, FOUNDERS, Fault, PlannedFault};
 use super::raft::Raft;
-use super::settle::{self, Pending};
+use super::settle::{self, Pending, each_replica};
 use super::workload::{Remains, Workload};
 use super::world::{World, sleep_ms};
 use super::{Phase, operator, supervisor};
@@ -131,10 +131,28 @@ impl Disaster<'_> {
             it.node().is_none() && files.exists(&Path::new(DATA).join("forgotten.toml"))
         });
         if self.struck.is_empty() {
+            self.add_spare_for_halted_home();
             return Remains { held };
         }
         self.struck.iter().for_each(|it| it.retire());
         self.recover().await
+    }
+
+    /// Adds an empty node if a replica of a home group has halted and every node is a member. The operators' guide
+    /// asks for that, because the control plane can replace such a replica only on another node.
+    fn add_spare_for_halted_home(&self) {
+        let (world, nodes) = (self.world, self.world.nodes());
+        let has_halted_home = |machine: &Rc<Machine>| {
+            each_replica(machine, |group, replica| group.is_home() && replica.is_halted())
+                .contains(&true)
+        };
+        let staying = nodes.iter().filter(|it| !it.is_draining.get()).count();
+        if staying <= FOUNDERS + usize::from(world.setup.has_log_replica)
+            && nodes.iter().any(has_halted_home)
+        {
+            world.record.count("operator: a spare node for a halted home group");
+            supervisor::start(world, Role::Joiner);
+        }
     }
 
     async fn await_running(&self) {
