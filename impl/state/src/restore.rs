@@ -1,4 +1,4 @@
-//! The log entry of a [`Restore`]. Only a recovery writes it. This module is no part of the stable interface.
+//! The log entry of a [`Restore`]. A recovery writes it, and so does a new era. This module is no part of the stable interface.
 
 use crate::entry::{decoded, state_error};
 use ringleader_core::ids::LogIndex;

@@ -244,10 +244,15 @@ impl Checker {
             table => table?,
         };
         let (description, era) = (table.description(), registry.era());
+        if registry.is_rebuilding() {
+            // A partition may have versions that its home group has lost, and would ignore changes that reuse them.
+            router.raise_schema((name, description.id), era.floor()).await?;
+        }
         if table.report.extent.status == TableStatus::Deleting {
             return Ok(());
         }
         if registry.is_rebuilding() {
+            Box::pin(router.propagate_schemas(router.home(name), Some(name))).await?;
             for (group, _) in router.partitions(name, None).await? {
                 let skip = request::Operation::Check(Operation::SkipSequences(era.floor()));
                 router

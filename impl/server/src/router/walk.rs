@@ -3,18 +3,22 @@
 //! Each partition names its children in the same answer in which it reports or changes itself. So a walk
 //! covers every token exactly once, whatever splits meanwhile.
 
-use super::encoding::not_understood;
+use super::encoding::{not_understood, refused};
 use super::link::Link;
 use super::read::{Consistency, Unread};
 use super::{Retries, Router};
+use crate::clock::unix_ms;
 use crate::system::task::concurrently;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
-use ringleader_item::{IndexName, Refusal, Rejection, TableName};
+use ringleader_item::{IndexName, Refusal, Rejection, TableId, TableName};
+use ringleader_node::Outcome;
+use ringleader_state::restore;
 use ringleader_table::changes;
 use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, SchemaChange};
 use ringleader_table::request::{Answer, Found, Read};
+use ringleader_table::restore::Restore;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -181,6 +185,21 @@ impl Router {
             result = result.and(propagated);
         }
         result
+    }
+
+    /// Raises a partitioned table's schema version to at least `version`, so that its home group sends the schema again.
+    pub(crate) async fn raise_schema(
+        &self,
+        (name, id): (&TableName, TableId),
+        version: u64,
+    ) -> Result<(), ApiError> {
+        let entry = restore::entry(&Restore::RaiseSchema(id, version), unix_ms());
+        let entry = entry.expect("an id and a number fit in an entry");
+        match self.link(self.home(name)).write(entry).await {
+            Outcome::Done(_) => Ok(()),
+            Outcome::Unknown => Err(ApiError::outcome_unknown()),
+            Outcome::Refused(because) => Err(refused(because)),
+        }
     }
 
     async fn propagate(

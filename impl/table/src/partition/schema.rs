@@ -79,10 +79,15 @@ impl<E: Engine> Tables<E> {
     }
 
     pub(crate) fn confirm_schema(&self, batch: &mut WriteBatch, id: TableId, version: u64) {
-        let Some((known, table)) = self.partitionings.get(&id).zip(self.by_id(id)) else { return };
+        let Some(known) = self.partitionings.get(&id) else { return };
         if !known.is_unconfirmed() || version != known.version {
             return;
         }
+        let Some(table) = self.by_id(id) else {
+            // A new era has raised the version just after the deletion was confirmed.
+            batch.set_partitioning(id, Some(Partitioning { confirmed: version, ..known.clone() }));
+            return;
+        };
         if known.is_deleted {
             self.drop_table(batch, table);
             // The partitions hold the records of its streams, so the way to them lasts as long as those.
