@@ -194,6 +194,28 @@ fn the_partitions_of_a_deleted_table_are_kept_as_long_as_its_stream() {
 }
 
 #[test]
+fn a_schema_version_that_is_raised_after_the_deletion_of_its_table_is_confirmed() {
+    with_shop(BOTH, |groups| {
+        groups.fork(source(None), MIDDLE);
+        groups.apply(HOME, Command::DeleteTable(shop::name("orders")));
+        groups.settle();
+        let index = groups.all[HOME].applied().next();
+        let raise = ringleader_table::restore::Restore::RaiseSchema(TABLE, 1 << 40);
+        groups.all[HOME].restore(index, raise, groups.now_unix_ms).unwrap();
+        let unconfirmed = |groups: &Groups| match groups.all[HOME]
+            .read_v3(&partition::Read::Unconfirmed(None).into())
+            .unwrap()
+        {
+            v3::Found::Partition(partition::Found::Unconfirmed(changes)) => changes.len(),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(unconfirmed(groups), 1);
+        groups.send_schema();
+        assert_eq!(unconfirmed(groups), 0);
+    });
+}
+
+#[test]
 fn each_stream_of_a_table_has_a_label_and_shards_of_its_own() {
     with_shop(BOTH, |groups| {
         let enable = Some(StreamChange::Enable(StreamView::KeysOnly));

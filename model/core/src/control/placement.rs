@@ -173,7 +173,9 @@ impl Planner {
             Choice::Node(node) if !group.is_log(failed) => Some(node),
             Choice::Node(_) | Choice::Busy | Choice::None => None,
         };
+        let wants_stand_in = group.is_log(failed) || !self.has_one_live_copy(id, group);
         if (lacks_voters
+            && wants_stand_in
             && self.place(id, group, leader, Need { except, ..self.need(true, replaces) }))
             || self.place(id, group, leader, storage)
         {
@@ -187,6 +189,15 @@ impl Planner {
         starts_anew
     }
 
+    /// Whether only one storage replica is left beside one that is dead but may return. A log replica must not stand in
+    /// then, because the removal of the dead member would discard the only other copy of the tables.
+    fn has_one_live_copy(&self, id: GroupId, group: &GroupRecord) -> bool {
+        let storage =
+            group.members().filter(|it| !group.is_log(it) && Some(it.slot) != group.joining());
+        let live = storage.clone().filter(|it| !self.is_failed(id, it)).count();
+        live < 2 && storage.filter(|it| !self.is_lost(id, it)).count() > live
+    }
+
     /// Whether the copy to a new member keeps a log replica from standing in for a failed one. A group
     /// adds one member at a time, so the copy is then cancelled.
     pub(super) fn delays_healing(&self, id: GroupId, group: &GroupRecord, new: &Member) -> bool {
@@ -195,6 +206,7 @@ impl Planner {
             && !group.is_log(new)
             && sound < group.shape.storage + group.shape.logs
             && group.members().any(|it| self.is_failed(id, it))
+            && !self.has_one_live_copy(id, group)
             && self.choose(id, group, self.need(true, None)) != Choice::None
     }
 

@@ -6,7 +6,7 @@ use ringleader_core::control::{
     Task, Update,
 };
 use ringleader_core::host::{GroupId, Member, NodeId, PeerList};
-use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_core::ids::{ReplicaId, Term, Tick};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug)]
@@ -117,5 +117,40 @@ fn a_leaving_member_gets_its_missing_replica_only_if_the_group_needs_its_vote() 
             }
         }
         assert_eq!(created, BTreeSet::from_iter(is_disk_lost.then_some(2)));
+    }
+}
+
+/// Node 1 dies. Its removal must not leave a single copy of the tables, as it would after a log replica has stood in.
+#[test]
+fn a_log_replica_stands_in_for_a_dead_member_only_beside_two_live_copies() {
+    for (third, is_stand_in_expected) in [(ReplicaId(2), true), (Member::FIRST_LOG_SLOT, false)] {
+        let (id, mut policy) = (GroupId::FIRST_PARTITION, Policy::healing_after(Tick(5_000_000)));
+        policy.home_groups = 0;
+        let slots = [ReplicaId(0), ReplicaId(1), third].into_iter().zip(0..);
+        let members = slots.map(|(slot, node)| Member::new(slot, NodeId(node), 1, 1));
+        let roster = PeerList::new(1, members.collect());
+        let leader = control::LeaderReport::new(Term(1), roster.membership());
+        let mut state = State::default();
+        state.groups.insert(id, GroupRecord::new(roster, None));
+        let mut planner = Planner::new(state, policy, Tick(0));
+        let mut agents = [0, 1, 2, 3, 4].map(|node| {
+            let mut agent = Agent::new(NodeId(node), NodeInfo::new(1, ""), 1);
+            let mut replica = ReplicaReport::new(id, 1);
+            replica.leader = (node == 0).then(|| leader.clone());
+            if node < 3 {
+                agent.observe(replica);
+            }
+            (node, agent)
+        });
+        for now in (0..40).map(|it| Tick(it * 250_000)) {
+            for (_, agent) in agents.iter_mut().filter(|it| it.0 != 1 || now == Tick(0)) {
+                assert!(planner.report(now, agent.report()));
+            }
+            planner.plan(now);
+        }
+        let group = &planner.state().groups[&id];
+        let Task::Add { slot, replaces, .. } = group.task else { panic!("{group:?}") };
+        assert_eq!(replaces, Some(ReplicaId(1)));
+        assert_eq!(group.logs.contains(slot), is_stand_in_expected);
     }
 }
