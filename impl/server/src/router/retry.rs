@@ -119,6 +119,16 @@ impl Router {
             self.look_up(table);
             Box::pin(self.revalidate(table)).await;
         }
-        !link.group.is_home() && !self.0.partitions.borrow().contains_key(&link.group)
+        let is_gone =
+            !link.group.is_home() && !self.0.partitions.borrow().contains_key(&link.group);
+        // If all nodes have gone back together, the map may name a partition from a split that they have lost. This
+        // request fails, and the next one learns the map anew.
+        if let Some(table) = link.table.as_ref().filter(|_| !is_gone && !link.group.is_home())
+            && matches!(because, RefusedBecause::NoReplica)
+            && retries.first_failure.is_some_and(|first| first.elapsed() >= RETRY_MAX)
+        {
+            self.forget(table);
+        }
+        is_gone
     }
 }
