@@ -7,16 +7,15 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::{self, SendRequest};
+use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
+use crate::http::Connection;
 use crate::outcome::{Outcome, Reason};
 use crate::request::{self, Call, Condition, ErrorBody, GetBody, Item, Status};
 use crate::session::Session;
@@ -40,7 +39,7 @@ pub struct Client {
     authorization: Option<HeaderValue>,
     session: Option<Session>,
     /// Present while the last exchange on it ended well.
-    connection: Option<SendRequest<Full<Bytes>>>,
+    connection: Option<Connection>,
     connections: u64,
 }
 
@@ -236,9 +235,9 @@ impl Client {
         Ok(answer)
     }
 
-    async fn connected(&mut self, deadline: Instant) -> Result<SendRequest<Full<Bytes>>, NoAnswer> {
+    async fn connected(&mut self, deadline: Instant) -> Result<Connection, NoAnswer> {
         if let Some(mut connection) = self.connection.take()
-            && connection.ready().await.is_ok()
+            && connection.is_ready().await
         {
             return Ok(connection);
         }
@@ -254,42 +253,25 @@ impl Client {
     }
 }
 
-async fn connect(
-    node: SocketAddr,
-) -> Result<SendRequest<Full<Bytes>>, Box<dyn std::error::Error + Send + Sync>> {
+async fn connect(node: SocketAddr) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
     let stream = TcpStream::connect(node).await?;
     stream.set_nodelay(true)?;
-    let (connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
-    // The driver ends with the connection; what broke it is reported to the request in flight.
+    let (connection, driver) = Connection::over(stream).await?;
     tokio::spawn(driver);
     Ok(connection)
 }
 
 async fn send(
-    connection: &mut SendRequest<Full<Bytes>>,
+    connection: &mut Connection,
     request: Request<Full<Bytes>>,
 ) -> Result<Answer, NoAnswer> {
-    let broken =
-        |error: &dyn std::fmt::Display| NoAnswer::Lost(Reason::new("broken", error.to_string()));
-    let response = match connection.try_send_request(request).await {
-        Ok(response) => response,
-        Err(mut error) => {
-            // hyper hands the request back only if it wrote no byte of it: the node had closed an
-            // idle connection.
-            let unsent = error.take_message().is_some();
-            let error = error.into_error();
-            return Err(if unsent {
-                NoAnswer::NotSent(Reason::new("not sent", error))
-            } else {
-                broken(&error)
-            });
+    match connection.send(request, ANSWER_LENGTH_MAX).await.map(hyper::Response::into_parts) {
+        Ok((head, body)) => {
+            Ok(Answer { status: head.status, body, token: head.headers.get(SESSION).cloned() })
         }
-    };
-    let (status, token) = (response.status(), response.headers().get(SESSION).cloned());
-    let body = Limited::new(response.into_body(), ANSWER_LENGTH_MAX).collect().await;
-    match body {
-        Ok(body) => Ok(Answer { status, body: body.to_bytes(), token }),
-        Err(error) => Err(broken(&error)),
+        Err(failure) if failure.may_be_sent => Err(NoAnswer::Lost(Reason::new("broken", failure))),
+        // The node had closed an idle connection.
+        Err(failure) => Err(NoAnswer::NotSent(Reason::new("not sent", failure))),
     }
 }
 

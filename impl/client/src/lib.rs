@@ -29,6 +29,8 @@ mod session;
 
 mod access;
 mod connection;
+#[doc(hidden)]
+pub mod http;
 mod native;
 
 mod cluster;

@@ -4,10 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use ringleader_client::http;
 use serde::Deserialize;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 const REQUEST_MAX: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -60,17 +59,8 @@ impl View {
     /// The answer of the first of these nodes that gives one.
     pub(crate) async fn fetch(apis: &[SocketAddr]) -> Option<Self> {
         for &api in apis {
-            let ask = async {
-                let (mut stream, mut text) = (TcpStream::connect(api).await?, String::new());
-                let head = format!("host: {api}\r\nconnection: close");
-                let request = format!("GET /ringleader/cluster HTTP/1.1\r\n{head}\r\n\r\n");
-                stream.write_all(request.as_bytes()).await?;
-                stream.read_to_string(&mut text).await.map(|_| text)
-            };
-            let text =
-                timeout(REQUEST_MAX, ask).await.ok().and_then(Result::ok).unwrap_or_default();
-            let body = text.split_once("\r\n\r\n").map_or("", |it| it.1);
-            if let Ok(view) = serde_json::from_str(body) {
+            let body = http::get(api, "/ringleader/cluster", REQUEST_MAX).await;
+            if let Ok(view) = serde_json::from_slice(&body.unwrap_or_default()) {
                 return Some(view);
             }
         }

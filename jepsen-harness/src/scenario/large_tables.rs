@@ -5,12 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ringleader_client::{Client, Outcome};
+use ringleader_client::{Client, Outcome, http};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::RECOVERY_MAX;
 use crate::generator::Random;
@@ -138,12 +136,7 @@ pub(super) async fn insist(client: &mut Client, operation: &str, body: &Value) -
 
 /// How many reads a node has had to serve from its disk since it last started.
 async fn misses_of(api: SocketAddr) -> Option<u64> {
-    let fetch = async {
-        let (mut stream, mut text) = (TcpStream::connect(api).await?, String::new());
-        let request = format!("GET /metrics HTTP/1.1\r\nhost: {api}\r\nconnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        stream.read_to_string(&mut text).await.map(|_| text)
-    };
-    let text = timeout(RECOVERY_MAX, fetch).await.ok()?.ok()?;
+    let body = http::get(api, "/metrics", RECOVERY_MAX).await?;
+    let text = String::from_utf8_lossy(&body);
     text.lines().find_map(|line| line.strip_prefix("ringleader_store_misses_total ")?.parse().ok())
 }

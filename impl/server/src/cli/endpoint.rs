@@ -5,14 +5,20 @@ use crate::auth::signature;
 use crate::clock::unix_ms;
 use crate::config::tls::{self, host_of};
 use crate::system::Stream;
-use hyper::header::HOST;
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue};
 use hyper::{Method, Request};
+use ringleader_client::http;
 use serde_json::Value;
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io;
+use std::net::ToSocketAddrs;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
 
 const STATUS: &str = "/ringleader/status";
 
@@ -26,7 +32,7 @@ const CONTROL_TIMEOUT: Duration = Duration::from_secs(10);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest document has some 400 bytes for each partition.
-const ANSWER_LENGTH_MAX: u64 = 256 << 20;
+const ANSWER_LENGTH_MAX: usize = 256 << 20;
 
 /// How to reach a node whose API is encrypted.
 #[derive(Debug, Default, clap::Args)]
@@ -51,17 +57,15 @@ pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Value> {
     }
 }
 
-/// The same over plain HTTP, without blocking the thread.
+/// Returns the status document of a node over plain HTTP, without blocking the thread.
 pub(super) async fn plain_status(endpoint: &str) -> io::Result<Value> {
     let authority = endpoint.strip_prefix("http://").unwrap_or(endpoint).trim_end_matches('/');
-    let request = encode(authority, (Method::GET, STATUS, b""), None)?;
-    let asking = async {
-        let (mut stream, mut answer) = (Stream::connect(authority, None).await?, String::new());
-        stream.write_all(&request).await?;
-        stream.take(ANSWER_LENGTH_MAX).read_to_string(&mut answer).await.map(|_| answer)
-    };
-    let answer = parsed(&tokio::time::timeout(2 * TIMEOUT, asking).await??);
-    answer.filter(|(status, _)| *status == 200).map(|(_, document)| document).ok_or_else(no_node)
+    let request = build(authority, (Method::GET, STATUS, b""), None)?;
+    let asking = async { send(Stream::connect(authority, None).await?, request).await };
+    match within(2 * TIMEOUT, asking).await? {
+        (200, document) => Ok(document),
+        _ => Err(no_node()),
+    }
 }
 
 /// The nodes and partitions of a node's cluster.
@@ -104,7 +108,7 @@ pub(super) fn exchange(
     exchange_body(endpoint, (method, path, b""), timeout, trust, signer)
 }
 
-/// The same with a body.
+/// Sends one request with a body, and returns the status and the JSON document of its answer.
 pub(super) fn exchange_body(
     endpoint: &str,
     request: (Method, &str, &[u8]),
@@ -114,58 +118,71 @@ pub(super) fn exchange_body(
 ) -> io::Result<(u16, Value)> {
     let (scheme, authority) = endpoint.split_once("://").unwrap_or(("http", endpoint));
     let authority = authority.trim_end_matches('/');
-    let bytes = encode(authority, request, signer)?;
-    let stream = connect(authority)?;
-    stream.set_read_timeout(Some(timeout))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    let answer = match (scheme, &trust.authority) {
-        ("http", _) => send(stream, &bytes)?,
-        ("https", Some(trusted)) => {
-            send(tls::to_node(stream, host_of(authority), trusted)?, &bytes)?
-        }
+    let tls = match (scheme, &trust.authority) {
+        ("http", _) => None,
+        ("https", Some(trusted)) => Some(TlsConnector::from(tls::client(trusted)?)),
         ("https", None) => return Err(io::Error::other("https needs --authority FILE")),
         _ => return Err(io::Error::other("the endpoint is neither http nor https")),
     };
-    parsed(&answer).ok_or_else(no_node)
+    let (request, stream) = (build(authority, request, signer)?, connect(authority)?);
+    stream.set_nonblocking(true)?;
+    let asking = async move {
+        let stream = TcpStream::from_std(stream)?;
+        let Some(tls) = tls else { return send(stream, request).await };
+        let name = ServerName::try_from(host_of(authority).to_owned()).map_err(io::Error::other)?;
+        send(tls.connect(name, stream).await?, request).await
+    };
+    // The request gets a thread of its own, because the caller's thread may already run a runtime.
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(within(timeout, asking))
+    };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, run)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
-fn encode(
+/// Builds a request, and signs the request if there is a signer.
+fn build(
     authority: &str,
     (method, path, body): (Method, &str, &[u8]),
     signer: Option<&Signer>,
-) -> io::Result<Vec<u8>> {
+) -> io::Result<Request<Full<Bytes>>> {
     let request = Request::builder().method(method).uri(path).header(HOST, authority).body(());
-    let (mut request, ()) = request.map_err(io::Error::other)?.into_parts();
+    let (mut head, ()) = request.map_err(io::Error::other)?.into_parts();
     if let Some(Signer { access_key, secret, region }) = signer {
-        signature::sign((&mut request, body), (access_key, secret), region, unix_ms() / 1_000)
+        signature::sign((&mut head, body), (access_key, secret), region, unix_ms() / 1_000)
             .map_err(io::Error::other)?;
     }
-    let mut bytes = format!("{} {path} HTTP/1.1\r\n", request.method).into_bytes();
-    for (name, value) in &request.headers {
-        bytes.extend([name.as_ref(), b": ".as_slice(), value.as_bytes(), b"\r\n"].concat());
-    }
-    bytes.extend(format!("content-length: {}\r\nconnection: close\r\n\r\n", body.len()).bytes());
-    bytes.extend(body);
-    Ok(bytes)
+    head.headers.insert(CONTENT_LENGTH, body.len().into());
+    head.headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    Ok(Request::from_parts(head, Full::new(Bytes::copy_from_slice(body))))
 }
 
 /// Tries each address of the host: a node on `localhost` listens on only one of them.
-fn connect(authority: &str) -> io::Result<TcpStream> {
+fn connect(authority: &str) -> io::Result<std::net::TcpStream> {
     let mut stream = Err(io::Error::other("the name has no address"));
     for address in authority.to_socket_addrs()? {
-        stream = stream.or_else(|_| TcpStream::connect_timeout(&address, TIMEOUT));
+        stream = stream.or_else(|_| std::net::TcpStream::connect_timeout(&address, TIMEOUT));
     }
     stream
 }
 
-fn send(mut stream: impl Read + Write, request: &[u8]) -> io::Result<String> {
-    stream.write_all(request)?;
-    stream.flush()?;
-    io::read_to_string(stream.take(ANSWER_LENGTH_MAX))
+/// Sends a request, and returns the status and the JSON document of its answer.
+async fn send(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Full<Bytes>>,
+) -> io::Result<(u16, Value)> {
+    let answer = http::send_once(stream, request, ANSWER_LENGTH_MAX).await.map_err(|failure| {
+        failure.of_stream().map_or_else(no_node, |it| io::Error::new(it.kind(), it.to_string()))
+    })?;
+    Ok((answer.status().as_u16(), serde_json::from_slice(answer.body()).map_err(|_| no_node())?))
 }
 
-fn parsed(answer: &str) -> Option<(u16, Value)> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    let status = head.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
-    Some((status, serde_json::from_str(body).ok()?))
+/// Fails with an error that names the time limit if `asking` does not end in time.
+async fn within<T>(limit: Duration, asking: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::time::timeout(limit, asking).await.map_err(|_| {
+        io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", limit.as_secs()))
+    })?
 }

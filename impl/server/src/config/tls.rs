@@ -9,8 +9,7 @@ use crate::exit::Failure;
 use ringleader_api::native::TLS_PROTOCOL;
 use ringleader_node::PeerTls;
 use serde::{Deserialize, Serialize};
-use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;
@@ -20,10 +19,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use tokio_rustls::rustls::version::TLS13;
-use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, ServerConfig,
-    StreamOwned,
-};
+use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// What a node shows to clients of the API.
@@ -207,20 +203,6 @@ fn problem(setting: &str, certificate: &Path, error: &Error) -> String {
         error.to_string()
     };
     format!("{setting}: {}: {why}", certificate.display())
-}
-
-/// A connection to a node's API whose certificate `trusted` signed.
-///
-/// # Errors
-/// When the file is of no use, or `host` no name.
-pub(crate) fn to_node(
-    stream: TcpStream,
-    host: &str,
-    trusted: &Path,
-) -> io::Result<impl Read + Write + use<>> {
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let session = ClientConnection::new(client(trusted)?, name).map_err(io::Error::other)?;
-    Ok(StreamOwned::new(session, stream))
 }
 
 /// For a client of the API that trusts one authority.

@@ -11,12 +11,11 @@ use crate::system::task::spawn;
 use crate::system::{Call, Stream, mishap};
 use crate::workers;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1::{SendRequest, handshake};
+use http_body_util::Full;
 use hyper::header::HOST;
-use hyper_util::rt::TokioIo;
 use ring::hmac;
 use ringleader_api::ApiError;
+use ringleader_client::http;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -69,7 +68,7 @@ pub(super) struct Region {
 
 struct Connection {
     url: String,
-    sender: SendRequest<Full<Bytes>>,
+    sender: http::Connection,
     task: AbortHandle,
 }
 
@@ -90,22 +89,16 @@ impl Connection {
         url: &str,
         stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     ) -> Result<Self, Error> {
-        let (sender, running) = handshake(TokioIo::new(stream)).await?;
-        Ok(Self {
-            url: url.to_owned(),
-            sender,
-            task: spawn(async { drop(running.await) }).abort_handle(),
-        })
+        let (sender, driver) = http::Connection::over(stream).await?;
+        Ok(Self { url: url.to_owned(), sender, task: spawn(driver).abort_handle() })
     }
 
     async fn exchange(&mut self, signature: &Signature, body: Bytes) -> Result<Response, Error> {
         let request = hyper::Request::post(ROUTE)
             .header(HOST, address(&self.url))
             .header(SIGNATURE, signature.header());
-        self.sender.ready().await?;
-        let (head, body) =
-            self.sender.send_request(request.body(Full::new(body))?).await?.into_parts();
-        let body = Limited::new(body, BYTES_MAX + 32).collect().await?.to_bytes();
+        let request = request.body(Full::new(body))?;
+        let (head, body) = self.sender.send(request, BYTES_MAX + 32).await?.into_parts();
         if head.status != 200 {
             let text = String::from_utf8_lossy(&body[..body.len().min(200)])
                 .replace(char::is_control, " ");
