@@ -5,7 +5,7 @@ use crate::clock::Clock;
 use crate::local::Local;
 use crate::system::{self, Hint};
 use ringleader_core::host::GroupId;
-use ringleader_core::ids::ReplicaId;
+use ringleader_core::ids::{ReplicaId, Term};
 use ringleader_replica::{Replica, ReplicatedState};
 use ringleader_wire::recording::Recording;
 use std::fmt;
@@ -34,6 +34,15 @@ impl<S: ReplicatedState> Reader<S> {
     pub fn read_eventual<T>(&self, look: impl FnOnce(&S) -> T) -> Option<T> {
         self.local.with_replica(self.group, |it| {
             self.local.readable_eventually(self.group, it).map(look)
+        })?
+    }
+
+    /// Returns the term in which this replica leads, if its lease lets it answer a strong read alone now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leased_term(&self) -> Option<Term> {
+        self.local.with_replica(self.group, |it| {
+            it.readable(self.clock.now()).map(|_| it.group().term())
         })?
     }
 

@@ -5,13 +5,14 @@ use super::plan::{FOUNDERS, Setup};
 use crate::random::Random;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::Node;
-use ringleader_node::system::Files as _;
+use ringleader_node::system::{Files as _, System};
 use ringleader_state::NodeState;
 use ringleader_storage::disk::{SimulatedDisk, with_key};
 use ringleader_storage::wal::{Options, Recovered, Wal};
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
+use std::rc::Weak;
 use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -105,6 +106,8 @@ pub(super) struct Machine {
     pub(super) stays_away: Cell<bool>,
     pub(super) is_draining: Cell<bool>,
     pub(super) is_retired: Cell<bool>,
+    /// The operating system as its last process saw it.
+    pub(super) process: RefCell<Option<Weak<dyn System>>>,
     /// The node, while it runs.
     pub(super) node: RefCell<Option<Node<NodeState>>>,
     /// The id with which it has run last.
@@ -159,6 +162,7 @@ impl Machine {
             stays_away: Cell::new(false),
             is_draining: Cell::new(false),
             is_retired: Cell::new(false),
+            process: RefCell::default(),
             node: RefCell::default(),
             id: Cell::new(None),
             key: Cell::new(0),

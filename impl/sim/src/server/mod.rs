@@ -22,7 +22,7 @@
 //! | `nemesis`, `mishaps`, `disaster` | the faults: of machines, of inner calls, and those that lose data by design |
 //! | `operator` | `init`, drains and recoveries |
 //! | `connection`, `workload` | the clients |
-//! | `raft`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health`, `identity`, `consistency`, `cost` | the checks |
+//! | `raft`, `leases`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health`, `identity`, `consistency`, `cost` | the checks |
 //! | `encryption` | master keys, and the search for readable data |
 //! | `keys` | the access keys of a cluster that checks signatures |
 //! | `regions` | several clusters with a global table: their workload, faults and checks |
@@ -54,6 +54,7 @@ mod join_cases;
 mod keys;
 
 mod kv_history;
+mod leases;
 mod machine;
 mod mishaps;
 mod nemesis;
@@ -324,6 +325,7 @@ async fn run_phases(world: Rc<World>, mut plan: Plan) {
         }
         settle::settle(&world, |it| drop(pending.replace(it))).await;
         settle::check_log_sizes(&world);
+        settle::check_flights(&world);
         settle::check_replicas(&world, &workload.index_counts());
         health::await_router(&world, |it| drop(pending.replace(it))).await;
         pending.replace(("LIVENESS", "the audit has not finished".to_owned()));

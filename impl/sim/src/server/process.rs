@@ -5,7 +5,7 @@
 use super::files::FileSystem;
 use super::machine::{Ending, Machine, Order};
 use super::world::{World, sleep_ms};
-use super::{identity, mishaps};
+use super::{identity, leases, mishaps};
 use ringleader::simulated::{Command, Failure, substitute_buckets};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::LocalBoxFuture;
@@ -79,6 +79,7 @@ pub(super) async fn run(
         files: Rc::new(FileSystem { disk: disk.clone(), configuration }),
         variables: RefCell::default(),
     });
+    machine.process.replace(Some(Rc::downgrade(&system) as _));
     system::enter(Rc::clone(&system) as _, || substitute_buckets(world.objects.opener()));
     let main = Box::pin(async move { LocalSet::new().run_until(command).await });
     let mut tasks = Tasks { system, main: Some(main) };
@@ -253,5 +254,9 @@ impl System for Process {
 
     fn observe(&self, to: NodeId, packet: &Packet) {
         self.world.raft.borrow_mut().on_packet(&self.machine, to, packet);
+        let begun = self.world.raft.borrow_mut().begun_term.take();
+        if let Some(begun) = begun {
+            leases::check(&self.world, self.machine.number, begun);
+        }
     }
 }

@@ -37,6 +37,8 @@ pub(super) struct Raft {
     groups: BTreeMap<GroupId, Seen>,
     /// When the last new entry was seen, and what it was.
     pub(super) last_entry: (u64, GroupId, &'static str),
+    /// The term whose first message a leader has just sent, until the leases of the group are checked.
+    pub(super) begun_term: Option<(GroupId, Term)>,
     /// The transactions whose commit record a new entry deletes, and the signal that there are some.
     pub(super) forgotten: Vec<TransactionId>,
     pub(super) forgets: Rc<Notify>,
@@ -93,6 +95,7 @@ impl Raft {
             record,
             groups,
             last_entry: (0, GroupId(0), ""),
+            begun_term: None,
             forgotten,
             forgets,
             overtaken_ms: BTreeSet::new(),
@@ -188,9 +191,11 @@ impl Raft {
             }
             Message::Append { term, prev, entries, .. } => {
                 match seen.leaders.insert(*term, machine) {
-                    None => self
-                        .record
-                        .log(machine, || format!("leads group {group} in term {}", term.0)),
+                    None => {
+                        self.record
+                            .log(machine, || format!("leads group {group} in term {}", term.0));
+                        self.begun_term = (!self.is_suspended).then_some((group, *term));
+                    }
                     Some(other) if other == machine => {}
                     Some(other) => {
                         return Err((

@@ -140,6 +140,18 @@ pub(super) fn check_log_sizes(world: &World) {
     }
 }
 
+/// `FLIGHT-1`: replaying a replica's recording gives the same effects and state. One node is checked here, and each
+/// node checks its own replicas when it is stopped.
+pub(super) fn check_flights(world: &World) {
+    let Some(machine) = world.nodes().into_iter().next() else { return };
+    for (group, replayed) in each_replica(&machine, |group, it| (group, it.replay_flight())) {
+        if let Err(deviation) = replayed {
+            let detail = format!("group {group} on machine {}: {deviation}", machine.number);
+            world.record.fail("FLIGHT-1", detail);
+        }
+    }
+}
+
 /// The storage replicas of each group are equal, and the partitions of each table and index cover each token once.
 pub(super) fn check_replicas(world: &World, index_counts: &BTreeMap<String, usize>) {
     let mut groups = BTreeMap::<GroupId, (u64, Vec<PartitionInfo>)>::new();
