@@ -73,7 +73,7 @@ impl ClientRequest {
     }
 
     /// Returns the age at which the request gives up, if no leader has taken it.
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         match self.obstacle {
             Obstacle::NoReplica => NO_REPLICA_MAX,
             // The group has probably left all the hinted nodes, and the caller can get better hints.
@@ -199,7 +199,7 @@ impl Requests {
         let mut due = Vec::new();
         for number in std::mem::take(&mut self.unsent) {
             match self.clients.get(&number) {
-                Some(client) if client.since + client.patience() <= now => {
+                Some(client) if client.since + client.timeout() <= now => {
                     self.end_without_answer(number);
                 }
                 Some(client) if is_due(client.request.group) => due.push(number),

@@ -128,10 +128,10 @@ fn a_log_replica_stands_in_for_a_dead_member_only_beside_two_live_copies() {
         policy.home_groups = 0;
         let slots = [ReplicaId(0), ReplicaId(1), third].into_iter().zip(0..);
         let members = slots.map(|(slot, node)| Member::new(slot, NodeId(node), 1, 1));
-        let roster = PeerList::new(1, members.collect());
-        let leader = control::LeaderReport::new(Term(1), roster.membership());
+        let peers = PeerList::new(1, members.collect());
+        let leader = control::LeaderReport::new(Term(1), peers.membership());
         let mut state = State::default();
-        state.groups.insert(id, GroupRecord::new(roster, None));
+        state.groups.insert(id, GroupRecord::new(peers, None));
         let mut planner = Planner::new(state, policy, Tick(0));
         let mut agents = [0, 1, 2, 3, 4].map(|node| {
             let mut agent = Agent::new(NodeId(node), NodeInfo::new(1, ""), 1);
