@@ -356,8 +356,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects: &mut Effects<Self>,
     ) -> bool {
         let index_of = |offset: usize| LogIndex(prev.0 + offset as u64 + 1);
-        let held = |offset: usize| self.log.term_at(index_of(offset));
-        let agrees = |(offset, entry): (usize, &Entry<C>)| held(offset) == Some(entry.term);
+        let agrees = |(offset, entry): (usize, &Entry<C>)| self.holds(index_of(offset), entry);
         let known = entries.iter().enumerate().take_while(|&pair| agrees(pair)).count();
         if known == entries.len() {
             return true;
@@ -370,6 +369,15 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         entries.drain(..known);
         self.write_entries(after, entries, effects);
         true
+    }
+
+    /// Returns whether our log has this entry at this index. Equal terms would suffice by `LOG-4`. But a majority that
+    /// starts from old copies of its disks can elect a second leader of a term, so an uncommitted entry must also have
+    /// the same payload.
+    fn holds(&self, index: LogIndex, entry: &Entry<C>) -> bool {
+        self.log.term_at(index) == Some(entry.term)
+            && (index <= self.commit
+                || self.log.payload(index).is_none_or(|it| *it == entry.payload))
     }
 
     /// Rejects an append that does not continue our log. The hint skips the whole run of a

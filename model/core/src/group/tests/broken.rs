@@ -161,3 +161,25 @@ fn who_is_contradicted_stops() {
     follower.step(Tick(0), Input::Timer(Timer::Election), &mut effects);
     assert!(effects.as_slice().is_empty());
 }
+
+/// The other two replicas have gone back to old disks, and have elected another leader of term 1.
+#[test]
+fn an_entry_of_a_lost_leader_of_the_same_term_is_replaced() {
+    let [_, mut follower] = leader_and_follower();
+    let mut append = |from, commands: &str| {
+        let entry = |it| Entry { term: Term(1), payload: Payload::Command(it) };
+        let message = Message::Append {
+            term: Term(1),
+            prev: LogEnd { term: Term(1), index: LogIndex(1) },
+            entries: commands.chars().map(entry).collect(),
+            commit: LogIndex(1),
+        };
+        let input = Input::Receive { from: ReplicaId(from), message };
+        follower.step(Tick(0), input, &mut Effects::new());
+        let entries = follower.log().entries_after(LogIndex(1), u64::MAX);
+        entries.into_iter().map(|it| it.payload).collect::<Vec<_>>()
+    };
+    assert_eq!(append(0, "abc"), ['a', 'b', 'c'].map(Payload::Command));
+    assert_eq!(append(0, "a"), ['a', 'b', 'c'].map(Payload::Command), "a repeated append");
+    assert_eq!(append(2, "ax"), ['a', 'x'].map(Payload::Command));
+}
