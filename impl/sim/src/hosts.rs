@@ -1,7 +1,7 @@
 //! The earlier entry to the simulation of a cluster. It runs [`crate::server`] with [`Preset::Hosts`].
 
-use crate::oracle::Violation;
 use crate::server::{self, Plan, Preset};
+use crate::violation::Violation;
 use std::collections::BTreeMap;
 
 /// The result of one run.

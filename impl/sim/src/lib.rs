@@ -34,69 +34,39 @@
 //! [`machine`] does the same for a protocol of your own. Neither needs the default feature `server`, which builds the
 //! whole database for the program `simulate`.
 
-// The module `server` simulates whole nodes and routers. The rest of this comment is about the simulation
-// of one Raft group, whose parts also serve `machine` and `embed`.
-//
-// The real parts are the machine (`ringleader-core`), the effect interpreter with its timers and group
-// commit (`ringleader-replica`), the write-ahead log and the tree (`ringleader-storage`), the server's
-// state machine adapter (`ringleader-state`), the tables (`ringleader-table`), and the encoding of
-// commands, records and some of the messages (`ringleader-wire`). Delays, message loss, network
-// partitions, pauses, crashes, power loss, disks, clocks and clients are simulated. Sockets, threads
-// and request forwarding are not covered.
-//
 // | Modules, in reading order | Contents |
 // |---|---|
-// | `plan`, `fault` | the operations and faults of a run; the kinds of faults |
-// | `queue`, `clock`, `network` | virtual time and message delivery |
-// | `node`, `durable_log`, `turn` | a replica with its storage, and its event loop |
-// | `inject`, `operator` | fault injection; repairs and membership changes |
-// | `client`, `workload` | the clients and their commands |
-// | `world` | the three phases of a run |
-// | `oracle`, `check` | the checks during and after a run |
-// | `run`, `report`, `trace` | running and shrinking, counters, diagrams |
-// | `machine` | the same environment for any other machine |
+// | `random`, `queue`, `clock`, `conditions`, `network`, `fault` | seeds, virtual time and message delivery |
+// | `violation`, `digest`, `describe`, `shrinking` | the outcome of a run, and how it is explained |
+// | `machine` | any machine under faults |
 // | `embed` | an application's own state machine under faults |
+// | `server` | whole nodes and routers |
 // | `admission` | a hot partition under each generation of admission control |
+// | `dynamo` | Dynamo mode without a server |
+// | `legacy` | the retired simulation of one Raft group, which `tooling/rustc` leaves out of a checkout's `dev` build |
 //
 // Architecture invariant: nothing here reads a real clock or draws a number that does not come from
 // the seed, and a run uses one thread.
 
 #![forbid(unsafe_code)]
+#![cfg_attr(without_legacy, allow(dead_code, reason = "some shared items serve only `legacy`"))]
 
 pub mod random;
 
-#[doc(hidden)]
-pub mod plan;
-
+mod clock;
+mod conditions;
 #[doc(hidden)]
 pub mod fault;
-
-mod clock;
-mod digest;
 mod network;
 mod queue;
 
-mod durable_log;
-mod node;
-mod turn;
+mod describe;
+mod digest;
+mod shrinking;
+mod violation;
 
-mod inject;
-mod operator;
-
-mod client;
-mod workload;
-
-mod world;
-
-mod check;
-mod oracle;
-
-#[doc(hidden)]
-pub mod run;
-
-#[doc(hidden)]
-pub mod report;
-mod trace;
+pub mod embed;
+pub mod machine;
 
 #[cfg(feature = "server")]
 #[doc(hidden)]
@@ -105,21 +75,21 @@ pub mod hosts;
 #[doc(hidden)]
 pub mod server;
 
-pub mod machine;
-
-pub mod embed;
-
 #[doc(hidden)]
 pub mod admission;
 #[doc(hidden)]
 pub mod dynamo;
 
+#[cfg(not(without_legacy))]
+mod legacy;
+
 #[doc(hidden)]
 pub use fault::{FaultCounts, FaultKind};
-pub use oracle::Violation;
+#[cfg(not(without_legacy))]
 #[doc(hidden)]
-pub use plan::{Plan, Size};
-#[doc(hidden)]
-pub use report::{Report, Sum};
-#[doc(hidden)]
-pub use run::{is_violated, run, run_and_tell, run_seed, shrink};
+pub use legacy::{
+    plan::{self, Plan, Size},
+    report::{self, Report, Sum},
+    run::{self, is_violated, run, run_and_tell, run_seed, shrink},
+};
+pub use violation::Violation;

@@ -1,10 +1,10 @@
 //! The network: delay, loss, duplication, reordering, corruption and partitions. Each link keeps the
 //! order of messages unless one is deliberately delayed.
 
+use crate::conditions::{self, MS};
 use crate::fault::{FaultCounts, FaultKind};
-use crate::oracle::Violation;
-use crate::plan::{self, MS};
 use crate::random::Random;
+use crate::violation::Violation;
 use bytes::BytesMut;
 use ringleader_core::group::Message;
 use ringleader_core::ids::ReplicaId;
@@ -24,7 +24,7 @@ const ENCODED_EVERY: u64 = 64;
 
 /// All links.
 pub(crate) struct Network {
-    pub(crate) plan: plan::Network,
+    pub(crate) plan: conditions::Network,
     nodes: u8,
     /// How many network partitions affect each link: one-way and both ways.
     cuts: Vec<(u32, u32)>,
@@ -34,7 +34,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(seed: u64, nodes: u8, plan: plan::Network) -> Self {
+    pub(crate) fn new(seed: u64, nodes: u8, plan: conditions::Network) -> Self {
         let links = usize::from(nodes) * usize::from(nodes);
         let random = Random::fork(seed, 50);
         Self { plan, nodes, cuts: vec![(0, 0); links], last: vec![0; links], random }
@@ -65,7 +65,8 @@ impl Network {
     /// Ends all message loss and all network partitions.
     pub(crate) fn heal(&mut self) {
         self.cuts.fill((0, 0));
-        self.plan = plan::Network { loss: 0, duplicate: 0, reorder: 0, corrupt: 0, ..self.plan };
+        self.plan =
+            conditions::Network { loss: 0, duplicate: 0, reorder: 0, corrupt: 0, ..self.plan };
     }
 
     /// When a message arrives: never, once or twice.

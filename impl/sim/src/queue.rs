@@ -3,35 +3,6 @@
 use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
 
-/// A scheduled event. It is small: its payload waits in a slot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scheduled {
-    /// A message reaches a node.
-    Arrives { slot: u32 },
-    /// A busy node resumes.
-    Resumes { node: u8, incarnation: u32 },
-    /// A timer of a node may be due.
-    Wakes { node: u8, incarnation: u32 },
-    /// The write in flight is done.
-    Written { node: u8, incarnation: u32 },
-    /// A client begins its next operation, or tries again.
-    Asks { client: u8, attempt: u32 },
-    /// A client's request reaches a node.
-    Asked { client: u8, attempt: u32, node: u8 },
-    /// An answer reaches a client.
-    Answered { slot: u32 },
-    /// A client's request times out.
-    TimesOut { client: u8, attempt: u32 },
-    /// A fault of the plan begins.
-    Fault { number: u32 },
-    /// A fault of the plan ends.
-    Ends { number: u32 },
-    /// A node starts again, if it is still down.
-    Starts { node: u8 },
-    /// The periodic check of whether the phase is over.
-    Poll,
-}
-
 #[derive(Debug)]
 struct Entry<H> {
     /// Its time and, below that, its number: as one number they are compared without a branch, which a
@@ -78,7 +49,7 @@ impl<H> PartialOrd for Entry<H> {
 
 /// The event queue.
 #[derive(Debug)]
-pub(crate) struct Queue<H = Scheduled> {
+pub(crate) struct Queue<H> {
     heap: BinaryHeap<Entry<H>>,
     /// What was arranged in the order of time, the earliest first.
     in_order: VecDeque<Entry<H>>,
@@ -116,41 +87,6 @@ impl<H> Queue<H> {
     }
 }
 
-/// The payloads of scheduled events.
-#[derive(Debug)]
-pub(crate) struct Slots<T> {
-    slots: Vec<Option<T>>,
-    free: Vec<u32>,
-}
-
-impl<T> Default for Slots<T> {
-    fn default() -> Self {
-        Self { slots: Vec::new(), free: Vec::new() }
-    }
-}
-
-impl<T> Slots<T> {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
-        self.slots.iter().flatten()
-    }
-
-    pub(crate) fn put(&mut self, thing: T) -> u32 {
-        if let Some(slot) = self.free.pop() {
-            self.slots[slot as usize] = Some(thing);
-            return slot;
-        }
-        self.slots.push(Some(thing));
-        u32::try_from(self.slots.len() - 1).expect("few messages are on their way at once")
-    }
-
-    /// # Panics
-    /// When the slot is empty: each is taken once.
-    pub(crate) fn take(&mut self, slot: u32) -> T {
-        self.free.push(slot);
-        self.slots[slot as usize].take().expect("a slot is taken once")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,22 +94,14 @@ mod tests {
     #[test]
     fn what_is_earlier_happens_first_and_then_what_was_arranged_first() {
         let mut queue = Queue::default();
-        let fault = |number| Scheduled::Fault { number };
         for (at, number) in [(5, 1), (3, 2), (5, 3), (1, 4)] {
-            queue.arrange(at, fault(number));
+            queue.arrange(at, number);
         }
         for (at, number) in [(2, 5), (5, 6)] {
-            queue.arrange_in_order(at, fault(number));
+            queue.arrange_in_order(at, number);
         }
         let order: Vec<_> = std::iter::from_fn(|| queue.next()).collect();
         let expected = [(1, 4), (2, 5), (3, 2), (5, 1), (5, 3), (5, 6)];
-        assert_eq!(order, expected.map(|(at, number)| (at, fault(number))));
-    }
-
-    #[test]
-    fn a_slot_is_used_again() {
-        let mut slots = Slots::default();
-        let first = slots.put('a');
-        assert_eq!((slots.put('b'), slots.take(first), slots.put('c')), (1, 'a', first));
+        assert_eq!(order, expected);
     }
 }

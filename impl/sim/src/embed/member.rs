@@ -2,9 +2,9 @@
 
 use super::oracle::SharedOracle;
 use super::subject::{Subject, Surroundings};
-use crate::oracle::Violation;
-use crate::plan::MS;
+use crate::conditions::MS;
 use crate::random::Random;
+use crate::violation::Violation;
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;

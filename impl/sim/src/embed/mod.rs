@@ -25,8 +25,8 @@ mod oracle;
 mod subject;
 mod world;
 
-use crate::oracle::Violation;
 pub use crate::random::Random;
+use crate::violation::Violation;
 use on_disk::WithFiles;
 use ringleader_replica::embed::{BoxError, DiskStateMachine, StateMachine};
 use std::fmt;

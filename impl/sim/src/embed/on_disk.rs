@@ -7,8 +7,8 @@
 use super::member::failure;
 use super::oracle::{Answering, Observed, SharedOracle};
 use super::subject::{Subject, Surroundings};
-use crate::oracle::Violation;
 use crate::random::Random;
+use crate::violation::Violation;
 use ringleader_replica::embed::{BoxError, DiskStateMachine, OnDisk, Records};
 use ringleader_replica::host::States;
 use std::path::{Path, PathBuf};

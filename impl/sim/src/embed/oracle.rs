@@ -2,7 +2,7 @@
 //!
 //! The log carries a command's number in place of its bytes. A *position* is a count of applied commands.
 
-use crate::oracle::Violation;
+use crate::violation::Violation;
 use ringleader_replica::embed::BYTES_MAX;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -1,8 +1,8 @@
 //! What the simulation needs of either kind of machine, and the kind that lives in memory.
 
 use super::oracle::{Answering, Observed, SharedOracle, decode, encode};
-use crate::oracle::Violation;
 use crate::random::Random;
+use crate::violation::Violation;
 use ringleader_replica::embed::{BoxError, Embedded, EmbeddedState, Limits, StateMachine, Workers};
 use ringleader_replica::host::States;
 use ringleader_storage::disk::Disk;

@@ -11,10 +11,10 @@ mod node;
 mod schedule;
 mod world;
 
+use crate::conditions::{Latency, MS, Network};
 use crate::fault::FaultCounts;
-use crate::oracle::Violation;
-use crate::plan::{Latency, MS, Network};
 use crate::random::Random;
+use crate::violation::Violation;
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::machine::Machine;
 use ringleader_replica::interpreter::Runnable;

@@ -3,8 +3,8 @@
 use super::{Seen, schedule};
 use crate::clock::Clock;
 use crate::fault::{FaultCounts, FaultKind};
-use crate::oracle::Violation;
 use crate::random::Random;
+use crate::violation::Violation;
 use ringleader_core::ids::{IoNumber, ReplicaId};
 use ringleader_replica::LogRecord;
 use ringleader_replica::group_commit::{STREAM, write_group};

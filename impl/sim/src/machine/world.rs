@@ -3,13 +3,13 @@
 use super::node::Node;
 use super::schedule::{Act, Cut, Planned};
 use super::{Outcome, Scenario, Settings};
+use crate::conditions::MS;
 use crate::digest::Digest;
 use crate::fault::{FaultCounts, FaultKind};
 use crate::network::Network;
-use crate::oracle::Violation;
-use crate::plan::MS;
 use crate::queue::Queue;
 use crate::random::Random;
+use crate::violation::Violation;
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_core::machine::Input;
 use ringleader_replica::interpreter::Output;

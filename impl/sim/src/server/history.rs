@@ -9,7 +9,7 @@ pub(super) use freshness::{FRESHNESS_EVENTS, Origin};
 pub(super) use prefix::Snapshot;
 
 use super::serializable;
-use crate::oracle::Violation;
+use crate::violation::Violation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! What the clients have written to and read from the tables of Dynamo mode that are not strong, and the checks of that.
 
 use super::history::{Finding, Key};
-use crate::oracle::Violation;
+use crate::violation::Violation;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

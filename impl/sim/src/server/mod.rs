@@ -82,9 +82,9 @@ pub use plan::{Plan, Preset};
 pub use rare::rare_events;
 pub use regions::events::rare_events_of_regions;
 
-use crate::check::UNDECIDED;
-use crate::oracle::Violation;
-use crate::run::drop_parts;
+use crate::violation::UNDECIDED;
+use crate::violation::Violation;
+use crate::shrinking::drop_parts;
 use machine::Role;
 use plan::{DISASTER_TAIL_MS, FOUNDERS, PlannedFault, PlannedOperation, Setup};
 use record::{Log, Record, ServerLog};

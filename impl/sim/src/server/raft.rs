@@ -2,8 +2,8 @@
 
 use super::machine::Machine;
 use super::record::Record;
+use crate::describe::describe_message;
 use crate::digest;
-use crate::trace::describe_message;
 use ringleader_core::group::{Entry, Group, Message, Payload, invariant};
 use ringleader_core::host::{GroupId, NodeId, PeerId};
 use ringleader_core::ids::{LogIndex, Term};

@@ -2,7 +2,7 @@
 //! of a diagram. The server's log events and panics arrive here too.
 
 use crate::digest::Digest;
-use crate::oracle::Violation;
+use crate::violation::Violation;
 use ringleader_storage::engine::is_catching;
 use ringleader_trace::Step;
 use std::cell::{Cell, RefCell};

@@ -3,8 +3,8 @@
 mod by_item;
 
 use super::history::{Access, Finding, Key, Operation};
-use crate::check::UNDECIDED;
-use crate::oracle::Violation;
+use crate::violation::UNDECIDED;
+use crate::violation::Violation;
 use lincheck::{Budget, Model, Nature, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -13,6 +13,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
+#[cfg(not(without_legacy))]
 fn seeds_that_hold_end_with_0_and_one_document() {
     let arguments = ["--seeds", "4", "--operations", "40", "--threads", "2", "--json"];
     let output = simulate(&arguments);
@@ -27,6 +28,7 @@ fn seeds_that_hold_end_with_0_and_one_document() {
 }
 
 #[test]
+#[cfg(not(without_legacy))]
 fn a_story_is_a_sequence_diagram() {
     let output = simulate(&["--seeds", "1", "--operations", "20", "--story", "--story-steps", "9"]);
     let story = text(&output.stdout);

@@ -5,6 +5,7 @@ mod admission;
 mod command;
 mod embed;
 mod machine;
+#[cfg(not(without_legacy))]
 mod runs;
 mod server;
 mod tickets;

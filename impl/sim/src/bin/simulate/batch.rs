@@ -1,46 +1,13 @@
 //! Many seeds, on one thread or several. What is reported does not depend on how many.
 
-use ringleader_sim::{Report, Size, Sum, is_violated, run_seed};
 use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The combined result of many seeds.
-pub(crate) struct Batch {
-    pub(crate) sum: Sum,
-    pub(crate) failed: Vec<Report>,
-    pub(crate) undecided: Vec<Report>,
-    pub(crate) elapsed: Duration,
-    pub(crate) threads: usize,
-}
-
 /// How often progress is printed.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
-
-impl Batch {
-    pub(crate) fn run(
-        first: u64,
-        seeds: u64,
-        size: Size,
-        threads: NonZeroUsize,
-        keep_going: bool,
-    ) -> Self {
-        let start = Instant::now();
-        let is_last = |report: &Report| is_violated(report) && !keep_going;
-        let reports =
-            run_seeds(first..first + seeds, threads, |seed| run_seed(seed, size), is_last);
-        let mut sum = Sum::default();
-        for report in &reports {
-            sum.add(report);
-        }
-        let (failed, rest): (Vec<_>, Vec<_>) =
-            reports.into_iter().filter(|it| it.violation.is_some()).partition(is_violated);
-        let (elapsed, threads) = (start.elapsed(), threads.get());
-        Self { sum, failed, undecided: rest, elapsed, threads }
-    }
-}
 
 /// Runs seeds up to the first whose report is the last, and returns the reports in the order of the seeds.
 pub(crate) fn run_seeds<R: Send>(

@@ -2,15 +2,14 @@
 
 mod batch;
 mod dynamo;
-mod output;
+#[cfg_attr(without_legacy, path = "legacy/absent.rs")]
+mod legacy;
 mod server;
 
 use anyhow::{Context, Result, ensure};
-use batch::Batch;
 use clap::{CommandFactory, Parser};
+use ringleader_sim::admission;
 use ringleader_sim::server::Preset;
-use ringleader_sim::{Plan, Size, admission, is_violated, run_and_tell, shrink};
-use ringleader_trace::diagram;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::num::NonZeroUsize;
@@ -29,8 +28,9 @@ const UNUSABLE: u8 = 2;
 /// No violation, but a run was undecided or a kind of fault never occurred.
 const VOID: u8 = 3;
 
-/// A batch this large must have seen every kind of fault.
-const EVERY_FAULT_SEEDS: u64 = 500;
+/// The default size of a run of one Raft group.
+const OPERATIONS: u32 = 600;
+const FAULTS: u32 = 8;
 
 /// Run whole servers, or one Raft group with its storage, on a simulated network, disks and clocks. Each
 /// seed injects faults, lets the cluster recover, and checks the client history.
@@ -41,11 +41,10 @@ const EVERY_FAULT_SEEDS: u64 = 500;
     args_conflicts_with_subcommands = true,
     after_help = "Examples:
   simulate server --seeds 300 --threads 2      whole servers
-  simulate                                     100 seeds of one Raft group
-  simulate --seeds 10000 --threads 2
-  simulate --seed 4711 --seeds 1               one seed; a failing seed prints this line
-  simulate --seed 4711 --seeds 1 --story       also draw its last steps, even if it passes
-  simulate --seeds 1000 --operations 200 --json
+  simulate server --seed 4711 --seeds 1        one seed; a failing seed prints this line
+  simulate server --seeds 1 --story            also draw its last steps, even if it passes
+  simulate server --preset backups --json
+  simulate --seeds 100                         the retired simulation of one Raft group
   simulate --hot-partition story.html          five generations of admission control
 
 Exit codes: 0 everything holds, 1 a check failed, 2 bad arguments, 3 undecided, or a large batch
@@ -61,10 +60,10 @@ struct Arguments {
     #[arg(long, default_value_t = 100, value_name = "N")]
     seeds: u64,
     /// Client operations per run.
-    #[arg(long, default_value_t = Size::default().operations, value_name = "N")]
+    #[arg(long, default_value_t = OPERATIONS, value_name = "N")]
     operations: u32,
     /// The minimum number of planned faults per run.
-    #[arg(long, default_value_t = Size::default().faults, value_name = "N")]
+    #[arg(long, default_value_t = FAULTS, value_name = "N")]
     faults: u32,
     /// How many threads to use. The result does not depend on it.
     #[arg(long, default_value = "1", value_name = "N")]
@@ -158,35 +157,7 @@ impl Arguments {
             self.seed,
             self.seeds
         );
-        let size = Size { operations: self.operations, faults: self.faults };
-        let batch = Batch::run(self.seed, self.seeds, size, self.threads, self.keep_going);
-        let story = match batch.failed.first() {
-            Some(report) => Some(self.story_of(report.seed, size)?),
-            None if self.story => {
-                let (_, trace) = run_and_tell(&Plan::of_seed(self.seed, size), self.story_steps);
-                Some(output::Story { plan: None, diagram: diagram::text(&trace) })
-            }
-            None => None,
-        };
-        let missing: Vec<_> = if batch.sum.seeds >= EVERY_FAULT_SEEDS {
-            batch.sum.faults.missing().collect()
-        } else {
-            Vec::new()
-        };
-        let code = if !batch.failed.is_empty() {
-            VIOLATED
-        } else if !missing.is_empty() || !batch.undecided.is_empty() {
-            VOID
-        } else {
-            HOLDS
-        };
-        let replay = |seed| self.replay(seed);
-        if self.json {
-            output::json(&batch, &missing, story.as_ref(), &replay)?;
-        } else {
-            output::text(&batch, &missing, story.as_ref(), &replay)?;
-        }
-        Ok(code)
+        legacy::run(self)
     }
 
     fn replay_hot_partition(&self, path: &Path) -> Result<u8> {
@@ -202,30 +173,5 @@ impl Arguments {
             writeln!(out, "{story}wrote {}", path.display())?;
         }
         Ok(if story.is_within_bound() { HOLDS } else { VIOLATED })
-    }
-
-    /// The command that runs one seed again.
-    fn replay(&self, seed: u64) -> String {
-        let usual = Size::default();
-        let unless = |name: &str, value: u32, usual: u32| {
-            if value == usual { String::new() } else { format!(" --{name} {value}") }
-        };
-        let operations = unless("operations", self.operations, usual.operations);
-        let faults = unless("faults", self.faults, usual.faults);
-        let program = program();
-        format!("{program} --seed {seed} --seeds 1{operations}{faults}")
-    }
-
-    /// Shrinks a failing run and draws it.
-    fn story_of(&self, seed: u64, size: Size) -> Result<output::Story> {
-        eprintln!("seed {seed} fails; shrinking it");
-        let (plan, report) = shrink(&Plan::of_seed(seed, size), self.shrink_runs);
-        debug_assert!(is_violated(&report), "a shrunk plan fails as the whole one did");
-        let (_, trace) = run_and_tell(&plan, self.story_steps);
-        if let Some(path) = &self.trace {
-            let (_, whole) = run_and_tell(&plan, usize::MAX);
-            std::fs::write(path, whole.to_json())?;
-        }
-        Ok(output::Story { plan: Some(plan), diagram: diagram::text(&trace) })
     }
 }

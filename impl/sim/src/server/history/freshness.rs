@@ -7,7 +7,7 @@
 //! One value counts as older than another if every write of it had returned before any write of the other began.
 
 use super::{Access, Finding, History, Key, Level, Operation, Write};
-use crate::oracle::Violation;
+use crate::violation::Violation;
 use std::collections::BTreeMap;
 
 pub(in crate::server) const FRESHNESS_EVENTS: [&str; 3] = [

@@ -6,8 +6,8 @@
 use super::items::Items;
 use super::settings::THROUGHPUT_KEY;
 use super::{Life, Replica, Run};
-use crate::oracle::Violation;
 use crate::server::workload::Outcome;
+use crate::violation::Violation;
 use lincheck::levels::convergence::{self, Verdict};
 use lincheck::{CellAction, CellCall, Names, Operation};
 use std::collections::BTreeSet;

@@ -1,13 +1,13 @@
 //! One turn of a node's event loop, in the same order as the server's driver.
 
-use crate::client::named_by;
+use super::client::named_by;
+use super::events::Scheduled;
+use super::node::{Damage, Process, Started};
+use super::plan::MS;
+use super::world::{Phase, World};
 use crate::fault::FaultKind;
 use crate::network::Envelope;
-use crate::node::{Damage, Process, Started};
-use crate::oracle::Violation;
-use crate::plan::MS;
-use crate::queue::Scheduled;
-use crate::world::{Phase, World};
+use crate::violation::Violation;
 use ringleader_core::group::invariant::promise_is_durable;
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_replica::group_commit::{STREAM, write_group};

@@ -1,12 +1,12 @@
 //! One node: the real replica, log and tables on simulated disks, in a process that can be killed.
 
+use super::durable_log::{DurableLog, Kept};
+use super::plan::{Latency, MS, Plan};
+use super::turn::describe;
 use crate::clock::{Clock, DRIFT};
-use crate::durable_log::{DurableLog, Kept};
 use crate::fault::FaultKind;
-use crate::oracle::Violation;
-use crate::plan::{Latency, MS, Plan};
 use crate::random::Random;
-use crate::turn::describe;
+use crate::violation::Violation;
 use ringleader_core::group::{
     AnnounceCommit, AtElection, Config, Durable, Group, Lease, Log, SnapshotMark, Timing, Trim,
 };

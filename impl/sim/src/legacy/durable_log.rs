@@ -1,7 +1,7 @@
 //! The log that a node has reported durable, against which each recovery is checked.
 
 use crate::digest;
-use crate::oracle::Violation;
+use crate::violation::Violation;
 use ringleader_core::group::{Durable, Group, Log, Write};
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::Machine;

@@ -4,18 +4,21 @@
 //! majority of the nodes is healed and the others are not, and clients must be served within a bound. In
 //! *Scan* every item is read. The reads, the client history and the replicas' data must then agree.
 
-use crate::client::{self, Client, Ended, History, Next, REQUEST_TIMEOUT, named_by, request_id};
+use super::client::{self, Client, Ended, History, Next, REQUEST_TIMEOUT, named_by, request_id};
+use super::events::{Scheduled, Slots};
+use super::node::{Damage, ELECTION_TIMEOUT, Node};
+use super::operator::Operator;
+use super::oracle::Oracle;
+use super::plan::{MS, OperationKind, Plan};
+use super::report::Report;
+use super::trace::Recorder;
+use crate::describe::describe_message;
 use crate::digest::Digest;
 use crate::fault::{FaultCounts, FaultKind};
 use crate::network::{Envelope, Network};
-use crate::node::{Damage, ELECTION_TIMEOUT, Node};
-use crate::operator::Operator;
-use crate::oracle::{Oracle, Violation};
-use crate::plan::{MS, OperationKind, Plan};
-use crate::queue::{Queue, Scheduled, Slots};
+use crate::queue::Queue;
 use crate::random::Random;
-use crate::report::Report;
-use crate::trace::{self, Recorder};
+use crate::violation::Violation;
 use ringleader_core::group::{Group, Message};
 use ringleader_core::ids::RequestId;
 use ringleader_core::quorum::ReplicaSet;
@@ -72,7 +75,7 @@ pub(crate) enum Phase {
 pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) now: u64,
-    pub(crate) queue: Queue,
+    pub(crate) queue: Queue<Scheduled>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
     pub(crate) envelopes: Slots<Envelope>,
@@ -250,7 +253,7 @@ impl World {
         let at = usize::from(to.0);
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         if let Some(recorder) = &mut self.recorder {
-            let (what, is_routine) = trace::describe_message(&message);
+            let (what, is_routine) = describe_message(&message);
             recorder.step(to.0, Some(from.0), what, is_routine);
         }
         self.pulls += u64::from(matches!(message, Message::Pulled { .. }));

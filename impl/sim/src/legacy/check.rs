@@ -1,9 +1,9 @@
 //! The checks at the end of a run: client outcomes, the committed log and the data of each replica.
 
-use crate::client::Ended;
+use super::client::Ended;
+use super::world::World;
 use crate::digest;
-use crate::oracle::Violation;
-use crate::world::World;
+use crate::violation::{UNDECIDED, Violation};
 use lincheck::{Budget, Cell, CellCall, Token, Verdict};
 use ringleader_storage::engine::Engine;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +11,6 @@ use std::ops::Bound;
 
 /// Model steps that the history checker may take for each item; most need a few thousand.
 const STEPS_MAX: u64 = 20_000_000;
-
-/// The history checker gave up.
-pub(crate) const UNDECIDED: &str = "UNDECIDED";
 
 impl World {
     pub(crate) fn check_end(&self) -> Result<(), Violation> {

@@ -1,9 +1,9 @@
 //! Clients. Each runs one operation at a time, follows redirects to the leader and records its history.
 
-use crate::oracle::Violation;
-use crate::plan::{MS, OperationKind};
+use super::plan::{MS, OperationKind};
+use super::workload::{Response, Workload};
 use crate::random::Random;
-use crate::workload::{Response, Workload};
+use crate::violation::Violation;
 use lincheck::{CellAction, CellCall, Condition, Operation, PutIfOutcome, Token};
 use ringleader_core::ids::RequestId;
 use ringleader_replica::{Event, Outcome};

@@ -1,9 +1,9 @@
 //! The operator, who repairs or replaces damaged nodes, replaces some healthy ones, and sometimes
 //! repeats or cancels an add. Also the choice of the quorum that is healed at the end.
 
-use crate::node::{Node, Presence};
-use crate::oracle::Violation;
-use crate::world::{OPERATOR, World};
+use super::node::{Node, Presence};
+use super::world::{OPERATOR, World};
+use crate::violation::Violation;
 use ringleader_core::group::{Change, Group, Message, Payload};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::quorum::ReplicaSet;
@@ -248,8 +248,8 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::legacy::plan::{Plan, Size};
     use crate::network::Envelope;
-    use crate::plan::{Plan, Size};
     use ringleader_core::group::{Entry, Membership};
     use ringleader_core::ids::{LogEnd, Term};
 

@@ -1,11 +1,11 @@
 //! Injects the faults of a plan and ends them.
 
+use super::events::Scheduled;
+use super::node::{Damage, Presence};
+use super::plan::{Fault, MS, Target};
+use super::world::{OPERATOR, Phase, World};
 use crate::fault::FaultKind;
-use crate::node::{Damage, Presence};
-use crate::oracle::Violation;
-use crate::plan::{Fault, MS, Target};
-use crate::queue::Scheduled;
-use crate::world::{OPERATOR, Phase, World};
+use crate::violation::Violation;
 use ringleader_core::group::Group;
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::Event;

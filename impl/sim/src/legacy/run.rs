@@ -1,11 +1,11 @@
 //! Runs a plan, and shrinks one that fails.
 
-use crate::check::UNDECIDED;
-use crate::oracle::Violation;
-use crate::plan::{Latency, Network, Plan, Size};
-use crate::report::Report;
-use crate::trace::Recorder;
-use crate::world::World;
+use super::plan::{Latency, Network, Plan, Size};
+use super::report::Report;
+use super::trace::Recorder;
+use super::world::World;
+use crate::shrinking::drop_parts;
+use crate::violation::{UNDECIDED, Violation};
 use ringleader_storage::engine::caught;
 use ringleader_trace::Trace;
 
@@ -122,29 +122,5 @@ impl Shrinker {
                 self.accepts(plan);
             }
         }
-    }
-}
-
-/// Delta debugging (Zeller and Hildebrandt 2002): takes runs of things out of a plan, half of them first.
-/// `still_fails` returns `None` to end the search.
-pub(crate) fn drop_parts<P: Clone, T>(
-    best: &mut P,
-    parts: impl Fn(&mut P) -> &mut Vec<T>,
-    still_fails: &mut impl FnMut(&P) -> Option<bool>,
-) {
-    let mut length = parts(best).len().div_ceil(2);
-    while length > 0 {
-        let mut at = 0;
-        while at < parts(best).len() {
-            let mut plan = best.clone();
-            let list = parts(&mut plan);
-            list.drain(at..(at + length).min(list.len()));
-            match still_fails(&plan) {
-                Some(true) => *best = plan,
-                Some(false) => at += length,
-                None => return,
-            }
-        }
-        length /= 2;
     }
 }

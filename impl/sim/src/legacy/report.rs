@@ -1,7 +1,7 @@
 //! The counters and verdict of one run, and their sums over many.
 
 use crate::fault::FaultCounts;
-use crate::oracle::Violation;
+use crate::violation::Violation;
 
 /// One run.
 #[derive(Clone, Debug, PartialEq, Eq)]

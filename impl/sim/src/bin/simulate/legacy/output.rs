@@ -1,6 +1,6 @@
 //! Verdicts as text and as JSON.
 
-use crate::batch::Batch;
+use super::Batch;
 use anyhow::Result;
 use ringleader_sim::{FaultKind, Plan, Report};
 use serde_json::{Value, json};

@@ -1,6 +1,7 @@
 //! Checks the core's invariants throughout a run, over the replicas and their durable logs.
 
-use crate::node::Node;
+use super::node::Node;
+use crate::violation::Violation;
 use ringleader_core::group::invariant::{self, Committed};
 use ringleader_core::group::{Group, Log, Payload};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
@@ -8,21 +9,6 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_wire::Command;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-
-/// A violated property.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation {
-    /// Its name.
-    pub check: String,
-    /// What was seen, in a sentence.
-    pub detail: String,
-}
-
-impl Violation {
-    pub(crate) fn new(check: &str, detail: String) -> Self {
-        Self { check: check.to_owned(), detail }
-    }
-}
 
 /// What was seen so far of the whole group.
 #[derive(Debug)]
