@@ -25,9 +25,12 @@ use crate::peer_service::PeerService;
 use crate::system::task::spawn_until_stopped;
 use bytes::Bytes;
 use local::Local;
+use ringleader_core::host::NodeId;
 use ringleader_dynamo::codec;
 use ringleader_state::NodeState;
+use std::cell::Cell;
 use std::rc::Rc;
+use tokio::time::Instant;
 
 type Node = ringleader_node::Node<NodeState>;
 
@@ -38,12 +41,19 @@ pub(crate) struct Kv {
     registry: Registry,
     /// A router has no store, and therefore none.
     local: Option<Rc<Local>>,
+    /// The coordinator that has last told this router that it finds too few replicas, and when.
+    isolated: Rc<Cell<Option<(NodeId, Instant)>>>,
 }
 
 impl Kv {
     /// For a router, which passes every call to a node.
     pub(crate) fn forwarding(node: &Node, registry: &Registry) -> Self {
-        Self { node: node.clone(), registry: registry.clone(), local: None }
+        Self {
+            node: node.clone(),
+            registry: registry.clone(),
+            local: None,
+            isolated: Rc::default(),
+        }
     }
 
     /// Recovers this node's replicas and starts its tasks.

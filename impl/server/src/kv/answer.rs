@@ -17,7 +17,17 @@ pub(crate) struct Reply {
     pub(crate) guarantee: Option<String>,
 }
 
+/// The code of a call that has had no effect, because its coordinator has found no quorum.
+pub(super) const TOO_FEW_REPLICAS: &str = "too-few-replicas";
+
 impl Reply {
+    /// Returns whether this is the error [`TOO_FEW_REPLICAS`].
+    pub(super) fn is_short_of_replicas(&self) -> bool {
+        self.status == 503
+            && serde_json::from_str::<Value>(&self.body)
+                .is_ok_and(|it| it["error"] == TOO_FEW_REPLICAS)
+    }
+
     pub(super) fn new(status: u16, body: &Value) -> Self {
         let field = |name| body.get(name).and_then(Value::as_str).map(str::to_owned);
         Self {
@@ -99,7 +109,7 @@ impl Problem {
             ),
             Failure::Unavailable { replied, needed } => (
                 503,
-                "too-few-replicas",
+                TOO_FEW_REPLICAS,
                 format!(
                     "too few replicas: {replied} replied in time and the quorum is {needed}; nothing was written"
                 ),

@@ -7,10 +7,16 @@ use super::parse::{self, Options, Resource, VALUE_BYTES_MAX};
 use crate::clock::unix_us;
 use crate::peer_service::PeerService;
 use ringleader_core::dynamo::{Action, Blob, Context, Guarantee, Key, Object, Request, Table};
+use ringleader_core::host::NodeId;
 use ringleader_dynamo::{codec, token};
 use ringleader_node::CallError;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a router prefers other coordinators to one that has found too few replicas.
+const AVOID_FOR: Duration = Duration::from_secs(10);
 
 /// An authenticated HTTP request.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,7 +53,14 @@ impl Kv {
         }
         // A coordinator stores a write before any other replica does.
         nodes.sort_by_key(|node| self.node.has_slow_disk(*node));
+        // The router may reach a node that is cut off from the other nodes, so one such refusal is not final.
+        let avoided = self.isolated.get().filter(|it| it.1.elapsed() < AVOID_FOR).map(|it| it.0);
+        nodes.sort_by_key(|node| Some(*node) == avoided);
+        let mut refusal: Option<(NodeId, Reply)> = None;
         for node in nodes.into_iter().filter(|node| self.node.answers(*node)) {
+            if refusal.as_ref().is_some_and(|it| it.0 == node) {
+                continue;
+            }
             match self
                 .node
                 .call(node, PeerService::KvForward.into(), codec::encode(call).into())
@@ -58,15 +71,17 @@ impl Kv {
                     let reply = answer.ok().and_then(|bytes| codec::decode(&bytes));
                     let message =
                         "the coordinator did not answer the router; a write may still take effect";
-                    return reply.unwrap_or_else(|| Reply::error(503, "no-answer", message));
+                    let reply = reply.unwrap_or_else(|| Reply::error(503, "no-answer", message));
+                    if refusal.is_some() || !reply.is_short_of_replicas() {
+                        return reply;
+                    }
+                    self.isolated.set(Some((node, Instant::now())));
+                    refusal = Some((node, reply));
                 }
             }
         }
-        Reply::error(
-            503,
-            "too-few-replicas",
-            "too few replicas: the router reaches no node; nothing was written",
-        )
+        let message = "too few replicas: the router reaches no node; nothing was written";
+        refusal.map_or_else(|| Reply::error(503, answer::TOO_FEW_REPLICAS, message), |it| it.1)
     }
 
     /// The table may have been deleted and created again, also several times and with other settings. So a refusal

@@ -132,6 +132,23 @@ fn a_node_that_has_missed_a_new_kv_table_does_not_delete_the_old_one_in_its_plac
 }
 
 #[test]
+fn a_router_passes_over_a_coordinator_that_is_cut_off_from_the_other_nodes() {
+    on_founders(|world| async move {
+        supervisor::start(&world, Role::Router);
+        let client = &mut Connections::new(&world, "client".to_owned());
+        sleep_ms(3_000).await;
+        assert_eq!(served(client, FOUNDERS, ("PUT", "/kv/carts"), "").await.status, 200);
+        sleep_ms(3_000).await;
+        isolate(&world, 0, true);
+        for key in 0..12 {
+            let route = ("GET", &*format!("/kv/carts/{key}"));
+            let reply = client.http(FOUNDERS, route, &[], b"").await.unwrap();
+            assert_eq!(reply.body["error"], "no-such-key");
+        }
+    });
+}
+
+#[test]
 fn a_founder_that_is_lost_before_its_first_report_can_be_drained() {
     on_founders(|world| async move {
         let leader = world.record.watch("log: leading the control plane").await.unwrap();
