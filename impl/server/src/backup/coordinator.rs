@@ -23,6 +23,9 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+/// A new cluster gets its id moments after it has a leader.
+const CLUSTER_ID_WAIT: Duration = Duration::from_secs(2);
+
 /// How often a node looks whether it leads.
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -155,8 +158,12 @@ impl Coordinator {
         if self.ledger.documents().refers_to_files() {
             archive.check().await?;
         }
-        let own = self.backups.writer().map(|it| it.cluster);
-        if let Some(other) = archive.last_cluster().await.filter(|it| Some(it) != own.as_ref()) {
+        // A marker without the id could land after a later one, and hide that the archive is in use.
+        self.until(CLUSTER_ID_WAIT, &|| self.backups.writer().is_some()).await;
+        let has_no_id =
+            || crate::archive::Error::Unavailable("the cluster has no id yet".to_owned());
+        let own = self.backups.writer().ok_or_else(has_no_id)?.cluster;
+        if let Some(other) = archive.last_cluster().await.filter(|it| *it != own) {
             let message = format!(
                 "cluster {other:?} has written to the same archive; if it still runs, give each cluster its own"
             );
@@ -164,7 +171,7 @@ impl Coordinator {
             let notice = self.backups.service.notices.post(Condition::ArchiveShared, message);
             self.shared_archive.replace(Some(notice));
         }
-        archive.prepare(own.as_deref()).await
+        archive.prepare(Some(&own)).await
     }
 
     pub(super) fn era(&self) -> Era {
