@@ -92,13 +92,15 @@ pub(super) async fn check(world: &Rc<World>, report: impl Fn(Pending)) {
     }
 }
 
-/// Returns the health report of a running node, as text.
+/// Returns the health report of a running node, as text. A report without the answer of any node says nothing.
 async fn health(world: &Rc<World>, report: &impl Fn(Pending)) -> String {
     let mut client = Connections::new(world, "monitor".to_owned());
     loop {
         let reply =
             client.http(world.nodes()[0].number, ("GET", "/ringleader/health"), &[], b"").await;
-        if let Some(reply) = reply.filter(|it| it.body["status"].is_string()) {
+        let has_answer = |nodes: &Vec<Value>| nodes.iter().any(|it| it["disk"].is_object());
+        if let Some(reply) = reply.filter(|it| it.body["nodes"].as_array().is_some_and(has_answer))
+        {
             return reply.body.to_string();
         }
         report(("LIVENESS", "the first node does not report its health".to_owned()));
