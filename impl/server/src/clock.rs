@@ -81,6 +81,8 @@ struct Findings {
     clock: Cell<Option<Clock>>,
     /// The last time that the node has stored before its machine started.
     before_boot: Cell<Option<Reading>>,
+    /// The gap that the nodes doubt, if this is a stand-alone router.
+    gap_of_nodes_ms: Cell<u64>,
     is_unchecked: Cell<bool>,
     is_disputed: Cell<bool>,
     /// The peers that lacked the service when they were last asked.
@@ -125,6 +127,15 @@ pub(crate) fn unix_us() -> u64 {
 /// The time that has certainly come. Everything that deletes data for its age goes by it.
 pub(crate) fn expiry_ms() -> u64 {
     clock().map_or_else(unix_ms, |it| it.expiry_ms(unix_ms()))
+}
+
+/// Returns how far the time has jumped ahead, while the cluster doubts that jump, and otherwise 0.
+pub(crate) fn doubted_gap_ms() -> u64 {
+    findings(|it| it.clock.get().map_or(it.gap_of_nodes_ms.get(), gap_ahead_ms))
+}
+
+fn gap_ahead_ms(clock: Clock) -> u64 {
+    clock.doubted_gap().and_then(|(gap_ms, _)| gap_ms.try_into().ok()).unwrap_or(0)
 }
 
 /// Whether data that may go at this time may go now.

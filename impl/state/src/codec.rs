@@ -25,6 +25,9 @@ pub const VERSION_3_TAG: u8 = 0x83;
 /// so it needs no feature level: an earlier release answers that it does not understand.
 pub(crate) const POSITIONED_TAG: u8 = 0x86;
 
+/// The first byte of a version 3 command that follows the length of a doubted gap in time. It needs feature level 7.
+const DOUBTED_TAG: u8 = 0x87;
+
 /// A command without an effect, at every feature level.
 pub const NO_OP: v1::Command = v1::Command::Follow { limit: 0 };
 
@@ -128,7 +131,12 @@ pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, En
     if level < FeatureLevel::SEVENTH && needs_level_7(&command.operation) {
         return Err(EncodeError::NeedsLevel(FeatureLevel::SEVENTH));
     }
-    Ok(if level >= FeatureLevel::THIRD {
+    // Only transactions have tokens, which are all that the gap affects.
+    let tells_gap = command.doubted_gap_ms > 0
+        && matches!(command.operation, Operation::Transact { .. } | Operation::TwoPhase(_));
+    Ok(if level >= FeatureLevel::SEVENTH && tells_gap {
+        encode(&(DOUBTED_TAG, command.doubted_gap_ms, v3::Command::from(command)))?
+    } else if level >= FeatureLevel::THIRD {
         encode(&(VERSION_3_TAG, v3::Command::from(command)))?
     } else if level == FeatureLevel::SECOND {
         encode(&(VERSION_2_TAG, v2::Command::try_from(command)?))?
@@ -171,6 +179,12 @@ fn decode<Wire: DeserializeOwned + Into<T>, T>(bytes: &[u8]) -> Result<T, Decode
 pub fn decode_command(entry: &[u8]) -> Result<Command, DecodeError> {
     match entry {
         [VERSION_3_TAG, content @ ..] => decode::<v3::Command, _>(content),
+        [DOUBTED_TAG, content @ ..] => {
+            let (gap_ms, command): (u64, v3::Command) = codec::decode(content, COMMAND_LENGTH_MAX)?;
+            let mut command = Command::from(command);
+            command.doubted_gap_ms = gap_ms;
+            Ok(command)
+        }
         [VERSION_2_TAG, content @ ..] => decode::<v2::Command, _>(content),
         _ => decode::<v1::Command, _>(entry),
     }

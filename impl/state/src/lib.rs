@@ -11,6 +11,7 @@
 //! | `82` | a [`ringleader_table::wire::v2::Command`] | 2 |
 //! | `83` | a [`ringleader_table::wire::v3::Command`] | 3 |
 //! | `84` | a [`ringleader_core::control::Update`] of the control plane | 3 |
+//! | `87` | the milliseconds of a doubted gap in time, and then a transaction's command of version 3 | 7 |
 //!
 //! A query is a read of version 1, or one of version 2 or 3 after that version's byte.
 //!

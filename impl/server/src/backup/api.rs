@@ -111,7 +111,7 @@ impl Documents {
     fn repeated(&self, kind: &str, request: &Value) -> Result<Option<Job>, ApiError> {
         let Some(token) = request.get("ClientToken") else { return Ok(None) };
         let is_valid =
-            |job: &&Job| job.ended_ms.is_none_or(|it| crate::clock::unix_ms() < it + TOKEN_MS);
+            |job: &&Job| job.ended_ms.is_none_or(|it| !crate::clock::has_expired(it + TOKEN_MS));
         let mut same = self
             .jobs
             .values()

@@ -1,14 +1,14 @@
 //! Compares the machine's clock with those of some peers, and keeps the node's [`Clock`] up to date.
 
 use super::{
-    DISPUTED, clock, dispute, doubted_gap, findings, is_checked, is_settled, note_release,
-    offset_ms, offsets, own_ms, pending_step, saved, set_clock, unix_ms,
+    DISPUTED, clock, dispute, doubted_gap, findings, gap_ahead_ms, is_checked, is_settled,
+    note_release, offset_ms, offsets, own_ms, pending_step, saved, set_clock, unix_ms,
 };
 use crate::peer_service::{PeerService, has_few_services};
 use crate::system::since_boot_ms;
 use crate::system::task::spawn_until_stopped;
 use bytes::Bytes;
-use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS};
+use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS, agree};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::{CallError, Node};
 use ringleader_state::NodeState;
@@ -39,6 +39,9 @@ struct Message {
     /// Its clock. An earlier release has none.
     #[serde(default)]
     clock: Option<Reading>,
+    /// The last time that it has stored before its machine started.
+    #[serde(default)]
+    before_boot: Option<Reading>,
 }
 
 /// A peer's [`Message`], as offsets to this node's monotonic clock. So it does not matter when it was sent.
@@ -47,6 +50,7 @@ struct Vote {
     own: i64,
     checked: Option<i64>,
     clock: Option<Clock>,
+    before_boot: Option<Reading>,
 }
 
 enum Answer {
@@ -64,7 +68,9 @@ pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path) {
     }
     node.serve(PeerService::Clock.into(), |_, _| {
         let clock = clock().map(|it| it.read(since_boot_ms()));
-        let message = Message { own: own_ms(), checked: is_checked().then(unix_ms), clock };
+        let (checked, before_boot) =
+            (is_checked().then(unix_ms), findings(|it| it.before_boot.get()));
+        let message = Message { own: own_ms(), checked, clock, before_boot };
         let answer = serde_json::to_vec(&message).expect("numbers are JSON");
         Box::pin(std::future::ready(answer.into()))
     });
@@ -158,21 +164,26 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
     }
     if let Some(offset) = median.filter(|_| node.is_client()) {
         offsets(|it| it.used.set(offset));
+        let clocks = votes.iter().filter_map(|it| it.clock).filter(|it| agree(it.offset(), offset));
+        findings(|it| it.gap_of_nodes_ms.set(clocks.map(gap_ahead_ms).max().unwrap_or(0)));
         findings(|it| it.is_unchecked.set(false));
     } else if let Some(shown) = median {
-        observe(shown, &votes.iter().filter_map(|it| it.clock).collect::<Vec<_>>());
+        observe(shown, votes);
     }
 }
 
 /// Passes the offset that most machines show, and the clocks of peers, to the node's clock.
-fn observe(shown: i64, peers: &[Clock]) {
-    let now = since_boot_ms();
+fn observe(shown: i64, votes: &[Vote]) {
+    let (now, peers) =
+        (since_boot_ms(), votes.iter().filter_map(|it| it.clock).collect::<Vec<_>>());
     let after_boot = || {
-        let stored = findings(|it| it.before_boot.get());
+        // A node that has stored no time yet would believe any time, and the peers that start later would follow it.
+        let of_peers = || votes.iter().filter_map(|it| it.before_boot).max_by_key(|it| it.unix_ms);
+        let stored = findings(|it| it.before_boot.get()).or_else(of_peers);
         stored.map_or(Clock::new(shown), |it| Clock::after_outage(it, shown, now))
     };
     let mut clock = clock().or(peers.first().copied()).unwrap_or_else(after_boot);
-    clock.align(peers, shown, now);
+    clock.align(&peers, shown, now);
     clock.observe(shown, now);
     set_clock(clock);
     offsets(|it| it.shown.set(shown));
@@ -192,14 +203,14 @@ async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
         answer => answer.ok()?,
     };
     note_release(peer, false);
-    let Message { own, checked, clock } = serde_json::from_slice(&answer).ok()?;
+    let Message { own, checked, clock, before_boot } = serde_json::from_slice(&answer).ok()?;
     // Timers stand still while the machine is suspended.
     let received =
         Some(since_boot_ms()).filter(|it| it.abs_diff(sent) <= 2_000 * ANSWER_MAX.as_secs())?;
     let at = sent.midpoint(received);
     let (checked, clock) =
         (checked.map(|it| offset_of(it, at)), clock.map(|it| Clock::resume(it, at)));
-    Some(Answer::Vote(Vote { own: offset_of(own, at), checked, clock }))
+    Some(Answer::Vote(Vote { own: offset_of(own, at), checked, clock, before_boot }))
 }
 
 fn own_offset() -> i64 {

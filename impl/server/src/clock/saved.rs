@@ -15,6 +15,9 @@ const INTERVAL_MS: i64 = 60_000;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The pause after a write that has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Serialize, Deserialize)]
 struct Saved {
     /// Within one boot, the monotonic clock tells how old the reading is.
@@ -53,12 +56,16 @@ pub(super) async fn keep(data_dir: PathBuf) {
             last = Some((now, clock));
             let saved = Saved { boot: boot_id(), since_boot_ms: now, reading: clock.read(now) };
             let (draft, path) = (data_dir.join(format!("{FILE}.new")), data_dir.join(FILE));
+            let directory = data_dir.clone();
             let write = move || {
                 files().write(&draft, &serde_json::to_vec(&saved)?)?;
-                files().rename(&draft, &path)
+                files().rename(&draft, &path)?;
+                files().sync_directory(&directory)
             };
             if let Err(error) = blocking(Work::Write, write).await {
                 tracing::warn!(%error, "cannot write {FILE}");
+                last = None;
+                sleep(RETRY_DELAY).await;
             }
         }
         sleep(POLL_INTERVAL).await;

@@ -1,6 +1,6 @@
 //! Commands and reads as bytes, and their results from bytes, with the errors that a client gets.
 
-use crate::clock::unix_ms;
+use crate::clock::{doubted_gap_ms, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::session_token::Position;
 use ringleader_item::TableName;
@@ -19,6 +19,7 @@ use std::time::Duration;
 pub(crate) struct Encoder {
     level: FeatureLevel,
     now_unix_ms: u64,
+    doubted_gap_ms: u64,
     index_lag_ms: u32,
     session: Option<Session>,
 }
@@ -28,6 +29,7 @@ impl Encoder {
         Self {
             level: cluster.identity().level,
             now_unix_ms: unix_ms(),
+            doubted_gap_ms: doubted_gap_ms(),
             index_lag_ms: index_lag.as_millis().try_into().unwrap_or(u32::MAX),
             session: None,
         }
@@ -67,6 +69,7 @@ impl Encoder {
     pub(crate) fn command(self, operation: Operation) -> Result<Command, ApiError> {
         let mut command = request::Command::new(operation, self.now_unix_ms);
         (command.index_lag_ms, command.session) = (self.index_lag_ms, self.session);
+        command.doubted_gap_ms = self.doubted_gap_ms;
         codec::encode_command(command, self.level).map_err(not_encodable)
     }
 
@@ -182,8 +185,13 @@ mod tests {
         AttributeValue, Item, PackedItem, Put, TableChange, TableName, UpdateTable,
     };
 
-    const LEVEL_1: Encoder =
-        Encoder { level: FeatureLevel::FIRST, now_unix_ms: 0, index_lag_ms: 0, session: None };
+    const LEVEL_1: Encoder = Encoder {
+        level: FeatureLevel::FIRST,
+        now_unix_ms: 0,
+        doubted_gap_ms: 0,
+        index_lag_ms: 0,
+        session: None,
+    };
     const LEVEL_2: Encoder = Encoder { level: FeatureLevel::SECOND, ..LEVEL_1 };
     const LEVEL_3: Encoder = Encoder { level: FeatureLevel::THIRD, ..LEVEL_1 };
 

@@ -30,6 +30,7 @@
 //! | `cases` | tests with a script in place of a plan, for faults of the server that seeds have found |
 //! | `admission_cases` | scripted tests of admission control |
 //! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
+//! | `clock_cases` | scripted tests of machines that start with a wrong time |
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
 
 #[cfg(test)]
@@ -39,6 +40,8 @@ mod backup_cases;
 mod bucket;
 #[cfg(test)]
 mod cases;
+#[cfg(test)]
+mod clock_cases;
 mod commits;
 mod connection;
 mod consistency;
@@ -82,9 +85,9 @@ pub use plan::{Plan, Preset};
 pub use rare::rare_events;
 pub use regions::events::rare_events_of_regions;
 
+use crate::shrinking::drop_parts;
 use crate::violation::UNDECIDED;
 use crate::violation::Violation;
-use crate::shrinking::drop_parts;
 use machine::Role;
 use plan::{DISASTER_TAIL_MS, FOUNDERS, PlannedFault, PlannedOperation, Setup};
 use record::{Log, Record, ServerLog};

@@ -8,6 +8,9 @@ use ringleader_item::{
     BillingMode, Delete, Item, KeyAttribute, KeyKind, KeySchema, TableDefinition, TableDescription,
     TableId, TableName, TableOptions, UpdateTable,
 };
+use ringleader_item::{
+    PackedItem, Put, ReturnCapacity, ReturnMetrics, TransactPart, TransactWrite,
+};
 use ringleader_replica::ReplicatedState;
 use ringleader_table::changes;
 use ringleader_table::request::{Answer, Command, Found, Operation, Read, Session, Version};
@@ -105,4 +108,42 @@ fn a_request_of_version_1_gets_no_options_also_inside_a_later_version() {
         let Ok(Found::Table(table)) = found else { panic!("{found:?}") };
         assert_eq!(table.options.capacity.warm.read, warm);
     }
+}
+
+#[test]
+fn a_token_outlasts_a_doubted_gap_by_its_own_ten_minutes() {
+    const MINUTE: u64 = 60_000;
+    const GAP: u64 = 1_000 * MINUTE;
+    let (mut state, mut index) = (state(), 0);
+    let mut apply = |command, level| {
+        index += 1;
+        let entry = codec::encode_command(command, level).unwrap();
+        let answer = state.apply(LogIndex(index), &entry).unwrap();
+        (entry.as_bytes()[..9].to_vec(), codec::decode_answer(answer.as_bytes()).unwrap())
+    };
+    apply(Command::new(create(), 0), FeatureLevel::THIRD);
+    // Each request differs from the others, so it is refused exactly if its token is still known.
+    let mut is_known = |token: &str, now_unix_ms: u64, gap_ms: u64| {
+        let put = Put::new(songs(), PackedItem::pack(&Item::from([("id", "a".into())])));
+        let write = TransactWrite {
+            parts: vec![TransactPart::Put(put)],
+            token: Some(token.to_owned()),
+            capacity: ReturnCapacity::None,
+            metrics: ReturnMetrics::None,
+        };
+        let transact = Operation::Transact { write, fingerprint: now_unix_ms.into(), now_unix_ms };
+        let mut command = Command::new(transact, now_unix_ms);
+        command.doubted_gap_ms = gap_ms;
+        let earlier = codec::encode_command(command.clone(), FeatureLevel::SIXTH).unwrap();
+        assert_eq!(earlier.as_bytes()[0], VERSION_3_TAG);
+        let (head, answer) = apply(command, FeatureLevel::SEVENTH);
+        assert!(gap_ms == 0 || head == [&[0x87][..], &gap_ms.to_le_bytes()].concat());
+        matches!(answer, Answer::Rejected(_))
+    };
+    assert!(!is_known("before", MINUTE, 0));
+    assert!(!is_known("after", GAP + 2 * MINUTE, GAP));
+    assert!(is_known("before", GAP + 10 * MINUTE, GAP));
+    assert!(is_known("after", GAP + 11 * MINUTE, GAP));
+    assert!(!is_known("before", GAP + 11 * MINUTE, GAP));
+    assert!(!is_known("after", GAP + 12 * MINUTE, GAP));
 }

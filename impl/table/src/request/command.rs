@@ -36,6 +36,9 @@ pub struct Command {
     pub session: Option<Session>,
     /// What to do.
     pub operation: Operation,
+    /// How far the time has jumped ahead, while the cluster doubts that jump. No token ends because of the jump.
+    #[doc(hidden)]
+    pub doubted_gap_ms: u64,
     pub(crate) version: Version,
     /// Whether the answer leaves out the table's options, because the entry held version 1's `UpdateTable`.
     pub(crate) omits_options: bool,
@@ -50,6 +53,7 @@ impl Command {
             index_lag_ms: 0,
             session: None,
             operation: operation.into(),
+            doubted_gap_ms: 0,
             version: Version::V3,
             omits_options: false,
         }

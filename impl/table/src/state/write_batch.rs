@@ -22,6 +22,8 @@ pub(crate) struct Context {
     /// The time of the proposal. Version 1 has none.
     pub(crate) now_unix_ms: u64,
     pub(crate) index_lag_ms: u32,
+    /// See [`crate::request::Command::doubted_gap_ms`].
+    pub(crate) doubted_gap_ms: u64,
 }
 
 /// The changes of one log entry.

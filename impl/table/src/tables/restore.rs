@@ -91,8 +91,13 @@ impl<E: Engine> Tables<E> {
         if index <= self.applied() {
             return Ok(());
         }
-        let context =
-            Context { log_index: index.0, semantics: Semantics::V2, now_unix_ms, index_lag_ms: 0 };
+        let context = Context {
+            log_index: index.0,
+            semantics: Semantics::V2,
+            now_unix_ms,
+            index_lag_ms: 0,
+            doubted_gap_ms: 0,
+        };
         let batch = &mut WriteBatch::new(context);
         match change {
             Restore::Define(schema) => self.define_again(batch, *schema),

@@ -6,20 +6,41 @@ use ringleader_item::{AttributeValue, Item, PackedItem};
 use ringleader_storage::engine::Engine;
 
 /// How long a token names its request: ten minutes.
-pub(crate) const TOKEN_LIFETIME_MS: u64 = 600_000;
+const TOKEN_LIFETIME_MS: u64 = 600_000;
 
 /// Tokens that one transaction forgets, at most: more than one, so that they do not pile up.
 const FORGOTTEN_TOKENS_MAX: usize = 8;
+
+/// The time by which tokens end.
+#[derive(Clone, Copy)]
+pub(crate) struct TokenTime {
+    now_unix_ms: u64,
+    doubted_gap_ms: u64,
+}
+
+impl TokenTime {
+    pub(crate) fn new(batch: &WriteBatch, now_unix_ms: u64) -> Self {
+        Self { now_unix_ms, doubted_gap_ms: batch.context.doubted_gap_ms }
+    }
+
+    /// Returns whether a token from this time still names its request. A token from before a doubted gap goes by the
+    /// time that it would be without the gap, because the client may have sent that token only seconds ago.
+    pub(crate) fn keeps(self, token_ms: u64) -> bool {
+        let without_gap = self.now_unix_ms.saturating_sub(self.doubted_gap_ms);
+        token_ms.saturating_add(TOKEN_LIFETIME_MS) > self.now_unix_ms
+            || token_ms.abs_diff(without_gap) < TOKEN_LIFETIME_MS
+    }
+}
 
 impl<E: Engine> Tables<E> {
     /// The fingerprint of the transaction that had a token, unless the token has had its time.
     pub(crate) fn fingerprint_of(
         &self,
         token: &str,
-        now_unix_ms: u64,
+        now: TokenTime,
     ) -> Result<Option<u128>, Stop<E::Error>> {
         let known = self.known_token(token)?;
-        let live = known.filter(|(_, at)| at.saturating_add(TOKEN_LIFETIME_MS) > now_unix_ms);
+        let live = known.filter(|(_, at)| now.keeps(*at));
         Ok(live.map(|(fingerprint, _)| fingerprint))
     }
 
@@ -45,12 +66,13 @@ impl<E: Engine> Tables<E> {
         fingerprint: u128,
         now_unix_ms: u64,
     ) -> Result<(), Stop<E::Error>> {
-        let (mut old, mut copies) = (Vec::new(), Vec::new());
+        let (mut old, mut copies, now) =
+            (Vec::new(), Vec::new(), TokenTime::new(batch, now_unix_ms));
         self.visit(
             &self.floors.under(&Queue::TokenTimes, &layout::token_times()),
             &mut |key, copy| {
                 let time = layout::token_time_of(key);
-                let is_old = time.is_some_and(|(at, _)| at + TOKEN_LIFETIME_MS <= now_unix_ms);
+                let is_old = time.is_some_and(|(at, _)| !now.keeps(at));
                 if is_old {
                     old.push(key.to_vec());
                     copies.extend((!copy.is_empty()).then(|| copy.to_vec()));

@@ -10,6 +10,7 @@ use crate::request::{Answer, Written};
 use crate::state::limits::ANSWER_ITEM_BYTES_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
+use crate::transaction::tokens::TokenTime;
 use ringleader_item::capacity::Price;
 use ringleader_item::key::KeyError;
 use ringleader_item::limits::TRANSACTION_SIZE_MAX;
@@ -30,7 +31,7 @@ impl<E: Engine> Tables<E> {
     ) -> Result<Answer, Stop<E::Error>> {
         check_parts(transaction, |name| self.find(name))?;
         if let Some(token) = &transaction.token
-            && let Some(known) = self.fingerprint_of(token, now_unix_ms)?
+            && let Some(known) = self.fingerprint_of(token, TokenTime::new(batch, now_unix_ms))?
         {
             if known != fingerprint {
                 return Err(Refusal::TokenReused.into());

@@ -77,8 +77,7 @@ impl From<v3::Command> for Command {
             operation,
             v3::Operation::Base(v2::Operation::Base(v1::Command::UpdateTable(_)))
         );
-        let operation = operation.into();
-        Self { now_unix_ms, index_lag_ms, session, operation, version: Version::V3, omits_options }
+        Self { index_lag_ms, session, omits_options, ..Self::new(operation, now_unix_ms) }
     }
 }
 

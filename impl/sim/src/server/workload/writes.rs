@@ -4,6 +4,7 @@ use super::table::{CATEGORIES, Life, Table, category, key_in, number, number_in,
 use super::validity::{IndexUse, Outcome, Premises, plain_name};
 use super::{Client, Workload, list};
 use crate::server::connection::Reply;
+use crate::server::consistency;
 use crate::server::history::{Access, History, Key, Level};
 use crate::server::plan::{LARGEST_PADDING_BYTES, Theme};
 use crate::server::world::{World, sleep_ms};
@@ -342,11 +343,14 @@ impl Client {
     ) -> Outcome {
         let (premises, has_token) = (premises_of(writes), self.percent(70));
         let since = self.world.next_moment();
+        let mut is_reused = false;
         if has_token {
-            // A token that has expired may name another transaction.
-            let expired =
-                self.shared.token.borrow_mut().take_if(|it| self.world.has_jumped_since(it.1));
-            self.world.record.add("check: a reused token", expired.is_some().into());
+            // A token that has expired may name another transaction. No token expires by a doubted jump.
+            let expired = self.shared.token.borrow_mut().take_if(|it| {
+                self.world.has_jumped_since(it.1) && !consistency::has_doubted(&self.world)
+            });
+            is_reused = expired.is_some();
+            self.world.record.add("check: a reused token", is_reused.into());
             body["ClientRequestToken"] =
                 expired.map_or_else(|| format!("token-{since}"), |it| it.0).into();
         }
@@ -354,6 +358,14 @@ impl Client {
         loop {
             let reply = self.call(name, &body).await;
             attempts += 1;
+            // The doubt has begun only after the token was chosen.
+            if is_reused
+                && reply.error() == "IdempotentParameterMismatch"
+                && consistency::has_doubted(&self.world)
+            {
+                span.get_or_insert((reply.invoked, 0));
+                break;
+            }
             let (latest, (_, returned)) =
                 (self.judge(name, &premises, &reply), span.get_or_insert((reply.invoked, 0)));
             if outcome != Outcome::Done && latest != Outcome::Refused {

@@ -9,6 +9,7 @@ use crate::state::locks::{Committed, FLOOR, Prepared};
 use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::Fork;
 use crate::state::{Stop, Table, TableError, Tables, WriteBatch, record};
+use crate::transaction::tokens::TokenTime;
 use ringleader_core::backup::commit_time;
 use ringleader_core::transaction::{Decision, Lock, Parts, TransactionId};
 use ringleader_item::{CancellationReason, Cause, PackedItem, Refusal, Rejection, TransactWrite};
@@ -90,7 +91,8 @@ impl<E: Engine> Tables<E> {
                 if holder.is_some_and(|holder| holder.token.as_ref() == Some(token)) {
                     return Err(Refusal::TransactionInProgress.into());
                 }
-                if self.is_repeated(primary, token, *fingerprint, batch.context.now_unix_ms)? {
+                let now = TokenTime::new(batch, batch.context.now_unix_ms);
+                if self.is_repeated(primary, token, *fingerprint, now)? {
                     return Ok(Answer::Repeated);
                 }
             }

@@ -10,7 +10,7 @@ use crate::request::two_phase::Location;
 use crate::state::engine::after_cursor;
 use crate::state::locks::{TOKENS, key};
 use crate::state::{Stop, TableError, Tables, WriteBatch, layout, record};
-use crate::transaction::tokens::TOKEN_LIFETIME_MS;
+use crate::transaction::tokens::TokenTime;
 use crate::transaction::write::{check_parts, key_of};
 use ringleader_item::{Refusal, TableId, TransactWrite};
 use ringleader_storage::engine::Engine;
@@ -47,9 +47,9 @@ impl<E: Engine> Tables<E> {
         first: &Location,
         token: &str,
         fingerprint: u128,
-        now_unix_ms: u64,
+        now: TokenTime,
     ) -> Result<bool, Stop<E::Error>> {
-        let mut known = self.fingerprint_of(token, now_unix_ms)?;
+        let mut known = self.fingerprint_of(token, now)?;
         let key = copy_key(first, token);
         if known.is_none()
             && self.is_partitioned(first.id)
@@ -57,8 +57,7 @@ impl<E: Engine> Tables<E> {
         {
             let (fingerprint, at): Remembered =
                 record::decode(&copy).ok_or(TableError::Damaged { what: "token", key })?;
-            known =
-                Some(fingerprint).filter(|_| at.saturating_add(TOKEN_LIFETIME_MS) > now_unix_ms);
+            known = Some(fingerprint).filter(|_| now.keeps(at));
         }
         match known {
             Some(known) if known != fingerprint => Err(Refusal::TokenReused.into()),
@@ -83,7 +82,7 @@ impl<E: Engine> Tables<E> {
             return self.transact(batch, write, fingerprint, now_unix_ms);
         };
         check_parts(write, |name| self.find(name))?;
-        if self.is_repeated(&first, token, fingerprint, now_unix_ms)? {
+        if self.is_repeated(&first, token, fingerprint, TokenTime::new(batch, now_unix_ms))? {
             return self.repeated(write);
         }
         let answer = self.transact(batch, write, fingerprint, now_unix_ms)?;
