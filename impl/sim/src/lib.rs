@@ -49,7 +49,10 @@
 // the seed, and a run uses one thread.
 
 #![forbid(unsafe_code)]
-#![cfg_attr(without_legacy, allow(dead_code, reason = "some shared items serve only `legacy`"))]
+#![cfg_attr(
+    without_legacy,
+    allow(dead_code, unreachable_pub, reason = "some shared items serve only `legacy`")
+)]
 
 pub mod random;
 

@@ -23,7 +23,7 @@ fn log_replica(term: u64, log: &[u64]) -> One {
 }
 
 fn entries(terms: &[u64]) -> Vec<Entry<char>> {
-    let entry = |&term: &u64| Entry { term: Term(term), payload: Payload::Command('b') };
+    let entry = |&term: &u64| Entry { term: Term(term), payload: Payload::Command('a') };
     terms.iter().map(entry).collect()
 }
 
