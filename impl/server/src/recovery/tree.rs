@@ -87,6 +87,13 @@ impl<'s> Trees<'s> {
         while let Some(child) = children.pop() {
             let fix =
                 match (self.leaders.get(&child.group).map(|it| it.parts.first()), &root.schema) {
+                    // The home group keeps the way to a deleted table's streams, and never sends the deletion again. So
+                    // a partition that has missed the deletion is left out, and the control plane then deletes it.
+                    (Some(Some(part)), _)
+                        if root.created_unix_ms.is_none() && !part.info.is_deleted =>
+                    {
+                        continue;
+                    }
                     (Some(Some(part)), _) => {
                         self.reached.insert(child.group, part);
                         children.extend(&part.info.placement.children);

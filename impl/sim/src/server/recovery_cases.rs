@@ -439,6 +439,29 @@ fn an_outdated_home_group_does_not_displace_a_table_that_was_created_again() {
     });
 }
 
+#[test]
+fn a_partition_that_has_missed_the_deletion_of_its_table_does_not_come_back() {
+    run(&[], false, |mut case| async move {
+        case.put("large", OLD).await;
+        sleep_ms(2_000).await;
+        assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
+        case.at = 1;
+        (0..3).for_each(|_| supervisor::start(&case.world, Role::Joiner));
+        case.machines = case.world.machines();
+        sleep_ms(15_000).await;
+        case.call("DeleteTable", &json!({ "TableName": "large" })).await;
+        sleep_ms(3_000).await;
+        case.at = (FOUNDERS..6).find(|&it| case.groups(it).contains(&GroupId(0))).unwrap();
+        let lost: Vec<_> = (1..6).filter(|&it| it != case.at).collect();
+        case.lose(&lost, Sequel::Retire).await;
+        case.machines[0].stays_away.set(false);
+        sleep_ms(4_000).await;
+        case.recover("&create_empty").await;
+        case.create("large").await;
+        case.regrow().await;
+    });
+}
+
 /// Loses all but a few replicas of a partition of `large`, deletes the table, and recovers.
 async fn recover_a_deleted_table(mut case: Case, survivors: usize) {
     case.put("large", OLD).await;
