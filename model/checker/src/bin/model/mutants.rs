@@ -228,11 +228,12 @@ impl Mutants {
             return Ok(());
         }
         let checked = run(build, models.iter().copied(), None)?;
-        for model in checked["models"].as_array().into_iter().flatten() {
-            if model["verdict"] != "holds" {
-                bail!("control: model {} is {} without a mutant", model["name"], model["verdict"]);
-            }
-        }
+        let reports = checked["models"].as_array().into_iter().flatten();
+        let failed: Vec<_> = reports
+            .filter(|it| it["verdict"] != "holds")
+            .map(|it| format!("model {} is {}", it["name"], it["verdict"]))
+            .collect();
+        ensure!(failed.is_empty(), "control: {} without a mutant", failed.join(" and "));
         Ok(())
     }
 
