@@ -363,7 +363,7 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-refusal",
             "whether healing goes on when Raft refuses a removal for lack of copies",
             "5 nodes, 1 partition, 1 node paused and 1 killed",
-            13_680,
+            13_356,
             model(Start::Partition, &[1, 2], Budget { pauses: 1, kills: 1, ..none }),
         )
         .tier(Tier::Standard)
