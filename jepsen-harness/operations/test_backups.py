@@ -275,7 +275,8 @@ def test_an_archive_in_s3_outlives_an_outage_and_all_nodes(tmp_path, s3):
             insist(node, "DescribeContinuousBackups", TableName="books")
             wait_for("both are archived", lambda: min(latest(node, it) for it in ("books", bank.TABLE)) > written)
             wait_for_transfers(transfers, 50)
-            promised, destroyed = max(written, latest(node, bank.TABLE)), time.time()
+            # The recovery restores all tables to the latest time that they have in common.
+            promised, destroyed = min(latest(node, it) for it in ("books", bank.TABLE)), time.time()
             lost.close()
     for node in lost.nodes:
         shutil.rmtree(node.directory / "data")
