@@ -44,7 +44,7 @@ pub(super) struct HostedReplica<S: ReplicatedState> {
     pub(super) peer_list_due: Tick,
     /// How often it may still campaign early for the first leadership of its group.
     pub(super) first_campaigns: u8,
-    /// The last term in which it has armed a timer, and how many terms in a row have had no leader that it knew.
+    /// The last term in which it has armed a timer, and how many terms in a row have had no established leader.
     leaderless: (Term, u32),
     /// A relocation that follows its next actions.
     pub(super) relocation: Option<Released>,
@@ -100,7 +100,10 @@ impl<S: ReplicatedState> HostedReplica<S> {
             return self.timers.arm(timer, delay, Tick(0), now);
         }
         let (term, count) = self.leaderless;
-        let count = if raft.leader().is_some() {
+        // A leader is established only once it has committed an entry, which needs the same disks as its election.
+        let is_new_leader =
+            raft.is_leader() && raft.log().term_at(raft.commit()) != Some(raft.term());
+        let count = if raft.leader().is_some() && !is_new_leader {
             0
         } else {
             count.saturating_add((raft.term() > term).into())
@@ -108,7 +111,8 @@ impl<S: ReplicatedState> HostedReplica<S> {
         self.leaderless = (raft.term(), count);
         // Votes must be durable, so on a slow disk every election would time out. A pre-vote needs no disk.
         let waits_for_votes = timer == Timer::Election && !raft.is_asking();
-        let doublings = if waits_for_votes {
+        // Until its first commit, a leader gets only answers that wait for a disk, and check-quorum would depose it.
+        let doublings = if waits_for_votes || timer == Timer::Quorum {
             count.saturating_sub(PLAIN_ELECTIONS).min(DOUBLINGS_MAX)
         } else {
             0
