@@ -143,5 +143,6 @@ def test_requests_go_around_a_broken_link_and_leaders_leave_it(tmp_path):
             near.wait_for_200("/readyz")
             failures = len(load.failures())
             load.wait_for_writes(100)
-            assert load.failures()[failures:] == [] and leaders(third) == {2}
+            # A partition that has just been split off has no leader yet.
+            assert load.failures()[failures:] == [] and leaders(third) - {None} == {2}
             assert not load.finish()
