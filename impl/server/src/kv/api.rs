@@ -53,7 +53,8 @@ impl Kv {
         }
         // A coordinator stores a write before any other replica does.
         nodes.sort_by_key(|node| self.node.has_slow_disk(*node));
-        // The router may reach a node that is cut off from the other nodes, so one such refusal is not final.
+        // The router may reach a node that is cut off from the other nodes. So if a coordinator finds too few
+        // replicas, the router asks one more, and prefers the others for a while.
         let avoided = self.isolated.get().filter(|it| it.1.elapsed() < AVOID_FOR).map(|it| it.0);
         nodes.sort_by_key(|node| Some(*node) == avoided);
         let mut refusal: Option<(NodeId, Reply)> = None;

@@ -23,8 +23,8 @@ impl TokenTime {
         Self { now_unix_ms, doubted_gap_ms: batch.context.doubted_gap_ms }
     }
 
-    /// Returns whether a token from this time still names its request. A token from before a doubted gap goes by the
-    /// time that it would be without the gap, because the client may have sent that token only seconds ago.
+    /// Returns whether a token that was stored at `token_ms` is still valid. A doubted gap does not count towards the
+    /// age of an earlier token, because the client may have sent that token only seconds ago.
     pub(crate) fn keeps(self, token_ms: u64) -> bool {
         let without_gap = self.now_unix_ms.saturating_sub(self.doubted_gap_ms);
         token_ms.saturating_add(TOKEN_LIFETIME_MS) > self.now_unix_ms

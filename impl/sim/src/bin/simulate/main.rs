@@ -29,8 +29,8 @@ const UNUSABLE: u8 = 2;
 const VOID: u8 = 3;
 
 /// The default size of a run of one Raft group.
-const OPERATIONS: u32 = 600;
-const FAULTS: u32 = 8;
+const DEFAULT_OPERATIONS: u32 = 600;
+const DEFAULT_FAULTS: u32 = 8;
 
 /// Run whole servers, or one Raft group with its storage, on a simulated network, disks and clocks. Each
 /// seed injects faults, lets the cluster recover, and checks the client history.
@@ -60,10 +60,10 @@ struct Arguments {
     #[arg(long, default_value_t = 100, value_name = "N")]
     seeds: u64,
     /// Client operations per run.
-    #[arg(long, default_value_t = OPERATIONS, value_name = "N")]
+    #[arg(long, default_value_t = DEFAULT_OPERATIONS, value_name = "N")]
     operations: u32,
     /// The minimum number of planned faults per run.
-    #[arg(long, default_value_t = FAULTS, value_name = "N")]
+    #[arg(long, default_value_t = DEFAULT_FAULTS, value_name = "N")]
     faults: u32,
     /// How many threads to use. The result does not depend on it.
     #[arg(long, default_value = "1", value_name = "N")]

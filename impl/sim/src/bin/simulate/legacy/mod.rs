@@ -3,7 +3,7 @@
 mod output;
 
 use crate::batch::run_seeds;
-use crate::{Arguments, FAULTS, HOLDS, OPERATIONS, VIOLATED, VOID, program};
+use crate::{Arguments, DEFAULT_FAULTS, DEFAULT_OPERATIONS, HOLDS, VIOLATED, VOID, program};
 use anyhow::Result;
 use ringleader_sim::{Plan, Report, Size, Sum, is_violated, run_and_tell, run_seed, shrink};
 use ringleader_trace::diagram;
@@ -47,7 +47,10 @@ impl Batch {
 
 /// Runs the seeds, prints the verdict, and returns the exit code.
 pub(crate) fn run(arguments: &Arguments) -> Result<u8> {
-    debug_assert_eq!(Size::default(), Size { operations: OPERATIONS, faults: FAULTS });
+    debug_assert_eq!(
+        Size::default(),
+        Size { operations: DEFAULT_OPERATIONS, faults: DEFAULT_FAULTS }
+    );
     let size = Size { operations: arguments.operations, faults: arguments.faults };
     let batch =
         Batch::run(arguments.seed, arguments.seeds, size, arguments.threads, arguments.keep_going);
@@ -87,8 +90,8 @@ impl Arguments {
         let unless = |name: &str, value: u32, usual: u32| {
             if value == usual { String::new() } else { format!(" --{name} {value}") }
         };
-        let operations = unless("operations", self.operations, OPERATIONS);
-        let faults = unless("faults", self.faults, FAULTS);
+        let operations = unless("operations", self.operations, DEFAULT_OPERATIONS);
+        let faults = unless("faults", self.faults, DEFAULT_FAULTS);
         let program = program();
         format!("{program} --seed {seed} --seeds 1{operations}{faults}")
     }
