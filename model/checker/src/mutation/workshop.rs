@@ -30,11 +30,12 @@ pub struct Workshop {
 pub(super) type Changes = BTreeMap<PathBuf, String>;
 
 /// The parts of a workspace that cargo needs to build it.
-const PARTS: [&str; 10] = [
+const PARTS: [&str; 11] = [
     "model",
     "impl",
     "linearizability",
     "jepsen-harness",
+    "tests",
     "tooling",
     "Cargo.toml",
     "Cargo.lock",

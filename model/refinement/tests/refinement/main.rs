@@ -57,7 +57,7 @@ fn a_check_that_takes_too_few_steps_is_void() {
 #[test]
 fn recordings_of_real_clusters_are_judged() {
     let directory = TempDir::new().unwrap();
-    let archive = root().join("impl/server/tests/processes/fixtures/recordings-v1.tar.gz");
+    let archive = root().join("tests/processes/fixtures/recordings-v1.tar.gz");
     assert!(
         Command::new("tar")
             .arg("-xzf")

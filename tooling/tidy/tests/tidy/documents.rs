@@ -123,8 +123,9 @@ fn complaints_about_site(file: &File, summary: &str) -> Vec<String> {
 }
 
 /// A path within backquotes that starts with one of these is a path in this checkout.
-const FOLDERS: [&str; 8] = [
+const FOLDERS: [&str; 9] = [
     "tooling/",
+    "tests/processes",
     "model/",
     "impl/",
     "docs/",

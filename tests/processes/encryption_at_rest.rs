@@ -1,6 +1,6 @@
 //! Encryption at rest: conversion, wrong keys, rotation, repair, and the stored format.
 
-use crate::cluster::{Cluster, eventually, until};
+use crate::cluster::{Cluster, eventually, unpack_fixture, until};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
@@ -57,10 +57,7 @@ fn backup(cluster: &Cluster, id: usize, action: &str, words: &str) {
 /// One stopped node with master key 1. `make_encrypted_fixture.py` describes it.
 fn with_fixture() -> Cluster {
     let cluster = Cluster::new(1, SETTINGS);
-    let fixture =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/fixtures/encrypted-v1.tar.gz");
-    let tar = Command::new("tar").arg("-xzmf").arg(fixture).current_dir(cluster.path("")).status();
-    assert!(tar.unwrap().success());
+    unpack_fixture("encrypted-v1", &cluster.path(""));
     set_keys(&cluster, "1");
     cluster
 }

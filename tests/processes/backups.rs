@@ -1,6 +1,6 @@
 //! `ringleader backup`: the loss of a cluster, damage, and copies. `make_archive_fixture.py` describes the fixture.
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, eventually, unpack_fixture};
 use crate::members::KEYS;
 use serde_json::{Value, json};
 use std::fs;
@@ -12,10 +12,7 @@ const ARCHIVE: &str = "archive = \"archive\"\n";
 /// One node, with an archive of format version 1 beside it.
 fn with_fixture(settings: &str) -> Cluster {
     let cluster = Cluster::new(1, settings);
-    let fixture =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/fixtures/archive-v1.tar.gz");
-    let tar = Command::new("tar").arg("-xzmf").arg(fixture).current_dir(cluster.path("")).status();
-    assert!(tar.unwrap().success());
+    unpack_fixture("archive-v1", &cluster.path(""));
     cluster
 }
 

@@ -36,6 +36,14 @@ pub(crate) fn until(mut holds: impl FnMut() -> bool) {
     eventually(|| holds().then_some(()).ok_or_else(|| "the condition never held".to_owned()));
 }
 
+/// Unpacks `fixtures/NAME.tar.gz` into a directory. The files get the present time.
+pub(crate) fn unpack_fixture(name: &str, directory: &Path) {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/processes/fixtures");
+    let archive = fixtures.join(format!("{name}.tar.gz"));
+    let tar = Command::new("tar").arg("-xzmf").arg(archive).current_dir(directory).status();
+    assert!(tar.unwrap().success(), "cannot unpack the fixture {name}");
+}
+
 /// A running server. Dropping it kills the process, so it makes no final checkpoint.
 pub(crate) struct Node {
     process: Child,

@@ -57,7 +57,7 @@ const KEPT_TABLE: &str = "kept";
 
 /// A request for every constraint of the service model: operation and body.
 fn violations() -> Vec<(&'static str, String)> {
-    let all = include_str!("../../../api/tests/api/model/violations.tsv").lines();
+    let all = include_str!("../../impl/api/tests/api/model/violations.tsv").lines();
     let parts = all.filter_map(|line| {
         let mut parts = line.split('\t');
         Some((parts.next()?, parts.next()?))

@@ -29,7 +29,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tooling" / "python"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tooling" / "python"))
 
 import launch
 

@@ -9,14 +9,12 @@ mod global;
 mod partitioned;
 mod recovered;
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node, eventually, unpack_fixture};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
 use ringleader_storage::engine::{Engine, TreeEngine, TreeOptions};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -45,11 +43,8 @@ struct Read {
 }
 
 fn unpack<R: DeserializeOwned>(fixture: &str) -> (tempfile::TempDir, R) {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/fixtures");
     let directory = tempfile::tempdir().unwrap();
-    let mut tar = Command::new("tar");
-    tar.arg("-xzf").arg(fixtures.join(format!("{fixture}.tar.gz"))).current_dir(directory.path());
-    assert!(tar.status().unwrap().success());
+    unpack_fixture(fixture, directory.path());
     let recorded = std::fs::read(directory.path().join("recorded.json")).unwrap();
     (directory, serde_json::from_slice(&recorded).unwrap())
 }

@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tooling" / "python"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tooling" / "python"))
 
 import launch
 

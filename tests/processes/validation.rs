@@ -1,11 +1,9 @@
 //! `ringleader validate` on the recordings of real processes.
 
-use crate::cluster::{Cluster, Node};
+use crate::cluster::{Cluster, Node, unpack_fixture};
 use serde_json::{Value, json};
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
-use std::process::Command;
 
 fn start(cluster: &Cluster, arguments: &[&str]) -> Vec<Node> {
     (0..3).map(|id| cluster.start(id, arguments)).collect()
@@ -52,10 +50,7 @@ fn a_cluster_that_is_killed_obeys_the_models() {
 #[test]
 fn saved_recordings_keep_their_verdicts() {
     let cluster = Cluster::new(0, "");
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/fixtures");
-    let mut tar = Command::new("tar");
-    tar.arg("-xzf").arg(fixtures.join("recordings-v1.tar.gz")).current_dir(cluster.path(""));
-    assert!(tar.status().unwrap().success());
+    unpack_fixture("recordings-v1", &cluster.path(""));
     let (code, said) = cluster.run("validate unchanged");
     assert!(code == 0 && !said.contains("not exercised"), "{said}");
     for (mutant, property) in

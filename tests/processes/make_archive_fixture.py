@@ -22,7 +22,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "tooling" / "python"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tooling" / "python"))
 
 import launch
 
