@@ -14,7 +14,11 @@ pub const SWITCH: &str = "RINGLEADER_MUTANT";
 const SWITCH_MODULE: &str = "
 mod planted_mutant {
     extern crate std;
-    use std::{string::String, sync::OnceLock};
+    use std::{boxed::Box, string::String, sync::OnceLock};
+
+    pub(crate) fn boxed<'a, T>(it: impl Iterator<Item = T> + 'a) -> Box<dyn Iterator<Item = T> + 'a> {
+        Box::new(it)
+    }
 
     #[inline]
     pub(crate) fn is(label: &str) -> bool {
@@ -33,10 +37,29 @@ pub(super) struct Branch {
     pub(super) lines: Range<usize>,
 }
 
+/// The body of a function, without its braces.
+#[derive(PartialEq, Eq)]
+struct Body {
+    /// Where the body is in the file.
+    place: Range<usize>,
+    /// The function returns `impl Iterator`, so each copy must box its result to give all copies one type.
+    returns_iterator: bool,
+}
+
+impl Body {
+    /// Returns a copy of this body as a block.
+    fn block(&self, copy: &str) -> String {
+        if self.returns_iterator {
+            format!("{{ crate::planted_mutant::boxed({{\n{copy}}}) }}")
+        } else {
+            format!("{{\n{copy}}}")
+        }
+    }
+}
+
 /// A function with mutants in it.
 struct Changed<'m> {
-    /// Where its body is in the file.
-    body: Range<usize>,
+    body: Body,
     /// The label of each mutant, and the body with that mutant.
     copies: Vec<(&'m str, String)>,
 }
@@ -53,7 +76,9 @@ pub(super) fn plant(text: &str, mutants: &[(String, &Mutant)]) -> (String, Vec<B
     let mut functions: Vec<Changed<'_>> = Vec::new();
     for (label, mutant) in mutants {
         let Some((body, copy)) = changed_body(text, mutant) else { continue };
-        let meets = |it: &&mut Changed<'_>| it.body.start < body.end && body.start < it.body.end;
+        let meets = |it: &&mut Changed<'_>| {
+            it.body.place.start < body.place.end && body.place.start < it.body.place.end
+        };
         match functions.iter_mut().find(meets) {
             Some(same) if same.body == body => same.copies.push((label, copy)),
             // One function lies within the other.
@@ -61,33 +86,34 @@ pub(super) fn plant(text: &str, mutants: &[(String, &Mutant)]) -> (String, Vec<B
             None => functions.push(Changed { body, copies: vec![(label, copy)] }),
         }
     }
-    functions.sort_unstable_by_key(|it| it.body.start);
+    functions.sort_unstable_by_key(|it| it.body.place.start);
     let next_line = |text: &str| text.matches('\n').count() + 1;
     let (mut planted, mut branches, mut end) = (String::new(), Vec::new(), 0);
     for Changed { body, copies } in functions {
-        planted.push_str(&text[end..body.start]);
-        end = body.end;
+        planted.push_str(&text[end..body.place.start]);
+        end = body.place.end;
         for (label, copy) in copies {
             let first = next_line(&planted);
-            planted.extend([format!("if crate::planted_mutant::is({label:?}) {{\n"), copy]);
+            planted
+                .extend([format!("if crate::planted_mutant::is({label:?}) "), body.block(&copy)]);
             branches.push(Branch { label: label.to_owned(), lines: first..next_line(&planted) });
-            planted.push_str("} else ");
+            planted.push_str(" else ");
         }
-        planted.extend(["{\n", &text[body], "}\n"]);
+        planted.extend([&body.block(&text[body.place.clone()]), "\n"]);
     }
     planted.push_str(&text[end..]);
     (planted, branches)
 }
 
-/// Returns the place of the function body that a mutant changes, and that body with the change. The lines that `find`
+/// Returns the function body that a mutant changes, and that body with the change. The lines that `find`
 /// holds only to be unique may lie outside the body.
-fn changed_body(text: &str, mutant: &Mutant) -> Option<(Range<usize>, String)> {
+fn changed_body(text: &str, mutant: &Mutant) -> Option<(Body, String)> {
     let changed = mutant.apply(text).ok()?;
     let (old, new) = (text.split_inclusive('\n'), changed.split_inclusive('\n'));
     let start = equal_length(old.zip(new));
     let (old, new) = (text[start..].split_inclusive('\n'), changed[start..].split_inclusive('\n'));
     let body = body_around(text, &(start..text.len() - equal_length(old.rev().zip(new.rev()))))?;
-    let copy = changed[body.start..changed.len() - (text.len() - body.end)].to_owned();
+    let copy = changed[body.place.start..changed.len() - (text.len() - body.place.end)].to_owned();
     Some((body, copy))
 }
 
@@ -96,10 +122,10 @@ fn equal_length<'t>(lines: impl Iterator<Item = (&'t str, &'t str)>) -> usize {
     lines.take_while(|(old, new)| old == new).map(|(line, _)| line.len()).sum()
 }
 
-/// Returns the body of the innermost function around a place, without its braces. Two kinds of body cannot be
-/// repeated: a `const fn` cannot read the switch, and the copies in a function that returns `impl Trait` would return
+/// Returns the body of the innermost function around a place. Two kinds of body cannot be repeated: a `const fn` cannot
+/// read the switch, and the copies in a function that returns an `impl Trait` other than an iterator would return
 /// different types.
-fn body_around(text: &str, place: &Range<usize>) -> Option<Range<usize>> {
+fn body_around(text: &str, place: &Range<usize>) -> Option<Body> {
     let mut lines = Vec::new();
     let mut start = 0;
     for line in text.split_inclusive('\n') {
@@ -115,10 +141,19 @@ fn body_around(text: &str, place: &Range<usize>) -> Option<Range<usize>> {
         let body = lines[opens + 1].0..lines[closes].0;
         if body.start <= place.start && place.end <= body.end {
             let head = &text[lines[first].0..body.start];
-            return (!signature.contains("const ") && !head.contains("-> impl")).then_some(body);
+            let returns_iterator = returns_plain_iterator(head);
+            let has_one_type = returns_iterator || !head.contains("-> impl");
+            let can_be_repeated = has_one_type && !signature.contains("const ");
+            return can_be_repeated.then_some(Body { place: body, returns_iterator });
         }
     }
     None
+}
+
+/// Returns whether a signature promises an iterator and no further trait, which a boxed iterator might lack.
+fn returns_plain_iterator(signature: &str) -> bool {
+    let Some((_, result)) = signature.split_once("-> impl Iterator<") else { return false };
+    result.split(" + ").skip(1).all(|bound| bound.starts_with('\''))
 }
 
 /// The indentation of a line that begins a function, and what stands before its name.
@@ -150,7 +185,7 @@ impl Group {
         LIMIT + 1
     }
 
-    fn all(&self) -> impl Iterator<Item = u32> {
+    fn all(&self) -> impl Iterator<Item = u32> + Clone {
         0..self.size
     }
 }

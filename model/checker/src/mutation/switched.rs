@@ -244,7 +244,11 @@ const BASE: u32 = 10;
 
 fn main() {
     let offset = 1;
-    print!(\"{}\", BASE + offset);
+    print!(\"{}\", each(&[BASE + offset]).sum::<u32>());
+}
+
+fn each(terms: &[u32]) -> impl Iterator<Item = u32> + '_ {
+    terms.iter().copied()
 }
 ";
 
@@ -296,8 +300,9 @@ fn main() {
             mutant("constant", "u32 = 10", "u32 = 20"),
             mutant("ill-typed", "BASE + offset", "BASE + \"1\""),
             mutant("outdated", "no such text", ""),
+            mutant("twice", "copied()", "map(|it| 2 * it)"),
         ];
-        let [two, minus, constant, ill_typed, outdated] = &mutants;
+        let [two, minus, constant, ill_typed, outdated, twice] = &mutants;
         let workshop = Workshop::with_target(root.path(), Path::new("target"));
         let mut build =
             SwitchedBuild::in_workshop(workshop, mutants.to_vec(), Stdio::null).unwrap();
@@ -308,7 +313,8 @@ fn main() {
         assert_eq!(run(None).unwrap(), "11");
         let first = linked();
         assert_eq!([run(Some(two)).unwrap(), run(Some(minus)).unwrap()], ["12", "9"]);
-        assert_eq!(linked(), first, "one build serves all three runs");
+        assert_eq!(run(Some(twice)).unwrap(), "22");
+        assert_eq!(linked(), first, "one build serves all four runs");
 
         assert_eq!(run(Some(constant)).unwrap(), "21");
         assert!(run(Some(ill_typed)).unwrap_err().to_string().contains("cannot add"));
@@ -316,7 +322,7 @@ fn main() {
         assert_eq!(run(None).unwrap(), "11");
         assert_eq!(
             mutants.each_ref().map(|it| build.is_switched(it)),
-            [true, true, false, false, false]
+            [true, true, false, false, false, true]
         );
 
         let kept = [two, constant].map(|it| build.keep_program("switched-sum", it).unwrap());
