@@ -299,17 +299,17 @@ fn a_node_compares_its_clock_before_it_calls_an_iterator_expired() {
         request["ShardIteratorType"] = "LATEST".into();
         let iterator = call_streams(client, 0, "GetShardIterator", &request).await.body;
 
-        let ahead = &world.machines()[2];
-        ahead.clock.borrow_mut().offset_ms += 3_600_000;
-        isolate(&world, 2, true);
-        assert!(ahead.end(Ending::Kill, 50, Sequel::Restart));
-        sleep_ms(1_000).await;
-        let healing = async {
-            sleep_ms(200).await;
-            isolate(&world, 2, false);
-        };
-        let (reply, ()) = tokio::join!(call_streams(client, 2, "GetRecords", &iterator), healing);
-        assert!([200, 503].contains(&reply.status), "{}", reply.body);
+        // Two nodes start again and elect a leader, but no third clock says which of theirs is right.
+        for machine in world.machines() {
+            let sequel = if machine.number == 0 { Sequel::StayAway } else { Sequel::Restart };
+            assert!(machine.end(Ending::PowerLoss, 50, sequel));
+        }
+        world.machines()[2].clock.borrow_mut().offset_ms += 3_600_000;
+        sleep_ms(5_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        let reply = call_streams(client, 2, "GetRecords", &iterator).await;
+        assert_eq!(reply.status, 503, "{}", reply.body);
+        assert!(reply.body.to_string().contains("clocks of the running nodes disagree"));
     });
 }
 

@@ -216,6 +216,31 @@ fn joined_nodes_that_move_together_meet_without_the_control_plane() {
 }
 
 #[test]
+fn a_node_that_joins_before_the_founders_have_reported_knows_their_addresses() {
+    for seed in 0..8 {
+        run(seed, |site| async move {
+            for (host, founder) in (0..).zip(&site.founders) {
+                site.start(founder, host, &listed(founder));
+            }
+            let add = |host: u8| site.add(Role::Joiner, 3 + host, &join(&[host], PEER_PORT));
+            let mut waiting: Vec<_> = (0..3).map(add).collect();
+            // Each node is examined as it starts, because it soon learns the addresses in other ways.
+            for _ in 0..60_000 {
+                for node in waiting.iter().filter_map(|it| it.node()) {
+                    assert!((0..3).all(|founder| node.address(NodeId(founder)).is_some()));
+                }
+                waiting.retain(|it| it.node().is_none());
+                if waiting.is_empty() {
+                    return;
+                }
+                sleep_ms(1).await;
+            }
+            panic!("a node has not joined within a minute");
+        });
+    }
+}
+
+#[test]
 fn a_founder_without_seeds_keeps_its_configured_addresses() {
     run(0, |site| async move {
         site.bootstrap("").await;

@@ -319,6 +319,21 @@ fn backups(shape: &Shape) -> Cold {
     cold
 }
 
+#[test]
+fn the_step_of_earlier_releases_dismisses_only_a_replica_that_is_to_leave() {
+    let (mut cold, replica) = (Cold::new(), Replica { table: table(), id: MemberId(1) });
+    let Schema { description, options, .. } = LARGE.schema();
+    cold.run(Operation::CreateTable(Box::new((description, options))));
+    let mut dismissed_after = |step| {
+        cold.run(Operation::Global(global::Operation { replica: replica.clone(), step }));
+        let schema = cold.groups.all[&HOME].global_schema(&replica).unwrap();
+        Vec::from_iter(schema.options.replication.unwrap().dismissed)
+    };
+    dismissed_after(Step::Invite { table: ID, here: "east".into(), member: (PEER, "west".into()) });
+    assert_eq!(dismissed_after(Step::Advance(PEER, State::Active)), []);
+    assert_eq!(dismissed_after(Step::Advance(PEER, State::Leaving)), [PEER]);
+}
+
 fn regions(shape: &Shape) -> Cold {
     let (mut cold, replica) = (Cold::new(), Replica { table: table(), id: MemberId(1) });
     // Only a provisioned table scales.

@@ -62,6 +62,26 @@ impl Shop {
         shop
     }
 
+    /// Returns a shop whose API's router has cached `orders` in `prepare`, and has missed the change. The node's
+    /// background work shares that router and sometimes notices the change, so this makes several attempts.
+    async fn with_stale_cache(prepare: impl AsyncFn(&Self), change: impl AsyncFn(&Self)) -> Self {
+        let attempt = async || {
+            let shop = Self::start().await;
+            prepare(&shop).await;
+            let cached = shop.router.cached_schema(&orders());
+            assert!(cached.is_some());
+            change(&shop).await;
+            let is_stale = shop.router.cached_schema(&orders()) == cached;
+            (shop, is_stale)
+        };
+        for _ in 0..5 {
+            if let (shop, true) = attempt().await {
+                return shop;
+            }
+        }
+        attempt().await.0
+    }
+
     async fn create(&self, partition_key: &str) {
         let attribute = |name, kind| json!({"AttributeName": name, "AttributeType": kind});
         let key = |sort| json!([{"AttributeName": partition_key, "KeyType": "HASH"}, {"AttributeName": sort, "KeyType": "RANGE"}]);

@@ -70,15 +70,19 @@ fn an_undecided_transaction_is_aborted_once_the_table_of_its_primary_is_gone() {
 #[test]
 fn a_commit_is_finished_although_its_recovery_knows_an_earlier_table_of_that_name() {
     local(async {
-        let shop = Shop::start().await;
-        // The partitions of a deleted table stay for its stream.
-        shop.enable_stream().await;
-        shop.split_in_four().await;
-        shop.fill(item).await;
-        shop.change_elsewhere("DeleteTable", &json!({"TableName": "orders"})).await;
-        shop.create("customer").await;
-        shop.split_in_four().await;
-        shop.create_simple("ledger").await;
+        let prepare = async |shop: &Shop| {
+            // The partitions of a deleted table stay for its stream.
+            shop.enable_stream().await;
+            shop.split_in_four().await;
+            shop.fill(item).await;
+        };
+        let replace = async |shop: &Shop| {
+            shop.change_elsewhere("DeleteTable", &json!({"TableName": "orders"})).await;
+            shop.create("customer").await;
+            shop.split_in_four().await;
+            shop.create_simple("ledger").await;
+        };
+        let shop = Shop::with_stale_cache(prepare, replace).await;
         until(async || shop.commit([entry(), order()]).await).await;
         until(async || !shop.home_has_unfinished_transactions()).await;
         // The commit record is gone, so nothing can apply the order any more.

@@ -7,10 +7,14 @@ impl Shop {
     /// A split table that the API's router has cached, and a ledger.
     async fn cached() -> Self {
         let shop = Self::start().await;
-        shop.create_simple("ledger").await;
-        shop.split_in_four().await;
-        shop.describe().await;
+        shop.split_and_cache().await;
         shop
+    }
+
+    async fn split_and_cache(&self) {
+        self.create_simple("ledger").await;
+        self.split_in_four().await;
+        self.describe().await;
     }
 
     async fn add_index_elsewhere(&self) {
@@ -68,9 +72,11 @@ fn a_transaction_is_not_refused_for_the_key_of_an_earlier_table() {
             ("TransactWriteItems", with_ledger(&key), json!({})),
             ("TransactGetItems", gets, json!({"Responses": [{}, {}]})),
         ] {
-            let shop = Shop::cached().await;
-            shop.change_elsewhere("DeleteTable", &json!({"TableName": "orders"})).await;
-            shop.create("buyer").await;
+            let replace = async |shop: &Shop| {
+                shop.change_elsewhere("DeleteTable", &json!({"TableName": "orders"})).await;
+                shop.create("buyer").await;
+            };
+            let shop = Shop::with_stale_cache(Shop::split_and_cache, replace).await;
             assert_eq!(shop.ask(operation, &request).await, expected);
         }
     });
@@ -88,8 +94,8 @@ fn what_a_new_index_refuses_has_no_partial_effect_and_the_error_of_one_group() {
         for (operation, request) in
             [("BatchWriteItem", batch), ("TransactWriteItems", with_ledger(&empty_colour))]
         {
-            let shop = Shop::cached().await;
-            shop.add_index_elsewhere().await;
+            let shop =
+                Shop::with_stale_cache(Shop::split_and_cache, Shop::add_index_elsewhere).await;
             let answer = shop.ask(operation, &request).await;
             assert_eq!(
                 answer["__type"], "com.amazon.coral.validate#ValidationException",
@@ -165,9 +171,15 @@ fn a_router_ignores_the_partitions_of_an_earlier_source_that_the_control_plane_s
         let (routes, asked) =
             (Some([route(halves.0, 500), route(halves.1, 501)].into()), Rc::default());
         shop.router.set_directory(Listing { routes, asked: Rc::clone(&asked) });
-        shop.fill(item).await;
-        let groups: Vec<_> =
-            shop.router.cached_partitions(&orders(), None).iter().map(|it| it.1).collect();
-        assert!(asked.get() > 0 && groups == [GroupId(10_000)], "{groups:?}");
+        let groups = || -> Vec<_> {
+            shop.router.cached_partitions(&orders(), None).iter().map(|it| it.1).collect()
+        };
+        // The map is watched throughout, because a router later forgets a map whose partitions it cannot find.
+        let is_misled = async || groups().contains(&GroupId(500));
+        tokio::select! {
+            () = shop.fill(item) => {}
+            () = until(is_misled) => panic!("the router has learned an earlier partition"),
+        }
+        assert!(asked.get() > 0 && groups() == [GroupId(10_000)], "{:?}", groups());
     });
 }
