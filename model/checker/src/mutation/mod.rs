@@ -126,6 +126,9 @@ struct Written {
     server: Option<u64>,
     /// The seed of `simulate server` that killed it when the seeds were last refreshed.
     seed: Option<u64>,
+    /// The search runs only those of the seeds whose settings and faults have all these texts.
+    #[serde(default)]
+    having: Vec<String>,
     test: Option<Test>,
     cluster: Option<InCluster>,
 }
@@ -138,6 +141,7 @@ impl Written {
     fn into_mutant(self, name: String) -> Result<Mutant> {
         ensure!(self.also_in.is_empty() || self.model.is_some(), "also_in needs a model");
         ensure!(self.seed.is_none() || self.server.is_some(), "seed needs server");
+        ensure!(self.having.is_empty() || self.server.is_some(), "having needs server");
         let simulator = self.simulator.or(self.server.filter(|_| self.has_no_other_check()));
         let check = match (self.model, self.property, simulator, self.test) {
             (Some(model), Some(property), None, None) => Check::Model { model, property },
@@ -198,6 +202,16 @@ fn path_of(root: &Path, name: &str) -> PathBuf {
 #[doc(hidden)]
 pub fn recorded_seed(root: &Path, name: &str) -> Result<Option<u64>> {
     Ok(toml::from_str::<Written>(&std::fs::read_to_string(path_of(root, name))?)?.seed)
+}
+
+/// Returns the texts by which a mutant's file selects the seeds of `simulate server` that may kill it.
+///
+/// # Errors
+///
+/// If its file cannot be read.
+#[doc(hidden)]
+pub fn seed_filters(root: &Path, name: &str) -> Result<Vec<String>> {
+    Ok(toml::from_str::<Written>(&std::fs::read_to_string(path_of(root, name))?)?.having)
 }
 
 /// Writes a seed of `simulate server` into a mutant's file, or removes the one that is there.

@@ -5,8 +5,8 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use ringleader_checker::models;
 use ringleader_checker::mutant::{
-    Check, Mutant, SwitchedBuild, Test, all, record_seed, recorded_seed, server_seeds,
-    workspace_root,
+    Check, Mutant, SwitchedBuild, Test, all, record_seed, recorded_seed, seed_filters,
+    server_seeds, workspace_root,
 };
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -77,6 +77,20 @@ const TIME_LIMIT_SECONDS: &str = "720";
 /// Seeds that must hold where nothing is broken.
 const CONTROL_SEEDS: u64 = 50;
 
+/// The seeds of one run of the simulator.
+enum Seeds {
+    /// Seeds of the simulation of one Raft group.
+    OfOneGroup(Range<u64>),
+    /// The seeds of `simulate server` in this range whose settings and faults have all these texts.
+    OfServers { range: Range<u64>, having: Vec<String> },
+}
+
+impl Seeds {
+    fn one_of_servers(seed: u64) -> Self {
+        Self::OfServers { range: seed..seed + 1, having: Vec::new() }
+    }
+}
+
 /// What became of one mutant.
 struct Tried {
     mutant: Mutant,
@@ -131,7 +145,7 @@ impl Mutants {
             }
         }
         mutants.retain(|mutant| match self.by {
-            Some(By::Server) => self.subcommand(mutant).is_some(),
+            Some(By::Server) => self.runs_on_server(mutant),
             by => by.is_none_or(|by| by.should_kill(mutant)),
         });
         if self.list {
@@ -187,9 +201,9 @@ impl Mutants {
         Ok(tried)
     }
 
-    /// The subcommand of `simulate` for a mutant.
-    fn subcommand(&self, mutant: &Mutant) -> Option<&'static str> {
-        self.on_server.borrow().contains(&mutant.name).then_some("server")
+    /// Returns whether the simulator runs whole servers for a mutant.
+    fn runs_on_server(&self, mutant: &Mutant) -> bool {
+        self.on_server.borrow().contains(&mutant.name)
     }
 
     /// The control run: every check must pass without a mutant, or a kill would prove nothing.
@@ -197,8 +211,8 @@ impl Mutants {
         let checks = || mutants.iter().map(|mutant| &mutant.check);
         let simulated = mutants.iter().filter(|it| matches!(it.check, Check::Simulator { .. }));
         // A seed of whole servers takes long, so only the seeds that kill a mutant get a control run.
-        if simulated.into_iter().any(|it| self.subcommand(it).is_none()) {
-            let simulated = simulate(build, (None, 0..CONTROL_SEEDS), None)?;
+        if simulated.into_iter().any(|it| !self.runs_on_server(it)) {
+            let simulated = simulate(build, &Seeds::OfOneGroup(0..CONTROL_SEEDS), None)?;
             if simulated["verdict"] != "holds" {
                 bail!("control: the simulator says {} without a mutant", simulated["verdict"]);
             }
@@ -240,10 +254,12 @@ impl Mutants {
     fn try_one(&self, build: &mut SwitchedBuild, mutant: &Mutant) -> Result<Outcome> {
         match &mutant.check {
             Check::Model { model, .. } => self.try_models(build, mutant, model),
-            Check::Simulator { seeds } if self.subcommand(mutant).is_some() => {
+            Check::Simulator { seeds } if self.runs_on_server(mutant) => {
                 self.try_server(build, mutant, *seeds)
             }
-            Check::Simulator { seeds } => try_simulator(build, (None, 0..*seeds), mutant),
+            Check::Simulator { seeds } => {
+                try_simulator(build, &Seeds::OfOneGroup(0..*seeds), mutant)
+            }
             Check::Test(test) => Ok(if build.passes(test, Some(mutant))? {
                 Outcome::Survived(test.target.clone())
             } else {
@@ -264,14 +280,16 @@ impl Mutants {
         mutant: &Mutant,
         seeds: u64,
     ) -> Result<Outcome> {
-        let (root, server) = (workspace_root()?, self.subcommand(mutant));
+        let root = workspace_root()?;
         let recorded = recorded_seed(&root, &mutant.name)?.filter(|_| !self.refresh_seeds);
         let (mut outcome, mut killer) = (Outcome::Survived("the simulator".to_owned()), None);
-        for range in recorded.map(|it| it..it + 1).into_iter().chain(Some(0..seeds)) {
-            outcome = try_simulator(build, (server, range), mutant)?;
+        let search =
+            Seeds::OfServers { range: 0..seeds, having: seed_filters(&root, &mutant.name)? };
+        for seeds in recorded.map(Seeds::one_of_servers).into_iter().chain([search]) {
+            outcome = try_simulator(build, &seeds, mutant)?;
             if let Outcome::Killed(Kill { depth, .. }) = outcome {
                 let seed = depth - 1;
-                let control = simulate(build, (server, seed..depth), None)?;
+                let control = simulate(build, &Seeds::one_of_servers(seed), None)?;
                 ensure!(control["verdict"] == "holds", "seed {seed} fails without a mutant too");
                 killer = Some(seed);
                 break;
@@ -372,19 +390,20 @@ fn try_model(build: &mut SwitchedBuild, model: &str, mutant: &Mutant) -> Result<
     })
 }
 
-fn try_simulator(
-    build: &mut SwitchedBuild,
-    run: (Option<&str>, Range<u64>),
-    mutant: &Mutant,
-) -> Result<Outcome> {
-    let first = run.1.start;
-    let simulated = simulate(build, run, Some(mutant))?;
+fn try_simulator(build: &mut SwitchedBuild, seeds: &Seeds, mutant: &Mutant) -> Result<Outcome> {
+    let simulated = simulate(build, seeds, Some(mutant))?;
+    // Seeds with an undecided history are listed before the seed that ended the run.
+    let last = simulated["violations"].as_array().and_then(|it| it.last());
     Ok(match simulated["verdict"].as_str() {
-        Some("violated") => Outcome::Killed(Kill {
-            property: text_of(&simulated["violations"][0]["check"]),
-            depth: first + simulated["seeds"].as_u64().unwrap_or_default(),
-            diagram: text_of(&simulated["diagram"]),
-        }),
+        Some("violated") => {
+            let violation = last.context("the simulator names no violation")?;
+            let seed = violation["seed"].as_u64().context("the simulator names no seed")?;
+            Outcome::Killed(Kill {
+                property: text_of(&violation["check"]),
+                depth: seed + 1,
+                diagram: text_of(&simulated["diagram"]),
+            })
+        }
         Some("holds") => Outcome::Survived("the simulator".to_owned()),
         _ => Outcome::Undecided("the simulator".to_owned()),
     })
@@ -395,17 +414,19 @@ fn text_of(value: &Value) -> String {
 }
 
 /// Runs seeds of the simulator, with a mutant or without, and stops at the first seed that fails.
-fn simulate(
-    build: &mut SwitchedBuild,
-    (subcommand, seeds): (Option<&str>, Range<u64>),
-    mutant: Option<&Mutant>,
-) -> Result<Value> {
+fn simulate(build: &mut SwitchedBuild, seeds: &Seeds, mutant: Option<&Mutant>) -> Result<Value> {
     let mut command = build.program("simulate", mutant)?;
-    let [first, count] = [seeds.start, seeds.end - seeds.start].map(|it| it.to_string());
+    let (range, shrink_runs) = match seeds {
+        Seeds::OfOneGroup(range) => (range, "40"),
+        // Shrinking a run of whole servers would take longer than finding it.
+        Seeds::OfServers { range, having } => {
+            command.arg("server").args(having.iter().map(|it| format!("--having={it}")));
+            (range, "0")
+        }
+    };
+    let [first, count] = [range.start, range.end - range.start].map(|it| it.to_string());
     let threads = std::thread::available_parallelism()?.to_string();
-    // Shrinking a run of whole servers would take longer than finding it.
-    let shrink_runs = if subcommand.is_some() { "0" } else { "40" };
-    command.args(subcommand).args(["--seed", &first, "--seeds", &count, "--threads", &threads]);
+    command.args(["--seed", &first, "--seeds", &count, "--threads", &threads]);
     command.args(["--json", "--shrink-runs", shrink_runs, "--story-steps", "30"]);
     document_of(command)
 }
