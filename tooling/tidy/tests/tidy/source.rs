@@ -16,7 +16,7 @@ const UNFINISHED: [&str; 5] = [
     concat!("#[", "ignore"),
 ];
 
-/// The only way to keep a test out of `cargo test`. CI runs these tests in its stage `slow`.
+/// The only way to keep a test out of `cargo test`. `.ci/nightly` runs all these tests in its stage `slow`.
 const SLOW: &str = concat!("#[", "ignore = \"slow\"]");
 
 /// Names that say that their content has no home.
