@@ -107,6 +107,19 @@ fn a_node_does_not_refuse_by_the_definition_of_a_deleted_kv_table() {
 }
 
 #[test]
+fn a_node_without_the_control_plane_does_not_deny_a_new_kv_table() {
+    on_founders(|world| async move {
+        let client = &mut Connections::new(&world, "client".to_owned());
+        sleep_ms(3_000).await;
+        isolate(&world, 2, true);
+        sleep_ms(3_000).await;
+        assert_eq!(served(client, 0, ("PUT", "/kv/carts"), "").await.status, 200);
+        let reply = client.http(2, ("GET", "/kv/carts/key"), &[], b"").await.unwrap();
+        assert_eq!(reply.body["error"], "control-plane-unavailable");
+    });
+}
+
+#[test]
 fn a_node_that_has_missed_a_new_kv_table_does_not_delete_the_old_one_in_its_place() {
     on_founders(|world| async move {
         let (client, table) = (&mut Connections::new(&world, "client".to_owned()), "/kv/carts");

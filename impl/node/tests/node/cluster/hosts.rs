@@ -222,6 +222,28 @@ fn a_group_is_created_moved_to_a_joined_node_and_removed_at_run_time() {
 fn drop_state(_: &Counter) {}
 
 #[test]
+fn a_replica_that_is_assigned_during_a_flush_waits_for_the_next_one() {
+    on_one_thread(Clock::Real, async {
+        let mut hosts = Hosts::of_three().await;
+        let joined = hosts.join(JOINED, cluster_with_id(1)).await;
+        let roster = PeerList::new(2, [founders(), vec![member(3, JOINED)]].concat());
+        let mut assignments = Vec::new();
+        for number in 0..200 {
+            let (node, roster) = (joined.clone(), roster.clone());
+            assignments.push(tokio::task::spawn_local(async move {
+                let earlier_changes = node.store().unwrap().version();
+                node.assign(GroupId(CHILD.0 + number), roster, true).await.unwrap();
+                assert!(node.store().unwrap().durable_version() > earlier_changes);
+            }));
+            tokio::task::yield_now().await;
+        }
+        for assignment in assignments {
+            assignment.await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn a_stuck_group_with_all_its_requests_open_leaves_the_others_running() {
     on_one_thread(Clock::Real, async {
         let hosts = Hosts::of_three().await;
