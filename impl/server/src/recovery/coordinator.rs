@@ -216,8 +216,22 @@ impl Coordinator<'_> {
         let Some(first) = waiting.first() else { return Ok(leaders) };
         self.publish(survey).await?;
         self.take(steps).await?;
+        self.spread_peer_lists(survey, &waiting).await;
         Err(format!("waiting for the leaders of {} groups, such as group {first}", waiting.len())
             .into())
+    }
+
+    /// Gives the survivors of these groups the latest peer list that any of them has. A replica cannot reach a voter that
+    /// its own list lacks, and the control plane, which would send the list, is paused.
+    async fn spread_peer_lists(&self, survey: &Survey, groups: &[GroupId]) {
+        let steps = groups.iter().flat_map(|&id| {
+            let missed = survey.groups[&id].missed_peer_lists().into_iter();
+            missed.map(move |(node, peers)| (node, Request::Peers(id, peers)))
+        });
+        // A node of an earlier release does not know the request, and its group may elect a leader all the same.
+        if let Err(reason) = self.take(steps.collect()).await {
+            tracing::warn!(reason, "a replica has not taken its group's latest peer list");
+        }
     }
 
     /// False while the group may still gain a replica from a fork of its parent, which has a lower id, or entries from

@@ -4,7 +4,7 @@ use super::Node;
 use crate::control::messages::{decode, encode};
 use crate::peer_service::{PeerService, has_few_services};
 use ringleader_core::control::{Overview, Record};
-use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::recovery::{Force, Recovery, Survivor};
 use ringleader_node::CallError;
 use ringleader_table::restore::Part;
@@ -67,6 +67,8 @@ pub(super) enum Request {
     Write(GroupId, Command),
     /// Earlier releases do not know this request.
     Holdings,
+    /// Gives a replica a later peer list of its group. Earlier releases do not know this request either.
+    Peers(GroupId, PeerList),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -166,13 +166,22 @@ impl Participant {
             Request::Store(attempt) => self.store(attempt).await?,
             Request::Force(group, force) if is_open => node.force(group, force).await,
             Request::Recreate(group, version) if is_open => node.recreate(group, version).await,
+            Request::Peers(group, peers) if is_open => {
+                let assigned = node.assign(group, peers, false).await;
+                assigned
+                    .map_err(|it| format!("node {id} refuses the peers of group {group}: {it}"))?;
+            }
             Request::Write(group, entry) if is_open => {
                 let Outcome::Done(answer) = node.write_here(group, entry).await else {
                     return Err(format!("group {group} has not committed an entry on node {id}"));
                 };
                 return Ok(Response::Written(answer));
             }
-            Request::Begin(_) | Request::Force(..) | Request::Recreate(..) | Request::Write(..) => {
+            Request::Begin(_)
+            | Request::Force(..)
+            | Request::Recreate(..)
+            | Request::Peers(..)
+            | Request::Write(..) => {
                 return Err(format!("node {id} takes no part in this recovery"));
             }
         }

@@ -5,9 +5,9 @@ use super::messages::Holdings;
 use super::messages::{Attempt, NodeFacts, Replica, Request, Response, ask, not_understood};
 use crate::system::task::concurrently;
 use ringleader_core::control::{NodeState, Overview};
-use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::Term;
-use ringleader_core::recovery::{Survivor, Verdict, decide, usable};
+use ringleader_core::recovery::{Survivor, Verdict, decide, newest_peers, usable};
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +38,14 @@ impl Group {
             .filter(|it| !it.is_log)
             .filter_map(|it| self.on_node(it.member.node))
             .collect()
+    }
+
+    /// Returns the latest peer list for each node whose replica is on that list but has an earlier one.
+    pub(super) fn missed_peer_lists(&self) -> Vec<(NodeId, PeerList)> {
+        let survivors = self.survivors();
+        let Some(newest) = newest_peers(&survivors) else { return Vec::new() };
+        let behind = usable(&survivors).filter(|it| it.peers.version < newest.version);
+        behind.map(|it| (it.member.node, newest.clone())).collect()
     }
 
     /// The leader, once no storage voter has a fork left to apply.
