@@ -38,6 +38,7 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                 let place = match wanted.target.as_str() {
                     "lib" | "bins" => folder.join("src"),
                     "examples" => folder.join("examples"),
+                    "processes" => root.join("tests/processes"),
                     // A file, or a folder with its `main.rs`.
                     target => {
                         let tests = folder.join("tests");
