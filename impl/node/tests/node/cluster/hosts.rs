@@ -226,13 +226,13 @@ fn a_replica_that_is_assigned_during_a_flush_waits_for_the_next_one() {
     on_one_thread(Clock::Real, async {
         let mut hosts = Hosts::of_three().await;
         let joined = hosts.join(JOINED, cluster_with_id(1)).await;
-        let roster = PeerList::new(2, [founders(), vec![member(3, JOINED)]].concat());
+        let peers = PeerList::new(2, [founders(), vec![member(3, JOINED)]].concat());
         let mut assignments = Vec::new();
         for number in 0..200 {
-            let (node, roster) = (joined.clone(), roster.clone());
+            let (node, peers) = (joined.clone(), peers.clone());
             assignments.push(tokio::task::spawn_local(async move {
                 let earlier_changes = node.store().unwrap().version();
-                node.assign(GroupId(CHILD.0 + number), roster, true).await.unwrap();
+                node.assign(GroupId(CHILD.0 + number), peers, true).await.unwrap();
                 assert!(node.store().unwrap().durable_version() > earlier_changes);
             }));
             tokio::task::yield_now().await;
