@@ -6,8 +6,10 @@
 //! | `schedule` | decides when a check runs, and stores what it has found |
 //! | `pass` | takes the steps of one check, and describes their results |
 //! | `replicas`, `indexes` | compare those; [`crate::global`] compares regions |
+//! | `deletions` | handles a deletion that a rollback has partly undone |
 //! | `messages` | the requests between nodes, and their answers |
 
+mod deletions;
 mod indexes;
 mod messages;
 mod pass;

@@ -128,7 +128,7 @@ impl Pass {
     }
 
     /// Adds a finding, if anything differs. `left` is how many of the differences a mending has not removed.
-    fn note(
+    pub(super) fn note(
         &self,
         step: &Step,
         Differences { count, examples }: Differences,
@@ -209,6 +209,9 @@ impl Checker {
             if result.is_ok() {
                 break;
             }
+        }
+        if let (Step::Indexes(table), Err(failure)) = (step, &result) {
+            result = Box::pin(self.handle_lost_deletion(table, pass, failure.clone())).await;
         }
         let (left, what) =
             (comparison.differences.count, format!("{step} differ on {}", named(&comparison.odd)));

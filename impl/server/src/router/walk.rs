@@ -135,6 +135,45 @@ impl Router {
         }
     }
 
+    /// Returns a partition that has deleted a table or a global index which its home group still has. Only a rollback
+    /// of the home group leaves such a partition.
+    pub(crate) async fn deleted_partition(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Result<Option<GroupId>, ApiError> {
+        let roots = self.live_roots(table, index).await?;
+        let read = partition::Read::Describe { table: table.clone(), index: index.cloned() }.into();
+        let mut left = roots.clone();
+        while let Some(child) = left.pop() {
+            let found = self.read_child(&child, &read).await?;
+            if let Found::Partition(partition::Found::Described(described)) = found {
+                left.extend(described.1.placement.children);
+            } else if let Found::Rejected(Rejection::Refused(Refusal::TableNotFound(_))) = found {
+                // An ordinary deletion may have begun during the walk. The home group has it first.
+                return Ok((self.live_roots(table, index).await? == roots).then_some(child.group));
+            } else {
+                return Err(not_understood());
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the home group's children for a table or a global index, and none once its deletion has begun.
+    async fn live_roots(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Result<Vec<Child>, ApiError> {
+        let source = (table.clone(), index.cloned());
+        let described = self.describe(self.home(table), source, Consistency::Strong).await?;
+        let live = described.filter(|(schema, info)| {
+            let indexes = &schema.description.definition.global_indexes;
+            !info.is_deleted && index.is_none_or(|name| indexes.iter().any(|it| it.name == *name))
+        });
+        Ok(live.map(|(_, info)| info.placement.children).unwrap_or_default())
+    }
+
     async fn read_child(&self, child: &Child, read: &Read) -> Result<Found, ApiError> {
         let link = Link::new(self.node(), child.group, None, &child.nodes);
         let mut retries = Retries::default();
@@ -146,7 +185,7 @@ impl Router {
                 Err(Unread::Gone) => {}
             }
             if !retries.wait().await {
-                let message = "a partition of the deleted table does not answer";
+                let message = "a partition of the table does not answer";
                 return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
             }
         }

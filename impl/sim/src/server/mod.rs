@@ -32,6 +32,7 @@
 //! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
 //! | `clock_cases` | scripted tests of machines that start with a wrong time |
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
+//! | `rollback_cases` | scripted tests of nodes that all start from old disks |
 
 #[cfg(test)]
 mod admission_cases;
@@ -73,6 +74,8 @@ mod recovery_cases;
 mod regions;
 #[cfg(test)]
 mod ring_cases;
+#[cfg(test)]
+mod rollback_cases;
 mod serializable;
 #[cfg(test)]
 mod settings_cases;

@@ -109,7 +109,7 @@ impl Case {
     }
 
     /// The first answer that is not 503.
-    async fn http(&mut self, method: &str, path: &str, body: &str) -> Reply {
+    pub(super) async fn http(&mut self, method: &str, path: &str, body: &str) -> Reply {
         let mut last = None;
         for _ in 0..100 {
             match self.client.http(self.at, (method, path), &[], body.as_bytes()).await {

@@ -133,8 +133,13 @@ impl Arguments {
             let plan = self.plan(seed, preset);
             let has = |text: &String| plan.summary().to_lowercase().contains(&text.to_lowercase());
             let is_chosen = self.having.iter().all(has);
-            is_chosen
-                .then(|| (seed, server::run(&plan, self.log.then_some(|line| eprintln!("{line}")))))
+            let report = is_chosen
+                .then(|| server::run(&plan, self.log.then_some(|line| eprintln!("{line}"))))?;
+            // The summary of a long batch may be an hour away.
+            if let Some(violation) = report.violation.as_ref().filter(|_| self.keep_going) {
+                eprintln!("{} fails: {}", violation.check, self.replay(seed, preset));
+            }
+            Some((seed, report))
         };
         let is_last = |ran: &Option<(u64, Report)>| {
             ran.as_ref().is_some_and(|it| is_violated(&it.1)) && !self.keep_going

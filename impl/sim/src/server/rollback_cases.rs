@@ -1,0 +1,105 @@
+//! Scripted tests of a cluster whose nodes all start from old disks, while its router keeps running.
+
+use super::connection::Connections;
+use super::machine::{Ending, Role, Sequel};
+use super::plan::{FOUNDERS, Fault};
+use super::recovery_cases::{Case, assert_says, run_with, until};
+use super::settle::each_replica;
+use super::world::sleep_ms;
+use serde_json::{Value, json};
+
+const ROUTER: usize = FOUNDERS;
+
+/// Runs a script on three founders and a router.
+fn run<F: Future<Output = ()> + 'static>(script: fn(Case) -> F) {
+    run_with(&[Role::Router], script, |_| {});
+}
+
+/// The highest version of the schema of `large` in any partition.
+fn version_in_partitions(case: &Case) -> u64 {
+    let parts = case.machines[..FOUNDERS]
+        .iter()
+        .flat_map(|it| each_replica(it, |_, it| it.state().tables().parts()))
+        .flatten();
+    let of_large = parts.filter(|it| !it.info.is_home && it.info.name.as_str() == "large");
+    of_large.map(|it| it.version).max().unwrap()
+}
+
+/// Splits `large`, and takes the nodes back in time while the router sends a change of that table to its partitions.
+/// The partitions then get a change that their home group has lost.
+async fn go_back_during(case: &mut Case, operation: &'static str, request: Value) {
+    case.at = ROUTER;
+    case.put("large", 0..24).await;
+    sleep_ms(6_000).await;
+    case.call("DescribeTable", &json!({ "TableName": "large" })).await;
+    let nodes = case.world.nodes();
+    for node in &nodes {
+        node.old_disk.replace(node.copy_disk());
+    }
+    // The router sees a later state of the control plane, so the rollback is noticed.
+    assert_eq!(case.http("PUT", "/kv/carts", "").await.status, 200);
+    sleep_ms(2_000).await;
+
+    let before = version_in_partitions(case);
+    let mut client = Connections::new(&case.world, "client".to_owned());
+    tokio::task::spawn_local(async move {
+        client.native(ROUTER, operation, request.to_string().as_bytes()).await
+    });
+    until("a partition has the change", || version_in_partitions(case) > before).await;
+    case.world.record.count(Fault::OldDisks.name());
+    case.world.note_loss();
+    case.world.has_rewound.set(true);
+    case.world.raft.borrow_mut().is_suspended = true;
+    for node in &nodes {
+        node.goes_back.set(true);
+        assert!(node.end(Ending::Kill, 100, Sequel::Restart));
+    }
+    sleep_ms(40_000).await;
+    assert!(version_in_partitions(case) > before);
+}
+
+async fn health(case: &mut Case) -> Value {
+    let reply = case.client.http(0, ("GET", "/ringleader/health"), &[], b"").await;
+    reply.unwrap().body
+}
+
+#[test]
+fn the_deletion_of_an_index_is_repeated_if_only_its_partitions_have_it() {
+    run(|mut case| async move {
+        let updates = json!([{ "Delete": { "IndexName": "tags" } }]);
+        let request = json!({ "TableName": "large", "GlobalSecondaryIndexUpdates": updates });
+        go_back_during(&mut case, "UpdateTable", request).await;
+        assert_eq!(health(&mut case).await["status"], "healthy");
+        let table = case.call("DescribeTable", &json!({ "TableName": "large" })).await;
+        assert_eq!(table["Table"]["GlobalSecondaryIndexes"], Value::Null);
+        assert_eq!(case.scan("large", None).await, (0..24).collect());
+    });
+}
+
+#[test]
+fn the_deletion_of_a_table_is_reported_if_only_its_partitions_have_it() {
+    run(|mut case| async move {
+        let request = json!({ "TableName": "large" });
+        go_back_during(&mut case, "DeleteTable", request.clone()).await;
+        let report = health(&mut case).await;
+        assert_says(&report, "partly undone the deletion of table large");
+        assert!(!report.to_string().contains("rebuilding"), "{report}");
+        case.call("DeleteTable", &request).await;
+        sleep_ms(3_000).await;
+        case.create("large").await;
+        case.regrow().await;
+    });
+}
+
+#[test]
+fn partitions_give_up_a_schema_that_their_home_group_has_lost() {
+    run(|mut case| async move {
+        let expiry = json!({ "Enabled": true, "AttributeName": "expires" });
+        let request = json!({ "TableName": "large", "TimeToLiveSpecification": expiry });
+        go_back_during(&mut case, "UpdateTimeToLive", request).await;
+        let parts = each_replica(&case.machines[0], |_, it| it.state().tables().parts());
+        for schema in parts.into_iter().flatten().filter_map(|it| it.schema) {
+            assert_eq!(schema.description.expiry_attribute, None);
+        }
+    });
+}
