@@ -31,6 +31,11 @@ pub(crate) struct Caller {
     pub(super) record: RefCell<Option<Box<Record>>>,
 }
 
+/// Whether a need is for a change of something other than items.
+fn changes_table(need: &Need<'_>) -> bool {
+    Action::named(need.action).is_some_and(|it| !it.is_data_access() && !it.is_read_only())
+}
+
 impl Caller {
     pub(crate) fn new(access: &Rc<Access>, from: Requester) -> Self {
         Self {
@@ -100,11 +105,14 @@ impl Caller {
         }
         let (snapshot, mut known, mut missing) = (directory.snapshot(), BTreeMap::new(), None);
         self.from.user(&snapshot)?;
+        // A replica that has just started may lack a policy. A change of a table needs a leader anyway, so asking that
+        // leader for the policy costs the root no availability.
+        let asks_leader = is_user || needs.iter().any(changes_table);
         for need in needs {
             let table = need.resource.table();
             if let Some(name) = table.filter(|it| !known.contains_key(it)) {
-                let facts = match tables.peek(name, is_user, now).filter(|_| !reads_again) {
-                    None => tables.read_since(name, is_user, since).await?,
+                let facts = match tables.peek(name, asks_leader, now).filter(|_| !reads_again) {
+                    None => tables.read_since(name, asks_leader, since).await?,
                     cached => cached,
                 };
                 known.insert(name, facts);

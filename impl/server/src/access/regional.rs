@@ -106,11 +106,7 @@ impl Caller {
         &self,
         updates: &ReplicaUpdates,
     ) -> Result<(), ApiError> {
-        let facts = self
-            .access
-            .tables
-            .read_since(&updates.table, self.from.is_user(), self.from.begun)
-            .await?;
+        let facts = self.access.tables.read_since(&updates.table, true, self.from.begun).await?;
         let snapshot = self.access.directory.snapshot();
         let user = self.from.user(&snapshot)?;
         for (region, is_created) in &updates.regions {

@@ -53,8 +53,9 @@ type Entry = Rc<Cached<Option<Arc<Facts>>>>;
 pub(crate) struct Tables {
     service: Rc<Service>,
     grace: Duration,
-    /// Users go by what a leader says. The root goes by any replica, so that it is served whenever its table is.
-    of_users: RefCell<BTreeMap<TableName, Entry>>,
+    /// Users go by what a leader says, and so do the root's changes of tables. The root's other requests go by any
+    /// replica, so that they are served whenever their table is.
+    of_leader: RefCell<BTreeMap<TableName, Entry>>,
     of_root: RefCell<BTreeMap<TableName, Entry>>,
 }
 
@@ -78,29 +79,29 @@ impl Tables {
         Self {
             service: Rc::clone(service),
             grace,
-            of_users: RefCell::default(),
+            of_leader: RefCell::default(),
             of_root: RefCell::default(),
         }
     }
 
-    fn cache(&self, is_user: bool) -> &RefCell<BTreeMap<TableName, Entry>> {
-        if is_user { &self.of_users } else { &self.of_root }
+    fn cache(&self, needs_leader: bool) -> &RefCell<BTreeMap<TableName, Entry>> {
+        if needs_leader { &self.of_leader } else { &self.of_root }
     }
 
-    fn entry(&self, name: &TableName, is_user: bool) -> Entry {
-        let known = self.cache(is_user).borrow().get(name).cloned();
-        known.unwrap_or_else(|| self.insert(name, is_user, false))
+    fn entry(&self, name: &TableName, needs_leader: bool) -> Entry {
+        let known = self.cache(needs_leader).borrow().get(name).cloned();
+        known.unwrap_or_else(|| self.insert(name, needs_leader, false))
     }
 
     /// After a change, the first read asks the leader.
-    fn insert(&self, name: &TableName, is_user: bool, has_changed: bool) -> Entry {
+    fn insert(&self, name: &TableName, needs_leader: bool, has_changed: bool) -> Entry {
         let shared = Rc::new((Rc::clone(&self.service), name.clone(), RefCell::new(Weak::new())));
         let has_changed = Cell::new(has_changed);
         let read = move || {
             let (shared, asks_leader) = (Rc::clone(&shared), has_changed.take());
             let reading = async move {
                 let (service, name, latest) = &*shared;
-                let details = if is_user {
+                let details = if needs_leader {
                     service.table_from_any_group(name, Consistency::Strong).await
                 } else {
                     read_for_root(service, name, asks_leader).await
@@ -114,8 +115,8 @@ impl Tables {
             };
             reading.boxed_local()
         };
-        let entry = Cached::new(if is_user { self.grace } else { Duration::MAX }, read);
-        let mut cache = self.cache(is_user).borrow_mut();
+        let entry = Cached::new(if needs_leader { self.grace } else { Duration::MAX }, read);
+        let mut cache = self.cache(needs_leader).borrow_mut();
         if cache.len() >= CACHED_MAX {
             cache.retain(|_, _| !self.service.random.next().is_multiple_of(8));
         }
@@ -123,19 +124,24 @@ impl Tables {
         entry
     }
 
-    pub(super) fn peek(&self, name: &TableName, is_user: bool, now: Instant) -> Option<Arc<Facts>> {
-        self.entry(name, is_user).peek(now).flatten()
+    pub(super) fn peek(
+        &self,
+        name: &TableName,
+        needs_leader: bool,
+        now: Instant,
+    ) -> Option<Arc<Facts>> {
+        self.entry(name, needs_leader).peek(now).flatten()
     }
 
     pub(super) async fn read_since(
         &self,
         name: &TableName,
-        is_user: bool,
+        needs_leader: bool,
         since: Instant,
     ) -> Result<Option<Arc<Facts>>, ApiError> {
-        let facts = self.entry(name, is_user).read_since(since, Option::is_some).await?;
+        let facts = self.entry(name, needs_leader).read_since(since, Option::is_some).await?;
         if facts.is_none() {
-            self.cache(is_user).borrow_mut().remove(name);
+            self.cache(needs_leader).borrow_mut().remove(name);
         }
         Ok(facts)
     }
@@ -143,7 +149,7 @@ impl Tables {
     /// Makes a change that went through this server hold for its next request. The root's requests depend on a
     /// table's definition only if it has a policy, or if `concerns_root`.
     pub(crate) fn changed(&self, name: &TableName, concerns_root: bool) {
-        self.of_users.borrow_mut().remove(name);
+        self.of_leader.borrow_mut().remove(name);
         let old = self.of_root.borrow().get(name).and_then(|it| it.latest()).flatten();
         if concerns_root || old.is_some_and(|it| !it.policies.is_empty()) {
             self.insert(name, false, true);

@@ -560,3 +560,28 @@ fn a_snapshot_gets_past_a_stuck_connection() {
     });
     assert_eq!(report.violation, None);
 }
+
+#[test]
+fn the_root_deletes_no_table_through_a_node_that_has_missed_its_policy() {
+    on_founders(|world| async move {
+        let client = &mut Connections::new(&world, "client".to_owned());
+        sleep_ms(3_000).await;
+        let arn = create_orders(client).await["TableArn"].take();
+        sleep_ms(1_000).await;
+        isolate(&world, 2, true);
+        sleep_ms(3_000).await;
+        let policy = json!({ "Statement": {
+            "Effect": "Deny", "Principal": "*", "Action": "dynamodb:DeleteTable", "Resource": arn,
+        }});
+        let request = json!({ "ResourceArn": arn, "Policy": policy.to_string() });
+        assert_eq!(call(client, "PutResourcePolicy", request).await.status, 200);
+
+        // The deletion begins while the node is still cut off.
+        let healing = async {
+            sleep_ms(100).await;
+            isolate(&world, 2, false);
+        };
+        let deletion = client.native(2, "DeleteTable", br#"{"TableName":"orders"}"#);
+        assert_eq!(tokio::join!(deletion, healing).0.unwrap().error(), "AccessDenied");
+    });
+}
