@@ -8,7 +8,8 @@ mod streams;
 
 use super::*;
 use crate::router::directory::{Directory, Routes};
-use crate::system::task::concurrently;
+use crate::service::comparison::Reader;
+use futures_util::future::try_join_all;
 use ringleader_api::{Call, Wording, parse_call};
 use ringleader_client::{Native, Outcome};
 use ringleader_core::control::Route;
@@ -16,6 +17,7 @@ use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Get, Item, PackedItem, Put, TableName};
+use ringleader_table::check::Side;
 use ringleader_table::partition::{self, Operation};
 use ringleader_table::request;
 use ringleader_wire::cluster::FeatureLevel;
@@ -367,18 +369,17 @@ fn a_cold_router_asks_the_control_plane_once_and_never_waits_for_it() {
             };
             let routes = is_up.then(|| all.into_iter().map(route).collect());
             let asked = Rc::new(Cell::new(0));
-            shop.router.set_directory(Listing { routes, asked: Rc::clone(&asked) });
-            // The first partition owns this segment, so no redirect tells of the others.
-            let query =
-                json!({"TableName": "orders", "Segment": 0, "TotalSegments": 8}).to_string();
-            let asking = (0..20).map(|_| {
-                let (address, query) = (shop.address, query.clone());
-                async move { call(address, "Scan", &query).await.0 }
-            });
-            let heads = concurrently(asking.collect()).await;
-            assert!(heads.iter().all(|head| head.starts_with("HTTP/1.1 200")), "{heads:?}");
-            let known = shop.router.cached_partitions(&orders(), None).len();
-            assert_eq!((asked.get(), known), (1, if is_up { 4 } else { 1 }));
+            // The node's background work shares the API's router, and may have filled its cache.
+            let cold = Router::new(shop.router.node().clone(), 1, Duration::ZERO);
+            cold.set_directory(Listing { routes, asked: Rc::clone(&asked) });
+            // The first partition owns the first page, so no redirect tells of the others.
+            let schema = shop.other.cached_schema(&orders()).unwrap();
+            let index = schema.description.definition.local_indexes[0].name.clone();
+            let reader = Reader::new(&cold, &schema.description, Side::Index(index));
+            try_join_all((0..20).map(|_| reader.page(&[]))).await.unwrap();
+            let known = || cold.cached_partitions(&orders(), None).len();
+            until(async || !is_up || known() > 1).await;
+            assert_eq!((asked.get(), known()), (1, if is_up { 4 } else { 1 }));
         }
     });
 }
