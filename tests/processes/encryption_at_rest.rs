@@ -273,3 +273,36 @@ fn a_member_cannot_leave_the_clusters_key() {
     cluster.expect("repair --config 1.toml", 2, "the cluster is encrypted");
     cluster.expect(&format!("repair --config 1.toml {WITH_KEY}"), 2, key.as_str().unwrap());
 }
+
+#[test]
+fn a_cluster_that_only_restores_does_not_open_the_archive_to_its_own_key() {
+    let (source, drill) = (Cluster::new(1, SETTINGS), Cluster::new(1, SETTINGS));
+    set_keys(&source, "1");
+    let node = source.start(0, &["--bootstrap", WITH_KEY]);
+    source.create_table("orders");
+    backup(&source, 0, "create orders --name nightly", "");
+    node.stop();
+    std::os::unix::fs::symlink(source.path("archive"), drill.path("archive")).unwrap();
+    let before = files(&source.path("archive"));
+    set_keys(&drill, "21");
+    let _node = drill.start(0, &["--bootstrap", WITH_KEY]);
+    backup(&drill, 0, &format!("restore --archive archive --no-settings {WITH_KEY}"), "1 restored");
+    assert!(files(&source.path("archive")) == before);
+
+    // A backup under the other key hides none of the first cluster's.
+    backup(&drill, 0, "create orders", "");
+    source.expect(&format!("backup list --archive archive {WITH_KEY}"), 1, "nightly");
+}
+
+#[test]
+fn health_names_a_backup_whose_master_key_the_cluster_lacks() {
+    let cluster = with_fixture();
+    set_keys(&cluster, "21");
+    cluster.expect(&format!("backup rotate-key --archive archive {WITH_KEY}"), 0, "wraps");
+    set_keys(&cluster, "1");
+    let _node = cluster.start(0, &[WITH_KEY]);
+    let listed = cluster.call(0, "ListBackups", &json!({}));
+    let request = json!({"BackupArn": listed["BackupSummaries"][0]["BackupArn"]});
+    cluster.call(0, "DescribeBackup", &request);
+    cluster.await_health(0, "backup_lost");
+}

@@ -16,6 +16,7 @@
 //! | `deletion` | freezing a deleted table, and beginning its system backup |
 //! | `common_time` | the time up to which the archive has all tables |
 //! | `losses` | noticing the backups whose files are lost |
+//! | `relisting` | listing the backups again that a rollback has taken from the ledger |
 //! | `misdating` | ending a series that a wrong clock has dated |
 //! | `job`, `turns`, `load` | running a job; which jobs run at once; filling a new table |
 //! | `api` | AWS's operations |
@@ -40,6 +41,7 @@ mod losses;
 mod misdating;
 mod records;
 mod refusal;
+mod relisting;
 mod report;
 mod round;
 mod table;

@@ -35,10 +35,18 @@ pub enum Error {
 /// The code with which S3 refuses to read an object of an archival storage class.
 pub(super) const COLD: &str = "InvalidObjectState";
 
+/// The words with which an error names a missing master key.
+pub(super) const ENCRYPTED: &str = "encrypted with the master key";
+
 impl Error {
     /// Whether the object itself is lost. No other error is a reason to give anything up.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self, Self::Missing(_) | Self::Unreadable(_))
+    }
+
+    /// Whether the object is encrypted with a master key that this process lacks.
+    pub(crate) fn lacks_key(&self) -> bool {
+        matches!(self, Self::Misconfigured(cause) if cause.contains(ENCRYPTED))
     }
 
     /// Whether the object exists, and must be restored from cold storage before it can be read.
@@ -89,6 +97,15 @@ pub trait Bucket {
 
     /// The names that begin with a text, in order, and the sizes of their objects.
     fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>>;
+
+    /// Lists as [`Bucket::list`] does, and adds a text that changes when an object is replaced. The text is empty if the
+    /// bucket has no such thing.
+    fn list_versions(&self, prefix: &str) -> Reply<Vec<(String, u64, String)>> {
+        let listing = self.list(prefix);
+        Box::pin(async move {
+            Ok(listing.await?.into_iter().map(|(name, size)| (name, size, String::new())).collect())
+        })
+    }
 
     /// The names at any depth below a folder, without the folder's own. They come in pages, so that memory need not hold
     /// them all. Only those that lie strictly between two texts are listed, and objects may be deleted meanwhile.

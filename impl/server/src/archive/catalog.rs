@@ -3,7 +3,7 @@
 //! whose manifests cannot be read.
 
 use super::expiry::LAST_NAME;
-use super::manifest::{backup_data, backup_folder};
+use super::manifest::{backup_data, backup_folder, is_id};
 use super::{Archive, Error};
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,12 @@ impl Archive {
                 Ok(all)
             })
             .await
+    }
+
+    /// The ids of all backups of tables, finished or not.
+    pub(crate) async fn backup_ids(&self) -> Result<BTreeSet<String>, Error> {
+        self.check().await?;
+        Ok(self.objects.folders("backups").await?.into_iter().filter(|it| is_id(it)).collect())
     }
 
     /// Fails unless the manifest of a backup is intact, and all its data files exist. It reads none of those.

@@ -1,16 +1,21 @@
 //! Reads the items of one object of an import, a bounded part at a time.
 //!
-//! `source` finds the objects. `text` decompresses and decodes one, and `json` or `csv` divides it into rows.
+//! `source` finds the objects, and `listing` notices when they change. `text` decompresses and decodes one object,
+//! and `json` or `csv` divides it into rows.
 
 mod csv;
 mod json;
+mod listing;
 mod source;
 #[cfg(test)]
 mod tests;
 mod text;
 
 pub(crate) use csv::check_header;
-pub(crate) use source::{File, Refusal, files};
+pub(crate) use listing::{Fingerprint, Listing};
+pub(crate) use source::{File, Refusal};
+
+use source::files;
 
 use super::bucket::get_nonempty;
 use super::manifest::Entry;

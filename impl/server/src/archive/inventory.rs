@@ -128,7 +128,9 @@ impl Archive {
         }
         for (kind, id, error) in failed {
             // A failure is that of one source only if others can be read, and the archive still answers.
-            let is_local = matches!(error, Error::Unavailable(_) | Error::Refused(_));
+            // That includes a missing key, because another cluster may have written the source.
+            let is_local =
+                matches!(error, Error::Unavailable(_) | Error::Refused(_)) || error.lacks_key();
             if all.iter().all(|it| it.times.is_none()) || !is_local {
                 return Err(error);
             }

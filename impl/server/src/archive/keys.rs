@@ -3,6 +3,7 @@
 //! The content of such a file follows from its name, and no file depends on a list of keys. So nodes create and
 //! rewrap keys without coordination, and a put may land late.
 
+use super::bucket::ENCRYPTED;
 use super::{Archive, Error};
 use crate::config::archive::Location;
 use crate::system::{MasterKeys, data_key, files, new_secret};
@@ -145,7 +146,7 @@ impl Archive {
     fn lacks_key(&self, wrappers: &BTreeSet<String>) -> Error {
         let own = self.keys.master.as_ref().map(MasterKeys::mismatch);
         Error::Misconfigured(format!(
-            "{} has files that are encrypted with the master key {}, and --encryption-key-file {}",
+            "{} has files that are {ENCRYPTED} {}, and --encryption-key-file {}",
             self.location,
             wrappers.iter().map(String::as_str).collect::<Vec<_>>().join(" or "),
             own.as_deref().unwrap_or("is not set"),

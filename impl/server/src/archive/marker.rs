@@ -78,8 +78,13 @@ impl Archive {
 
     /// The cluster that has prepared the archive last, if that is known.
     pub(crate) async fn last_cluster(&self) -> Option<String> {
-        let (Marker::Used(cluster) | Marker::Moved { cluster, .. }) = self.marker().await.ok()?;
-        cluster
+        self.writing_cluster().await.ok()?
+    }
+
+    /// Returns the same cluster, but fails if the marker cannot be read.
+    pub(crate) async fn writing_cluster(&self) -> Result<Option<String>, Error> {
+        let (Marker::Used(cluster) | Marker::Moved { cluster, .. }) = self.marker().await?;
+        Ok(cluster)
     }
 
     /// Fails unless the location is an archive.

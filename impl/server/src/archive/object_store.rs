@@ -126,7 +126,7 @@ async fn list_s3(
     client: &AmazonS3,
     root: &Path,
     wanted: &str,
-) -> object_store::Result<Vec<(String, u64)>> {
+) -> object_store::Result<Vec<(String, u64, String)>> {
     let root = if root.as_ref().is_empty() { String::new() } else { format!("{root}/") };
     let (prefix, mut all, mut page_token) = (format!("{root}{wanted}"), Vec::new(), None);
     loop {
@@ -137,16 +137,34 @@ async fn list_s3(
         // The library drops the last slash from the name of a folder's marker, which may take it out of the prefix.
         let objects =
             page.result.objects.iter().filter(|it| it.location.as_ref().starts_with(&prefix));
-        all.extend(objects.map(|it| (it.location.as_ref()[root.len()..].to_owned(), it.size)));
+        all.extend(objects.map(|it| {
+            (
+                it.location.as_ref()[root.len()..].to_owned(),
+                it.size,
+                it.e_tag.clone().unwrap_or_default(),
+            )
+        }));
         if all.len() > NAMES_MAX {
             return Err(too_many_names());
         }
         page_token = page.page_token.filter(|it| !it.is_empty());
         if page_token.is_none() {
             all.sort_unstable();
+            drop_folder_markers(&mut all);
             return Ok(all);
         }
     }
+}
+
+/// Removes from a sorted listing the empty objects that have the name of a folder. S3's console makes such markers.
+fn drop_folder_markers(all: &mut Vec<(String, u64, String)>) {
+    let is_folder = |name: &str| {
+        let folder = format!("{name}/");
+        all.get(all.partition_point(|it| it.0 < folder)).is_some_and(|it| it.0.starts_with(&folder))
+    };
+    let are_files: Vec<_> = all.iter().map(|it| it.1 > 0 || !is_folder(&it.0)).collect();
+    let mut are_files = are_files.into_iter();
+    all.retain(|_| are_files.next() == Some(true));
 }
 
 impl Backend {
@@ -233,6 +251,11 @@ impl Bucket for Real {
     }
 
     fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>> {
+        let listing = self.list_versions(prefix);
+        Box::pin(async move { Ok(listing.await?.into_iter().map(|it| (it.0, it.1)).collect()) })
+    }
+
+    fn list_versions(&self, prefix: &str) -> Reply<Vec<(String, u64, String)>> {
         let (folder, wanted) = (prefix.rsplit_once('/').map_or("", |it| it.0), prefix.to_owned());
         let backend = self.backend.clone();
         self.request((folder, LISTING_MAX), |store, folder| async move {
@@ -241,9 +264,16 @@ impl Bucket for Real {
             }
             // The library lists only whole folders.
             let level = store.list_with_delimiter(Some(&folder)).await?;
-            let named = |it: ObjectMeta| (String::from(it.location), it.size);
+            // The library's entity tag of a file holds its inode, which may differ between the nodes.
+            let named = |it: ObjectMeta| {
+                (
+                    String::from(it.location),
+                    it.size,
+                    it.last_modified.timestamp_micros().to_string(),
+                )
+            };
             let mut all: Vec<_> = level.objects.into_iter().map(named).collect();
-            all.retain(|(name, _)| name.starts_with(&wanted));
+            all.retain(|(name, ..)| name.starts_with(&wanted));
             for below in level.common_prefixes.iter().filter(|it| it.as_ref().starts_with(&wanted))
             {
                 let mut objects = store.list(Some(below));

@@ -47,6 +47,8 @@ pub(super) struct Coordinator {
     pub(super) jobs: RefCell<BTreeMap<String, Option<String>>>,
     pub(super) turns: Turns,
     pub(super) deleting: Rc<Semaphore>,
+    /// The finished backups that this node's settings keep it from reading, such as for a missing key, and the causes.
+    pub(super) unreadable: RefCell<BTreeMap<String, String>>,
     shared_archive: RefCell<Option<Notice>>,
 }
 
@@ -78,12 +80,14 @@ pub(super) async fn run(backups: Rc<Backups>) {
             jobs: RefCell::default(),
             turns: Turns::new(),
             deleting: Rc::new(Semaphore::new(DELETING_TABLES_MAX)),
+            unreadable: RefCell::default(),
             shared_archive: RefCell::default(),
         });
         backups.coordinator.replace(Rc::downgrade(&coordinator));
         // Dropping the set ends the tasks.
         let (mut tasks, ledger) = (JoinSet::new(), &coordinator.ledger);
         tasks.spawn_local(Box::pin(Rc::clone(&coordinator).watch_backups()));
+        tasks.spawn_local(Box::pin(Rc::clone(&coordinator).watch_eras()));
         while leads() && !ledger.is_stale() {
             coordinator.start_tasks(&mut tasks);
             while tasks.try_join_next().is_some() {}

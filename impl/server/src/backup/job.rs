@@ -130,7 +130,11 @@ impl Coordinator {
         Ok(())
     }
 
-    async fn update_job(&self, job: &Job, change: &dyn Fn(&mut Job)) -> Result<(), Error> {
+    pub(super) async fn update_job(
+        &self,
+        job: &Job,
+        change: &dyn Fn(&mut Job),
+    ) -> Result<(), Error> {
         let update = self.ledger.update(|documents, changes| {
             if let Some(job) = documents.jobs.get(&job.id).filter(|it| it.stage == job.stage) {
                 change(changes.job(job));
@@ -141,10 +145,7 @@ impl Coordinator {
 
     async fn run_stage(&self, job: &Job) -> Result<(), Error> {
         match job.stage {
-            Stage::New => {
-                self.begin(job).await?;
-                return self.update_job(job, &|job| job.stage = Stage::Copying).await;
-            }
+            Stage::New => return self.begin(job).await,
             Stage::Copying if self.adopt(job).await? => return Ok(()),
             Stage::Copying => {
                 let Some(progress) = self.copy(job).await? else { return Ok(()) };
@@ -229,17 +230,22 @@ impl Coordinator {
     }
 
     async fn begin(&self, job: &Job) -> Result<(), Error> {
+        let mut listed = None;
         match &job.kind {
-            Kind::Backup { .. } => Ok(()),
+            Kind::Backup { .. } => {}
             Kind::Export { bucket, export } => {
-                export.begin(&self.bucket(bucket)?).await.map_err(|it| no_bucket(&it))
+                export.begin(&self.bucket(bucket)?).await.map_err(|it| no_bucket(&it))?;
             }
-            Kind::Restore => self.create_table(job).await,
+            Kind::Restore => self.create_table(job).await?,
             Kind::Import { bucket, prefix, format } => {
-                self.check_import((bucket, prefix), format).await?;
-                self.create_table(job).await
+                listed = self.check_import((bucket, prefix), format).await?;
+                self.create_table(job).await?;
             }
         }
+        self.update_job(job, &|job| {
+            (job.stage, job.progress.listed) = (Stage::Copying, listed.clone());
+        })
+        .await
     }
 
     /// Copies for one turn. Returns the progress if that was all.

@@ -22,10 +22,12 @@ const PEER_IS_SILENT: &str =
 /// A node that has only the old master key may still create a data key.
 const REWRAP_INTERVAL: Duration = Duration::from_mins(1);
 
+const CLUSTER_ID_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Connects an archive to the node's peers, and rewraps its data keys during a rotation.
 pub(super) fn start(archive: Archive, node: &Node<NodeState>) -> Archive {
     if archive.is_rotating() {
-        spawn_until_stopped(node, Box::pin(rewrap(archive.clone())));
+        spawn_until_stopped(node, Box::pin(rewrap(archive.clone(), node.clone())));
     }
     let node = node.clone();
     let peers: AskPeers =
@@ -33,9 +35,17 @@ pub(super) fn start(archive: Archive, node: &Node<NodeState>) -> Archive {
     archive.with_peers(Some(peers))
 }
 
-async fn rewrap(archive: Archive) {
+/// Wraps the data keys with the current master key, unless another cluster has prepared the archive last. A cluster
+/// that only restores from an archive may hold its master key too, and must not open that archive to its own key.
+async fn rewrap(archive: Archive, node: Node<NodeState>) {
+    let own = loop {
+        match node.cluster().identity().cluster {
+            Some(id) => break id.to_string(),
+            None => sleep(CLUSTER_ID_INTERVAL).await,
+        }
+    };
     loop {
-        if archive.check().await.is_ok()
+        if archive.writing_cluster().await.is_ok_and(|last| last.is_none_or(|it| it == own))
             && let Err(error) = archive.rewrap().await
         {
             tracing::warn!(%error, "cannot move the archive to the new master key");

@@ -9,7 +9,7 @@ use super::job::no_bucket;
 use super::records::{Job, Progress};
 use super::turns::Turn;
 use crate::archive::Objects;
-use crate::archive::import::{Format, Reader, Refusal, Row, files};
+use crate::archive::import::{Fingerprint, Format, Listing, Reader, Refusal, Row};
 use crate::archive::manifest::Entry;
 use crate::archive::snapshot::weight;
 use crate::router::{Consistency, Key, Retries, Target};
@@ -204,20 +204,24 @@ impl Coordinator {
     }
 
     /// An empty bucket gives an empty table, as on AWS. A prefix without files is more likely misspelled.
+    /// Returns the fingerprint of the files.
     pub(super) async fn check_import(
         &self,
         (bucket, prefix): (&str, &str),
         format: &Format,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<Fingerprint>, Error> {
         let objects = self.bucket(bucket)?;
-        let listed = objects.list(prefix).await.map_err(|it| no_bucket(&it))?;
-        if files(&objects, (prefix, listed), format).await?.is_empty() && !prefix.is_empty() {
+        let listing = match Listing::read((&objects, prefix), format).await {
+            Err(Refusal::Bucket(error)) => return Err(no_bucket(&error)),
+            read => read?,
+        };
+        if listing.files.is_empty() && !prefix.is_empty() {
             return Err(Error::Final(
                 "S3NoSuchKey",
                 format!("the bucket {bucket} has no data file whose key begins with {prefix:?}"),
             ));
         }
-        Ok(())
+        Ok(listing.fingerprint())
     }
 
     /// A resumed import reads its current object again from the start, and skips the rows that it has.
@@ -229,10 +233,13 @@ impl Coordinator {
         mut turn: Turn<'_>,
     ) -> Result<Option<Progress>, Error> {
         let mut progress = job.progress.clone();
-        let list = async || {
-            Ok::<_, Error>(files(bucket, (prefix, bucket.list(prefix).await?), format).await?)
-        };
-        let files = list().await?;
+        let listing = Listing::read((bucket, prefix), format).await?;
+        listing.check_against(progress.listed.as_ref(), bucket).await?;
+        progress.listed = listing.fingerprint();
+        if progress.listed != job.progress.listed {
+            self.update_job(job, &|job| job.progress = progress.clone()).await?;
+        }
+        let files = listing.files;
         let (total, mut passed) = (files.iter().map(|it| it.size).sum::<u64>(), 0);
         let may_be_empty = prefix.is_empty() && progress.row.0.is_empty();
         if !may_be_empty && files.iter().all(|it| it.name < progress.row.0) {
@@ -262,20 +269,9 @@ impl Coordinator {
             }
             passed += file.size;
         }
-        // The first listing may have been cut short, and an object may have grown since.
-        let now = list().await?;
-        if let Some((file, _)) =
-            files.iter().zip(&now).find(|(old, new)| old.name == new.name && old.size != new.size)
-        {
-            return Err(Error::Final(
-                super::DAMAGED,
-                format!("{} has changed during the import", file.name),
-            ));
-        }
-        if now.len() > files.len() && now.iter().zip(&files).all(|(new, old)| new.name == old.name)
-        {
-            return Ok(None);
-        }
-        Ok(Some(progress))
+        let now = Listing::read((bucket, prefix), format).await?;
+        now.check_against(progress.listed.as_ref(), bucket).await?;
+        // If the first listing was cut short, the next turn reads the other files.
+        Ok((now.files.len() == files.len()).then_some(progress))
     }
 }

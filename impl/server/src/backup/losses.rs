@@ -27,6 +27,7 @@ impl Coordinator {
                 .filter(|it| it.is_finished_backup())
                 .map(|it| it.id.clone())
                 .collect();
+            self.unreadable.borrow_mut().retain(|id, _| ids.binary_search(id).is_ok());
             for id in ids {
                 self.look_for_files(&id).await;
                 sleep(BACKUP_INTERVAL).await;
@@ -58,8 +59,14 @@ impl Coordinator {
             {
                 Some(Loss { cause: error.to_string(), is_in_data: false })
             }
+            // Nothing is lost, so the backup stays available and only health reports the cause.
+            Ok(Err(crate::archive::Error::Misconfigured(cause))) => {
+                self.unreadable.borrow_mut().insert(id.to_owned(), cause);
+                return;
+            }
             Ok(Err(_)) | Err(_) => return,
         };
+        self.unreadable.borrow_mut().remove(id);
         // The next look tries again if this fails.
         let _ = self.set_loss(id, loss).await;
     }
@@ -81,13 +88,14 @@ impl Backups {
     /// On the coordinator, describes the first backup that cannot be restored.
     pub(super) fn lost_backup(&self) -> Option<String> {
         let coordinator = self.coordinator.borrow().upgrade()?;
+        let unreadable = coordinator.unreadable.borrow();
         coordinator.ledger.documents().jobs.values().filter(|it| it.is_finished_backup()).find_map(
             |job| {
                 Some(format!(
                     "the backup {} of table {} cannot be restored: {}",
                     job.id,
                     job.table_name(),
-                    job.loss.as_ref()?.cause
+                    job.loss.as_ref().map(|it| &it.cause).or(unreadable.get(&job.id))?
                 ))
             },
         )

@@ -2,7 +2,7 @@
 //! variants are part of the storage format.
 
 use crate::archive::export::Export;
-use crate::archive::import::Format;
+use crate::archive::import::{Fingerprint, Format};
 use crate::archive::manifest::Writer;
 use crate::archive::manifest::{Round, Window};
 use crate::archive::snapshot::{Cursor, Point};
@@ -196,6 +196,9 @@ pub(super) struct Progress {
     pub(super) bad_rows: u64,
     /// The first of those.
     pub(super) named_rows: Vec<String>,
+    /// The files of an import. This is stored before any of their rows is loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) listed: Option<Fingerprint>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

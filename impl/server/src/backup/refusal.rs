@@ -54,7 +54,11 @@ impl Backups {
             }
             let is_damaged =
                 matches!(error, archive::Error::Unreadable(_) | archive::Error::Refused(_));
-            let message = if is_damaged { error.to_string() } else { format!("{error}; {REMEDY}") };
+            let message = if is_damaged || error.lacks_key() {
+                error.to_string()
+            } else {
+                format!("{error}; {REMEDY}")
+            };
             ApiError::new(ErrorKind::Validation, message)
         })
     }

@@ -216,6 +216,12 @@ fn describe(plan: &Plan) -> String {
             it.group, it.node, it.last_entry, it.items
         ));
     }
+    if !plan.forced_groups.is_empty() {
+        lines.push(
+            "The log of a restarted survivor may hold more items and tables. Those are kept too."
+                .to_owned(),
+        );
+    }
     for group in &plan.stale_partitions {
         lines.push(format!(
             "\nPartition {group} holds no key since a rollback or a deletion. The control plane will forget it."

@@ -434,3 +434,75 @@ fn empty_replies_end_no_series_and_lost_rounds_are_not_offered() {
         case.assert_restores(&before[LATEST], 0..8).await;
     });
 }
+
+#[test]
+fn an_import_fails_if_a_file_goes_or_changes_before_it_resumes() {
+    run(AMPLE_BACKLOG_BYTES, |mut case| async move {
+        let objects = case.world.objects.clone();
+        for (table, changed, content) in
+            [("middle", 5, None), ("last", 9, None), ("replaced", 0, Some("id\n100\n"))]
+        {
+            let name = |number| format!("{EXPORTS}/{table}/{number}.csv");
+            objects.give_back((0..10).map(|it| (name(it), format!("id\n{it}\n").into())).collect());
+            objects.deny_reading("/4.csv", "AccessDenied");
+            let import = json!({
+                "ClientToken": table,
+                "S3BucketSource": { "S3Bucket": EXPORTS, "S3KeyPrefix": table },
+                "InputFormat": "CSV",
+                "TableCreationParameters": {
+                    "TableName": table,
+                    "BillingMode": "PAY_PER_REQUEST",
+                    "KeySchema": [{ "AttributeName": "id", "KeyType": "HASH" }],
+                    "AttributeDefinitions": [{ "AttributeName": "id", "AttributeType": "N" }],
+                },
+            });
+            assert_says(&case.call("ImportTable", &import).await, "IN_PROGRESS");
+            sleep_ms(1_000).await;
+            let coordinator = case.coordinator();
+            assert!(case.machines[coordinator].end(Ending::Kill, 100, Sequel::Restart));
+            objects.take(&name(changed));
+            objects.give_back(content.map(|it| (name(changed), it.into())).into_iter().collect());
+            objects.deny_reading("nothing", "AccessDenied");
+            sleep_ms(8_000).await;
+            let described = case.call("ImportTable", &import).await;
+            assert_eq!(
+                described["ImportTableDescription"]["FailureCode"], "DamagedData",
+                "{table}"
+            );
+        }
+    });
+}
+
+#[test]
+fn after_a_recovery_the_list_of_backups_follows_the_archive() {
+    run(AMPLE_BACKLOG_BYTES, |mut case| async move {
+        let back_up = async |case: &mut Case, name: &str| {
+            let request = json!({ "TableName": "small", "BackupName": name });
+            let created = case.call("CreateBackup", &request).await;
+            sleep_ms(3_000).await;
+            json!({ "BackupArn": created["BackupDetails"]["BackupArn"] })
+        };
+        let old = back_up(&mut case, "old").await;
+        assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
+        case.at = 1;
+        sleep_ms(2_000).await;
+        case.call("DeleteBackup", &old).await;
+        let new = back_up(&mut case, "new").await;
+        case.lose(&[1, 2], Sequel::Retire).await;
+        case.machines[0].stays_away.set(false);
+        case.at = 0;
+        sleep_ms(2_000).await;
+        case.recover("").await;
+        sleep_ms(5_000).await;
+
+        let listed = case.call("ListBackups", &json!({})).await["BackupSummaries"].take();
+        assert_eq!(
+            [&listed[0]["BackupStatus"], &listed[1]["BackupStatus"]],
+            ["DELETED", "AVAILABLE"]
+        );
+        assert_eq!(listed[1]["BackupArn"], new["BackupArn"]);
+        case.call("DeleteBackup", &new).await;
+        sleep_ms(3_000).await;
+        assert_eq!(case.files("backups"), []);
+    });
+}

@@ -245,7 +245,9 @@ async fn attach(
     for file in &mut *files {
         file.listed = wanted.remove(&file.name);
     }
-    let fault = match (wanted.keys().next(), files.iter().find(|it| it.listed.is_none())) {
+    // An empty object holds no items. It may be the marker of a folder.
+    let unlisted = files.iter().find(|it| it.listed.is_none() && it.size > 0);
+    let fault = match (wanted.keys().next(), unlisted) {
         (Some(name), _) => {
             match bucket.get(name, Some(0..1)).await {
                 Ok(_) => {

@@ -1,6 +1,7 @@
 //! The real client against a server that gives S3's documented errors.
 
 use super::open;
+use crate::archive::import::{Format, Listing};
 use crate::archive::{Error, Objects};
 use crate::config::archive::{Location, S3};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -144,4 +145,34 @@ async fn the_ranges_of_two_versions_are_not_mixed() {
     );
     objects.put("a", "newer".into()).await.unwrap();
     assert_eq!(class(objects.get("a", Some(2..3)).await), "unreadable");
+}
+
+#[tokio::test]
+async fn a_listing_has_entity_tags_and_no_markers_of_folders() {
+    let (objects, _) = bucket(|_| {
+        let entries = ["data.txt", "data/", "data/rows"].map(|name| {
+            format!("<Contents><Key>root/{name}</Key><Size>0</Size><ETag>v1</ETag><LastModified>2024-01-01T00:00:00Z</LastModified></Contents>")
+        });
+        (200, format!("<ListBucketResult>{}</ListBucketResult>", entries.concat()))
+    });
+    let expected = ["data.txt", "data/rows"].map(|it| (it.to_owned(), 0, "v1".to_owned()));
+    assert_eq!(objects.list_versions("").await.unwrap(), expected);
+}
+
+#[tokio::test]
+async fn an_import_notices_a_file_that_is_replaced_by_one_of_the_same_size() {
+    let directory = tempfile::tempdir().unwrap();
+    let objects = open(&Location::Folder(directory.path().into()), &S3::default()).unwrap();
+    let list = async || Listing::read((&objects, ""), &Format::Json).await.unwrap();
+    objects.put("a", "old".into()).await.unwrap();
+    let file = std::fs::File::open(directory.path().join("a")).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    // The ledger stores this text, so the hash must stay the same.
+    let stored = r#"{"count":1,"last":"a","digest":6316846909162377536}"#;
+    let first = Some(serde_json::from_str(stored).unwrap());
+    assert_eq!(list().await.fingerprint(), first);
+    objects.put("b", "later".into()).await.unwrap();
+    assert_eq!(class(list().await.check_against(first.as_ref(), &objects).await), "done");
+    objects.put("a", "new".into()).await.unwrap();
+    assert_eq!(class(list().await.check_against(first.as_ref(), &objects).await), "unreadable");
 }

@@ -75,7 +75,9 @@ impl Coordinator {
                     changes.jobs.insert(job.id.clone(), None);
                     let task = self.task(job.table.description.id);
                     let cause = task.and_then(|task| task.error.borrow().clone());
-                    Err(refusal(cause.as_deref().unwrap_or("the archive is busy or slow")))
+                    Err(refusal(
+                        cause.as_deref().unwrap_or("the archive or a node's disk is busy or slow"),
+                    ))
                 }
             }
         });
