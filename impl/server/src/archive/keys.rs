@@ -3,7 +3,10 @@
 //! The content of such a file follows from its name, and no file depends on a list of keys. So nodes create and
 //! rewrap keys without coordination, and a put may land late.
 
-use super::bucket::ENCRYPTED;
+#[cfg(test)]
+mod tests;
+
+use super::bucket::{ENCRYPTED, REREAD_DELAY};
 use super::{Archive, Error};
 use crate::config::archive::Location;
 use crate::system::{MasterKeys, data_key, files, new_secret};
@@ -12,12 +15,19 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use tokio::sync::OnceCell;
+use tokio::time::sleep;
 
 /// The master key that `ringleader dev` generates, in its directory.
 pub(crate) const DEV_KEY_FILE: &str = "encryption.key";
 
 const FOLDER: &str = "keys/";
 const CACHED_MAX: usize = 1024;
+
+/// A faulty store can cut a listing short, so a key counts as absent only if so many listings lack it.
+const LISTINGS_MAX: u32 = 8;
+
+/// For each data key, the master keys that wrap it.
+type Wrappings = BTreeMap<String, BTreeSet<String>>;
 
 /// The generated master key of the `dev` cluster whose own archive this is.
 pub(crate) fn dev_key_file(archive: &Location) -> Option<PathBuf> {
@@ -62,14 +72,29 @@ fn name(data: &str, master: &Key) -> String {
 }
 
 impl Archive {
-    /// For each data key, the master keys that wrap it.
-    async fn wrappings(&self) -> Result<BTreeMap<String, BTreeSet<String>>, Error> {
-        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    /// Lists the keys once.
+    async fn wrappings(&self) -> Result<Wrappings, Error> {
+        let mut all = Wrappings::new();
         for (name, _) in self.objects.list(FOLDER).await? {
             if let Some((data, master)) = name[FOLDER.len()..].split_once('-')
                 && [data, master].iter().all(|it| it.len() == 16)
             {
                 all.entry(data.to_owned()).or_default().insert(master.to_owned());
+            }
+        }
+        Ok(all)
+    }
+
+    /// Merges several listings of the keys. It stops early once it has found the `wanted` data key.
+    async fn all_wrappings(&self, wanted: Option<&str>) -> Result<Wrappings, Error> {
+        let mut all = self.wrappings().await?;
+        for attempt in 1..LISTINGS_MAX {
+            if wanted.is_some_and(|it| all.contains_key(it)) {
+                break;
+            }
+            sleep(REREAD_DELAY * attempt).await;
+            for (id, wrappers) in self.wrappings().await? {
+                all.entry(id).or_default().extend(wrappers);
             }
         }
         Ok(all)
@@ -130,7 +155,7 @@ impl Archive {
             return Ok(Ok(key.clone()));
         }
         let Some(key) = self.unwrap_key(&id.to_string()).await? else {
-            let wrappers = self.wrappings().await?.remove(&id.to_string());
+            let wrappers = self.all_wrappings(Some(&id.to_string())).await?.remove(&id.to_string());
             self.check().await?;
             let lost = || self.damaged("keys", &format!("the data key {id} is missing"));
             return Ok(Err(self.lacks_key(&wrappers.ok_or_else(lost)?)));
@@ -158,11 +183,15 @@ impl Archive {
         self.keys.masters().len() > 1
     }
 
-    /// Wraps all data keys with the current master key, and returns their ids. It writes nothing unless it can
-    /// unwrap them all.
-    pub(crate) async fn rewrap(&self) -> Result<Vec<String>, Error> {
+    /// Wraps the data keys of one listing with the current master key. A later call finds those that it has missed.
+    pub(crate) async fn rewrap(&self) -> Result<(), Error> {
         self.check().await?;
-        let (all, mut keys) = (self.wrappings().await?, Vec::new());
+        self.rewrap_keys(self.wrappings().await?).await.map(drop)
+    }
+
+    /// Wraps data keys with the current master key, and returns their ids. It writes nothing unless it can unwrap them all.
+    async fn rewrap_keys(&self, all: Wrappings) -> Result<Vec<String>, Error> {
+        let mut keys = Vec::new();
         for (id, wrappers) in &all {
             keys.push(self.unwrap_key(id).await?.ok_or_else(|| self.lacks_key(wrappers))?);
         }
@@ -174,7 +203,9 @@ impl Archive {
 
     /// Rewraps the data keys, and deletes what the earlier master keys wrap. Returns the number of data keys.
     pub(crate) async fn rotate(&self) -> Result<usize, Error> {
-        let (ids, masters) = (self.rewrap().await?, self.keys.masters());
+        self.check().await?;
+        let ids = self.rewrap_keys(self.all_wrappings(None).await?).await?;
+        let masters = self.keys.masters();
         for earlier in masters.iter().filter(|it| it.id() != masters[0].id()) {
             for id in &ids {
                 self.objects.delete(&name(id, earlier)).await?;
