@@ -24,6 +24,8 @@ pub(super) type Visited = Result<Option<Box<Status>>, ApiError>;
 pub(super) struct Walk {
     pub(super) groups: BTreeMap<GroupId, Box<Status>>,
     pub(super) failure: Option<Error>,
+    /// Whether a group has not answered. Otherwise `failure` only says that a group does not have the table.
+    pub(super) has_silent_group: bool,
 }
 
 fn not_reached(group: GroupId) -> ApiError {
@@ -116,6 +118,7 @@ impl Backups {
                 running.push(async move { (group, visiting.await) });
             }
             let Some((group, visited)) = running.next().await else { return walk };
+            walk.has_silent_group |= visited.is_err();
             match visited.and_then(|it| it.ok_or_else(|| unavailable("it does not have the table")))
             {
                 Ok(status) => {

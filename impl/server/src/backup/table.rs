@@ -375,8 +375,11 @@ impl Coordinator {
             })
             .await;
         self.thaw_if_undone(table, &walk).await?;
+        // After a rollback, a partition may have deleted a table that its home group still has. Waiting for that
+        // partition's journal would keep the table from being deleted again.
         if let Some(error) = walk.failure
             && !self.is_gone(table).await?
+            && walk.has_silent_group
         {
             return Err(error);
         }

@@ -10,6 +10,12 @@ use crate::service::comparison::{Differences, unavailable};
 use ringleader_api::ApiError;
 use ringleader_item::{IndexUpdate, TableChange, TableName};
 
+const INDEX_ADVICE: &str = "repeat the deletion, and check again";
+
+/// A table that lacks a partition can get no system backup, and its deletion would wait for one.
+const TABLE_ADVICE: &str =
+    "repeat the deletion, switch the table's point-in-time recovery off, and check again";
+
 impl Checker {
     /// Looks for a lost deletion as the cause of a comparison's `failure`. Succeeds if it has left that deletion to the
     /// operator, because comparing again would not help.
@@ -42,14 +48,14 @@ impl Checker {
                 self.service.update_table(&change).await?;
                 return Err(unavailable(format!("the index {index} is being deleted")));
             }
-            let subject = match index {
-                Some(index) => format!("the index {index} of table {name}"),
-                None => format!("table {name}"),
+            let (subject, advice) = match index {
+                Some(index) => (format!("the index {index} of table {name}"), INDEX_ADVICE),
+                None => (format!("table {name}"), TABLE_ADVICE),
             };
             let what = format!("a rollback has partly undone the deletion of {subject}");
             let mut found = Differences::default();
             found.add(format!("partition {group} has deleted its data"));
-            pass.note(&step, found, 1, (&what, "repeat the deletion, and check again"));
+            pass.note(&step, found, 1, (&what, advice));
             return Ok(());
         }
         Err(failure)

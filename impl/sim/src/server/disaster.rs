@@ -58,12 +58,14 @@ pub(super) async fn strike(
     } else {
         disaster.lose_nodes(planned.duration_ms, phase).await
     };
+    let watching = tokio::task::spawn_local(operator::repeat_lost_deletions(Rc::clone(world)));
     settle::settle(world, report).await;
     consistency::await_rebuilding(world, report).await;
     settle::settle(world, report).await;
     world.raft.replace(Raft::new(Rc::clone(&world.record)));
     world.record.has_two_histories.set(false);
     workload.check_remains(world, &remains, report).await;
+    watching.abort();
     world.record.count("operator: new tables after a disaster");
 }
 

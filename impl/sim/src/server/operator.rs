@@ -1,4 +1,4 @@
-//! What an operator does with `ringleader init`, `drain` and `recover`.
+//! What an operator does with `ringleader init`, `drain` and `recover`, and on the advice of the health report.
 
 use super::connection::Connections;
 use super::files::CONFIGURATION;
@@ -9,11 +9,15 @@ use super::world::{World, sleep_ms};
 use super::{process, supervisor};
 use crate::random::Random;
 use ringleader::simulated::{self, Failure};
+use serde_json::json;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
 /// How long one run of `init` waits for its seeds.
 const INIT_SECONDS: u64 = 2;
+
+/// How often the operator reads the health report after a disaster.
+const HEALTH_INTERVAL_MS: u64 = 30_000;
 
 /// Runs `init` until it succeeds, and once more later, which must change nothing.
 pub(super) async fn init(world: Rc<World>) {
@@ -61,6 +65,26 @@ pub(super) async fn recover(
             report(format!("the recovery does not end: {}", reply.body));
             sleep_ms(300).await;
         }
+    }
+}
+
+/// Follows the advice of the health report about a table whose deletion a rollback has partly undone. Never returns.
+pub(super) async fn repeat_lost_deletions(world: Rc<World>) {
+    let mut client = Connections::new(&world, "operator".to_owned());
+    loop {
+        sleep_ms(HEALTH_INTERVAL_MS).await;
+        let at = world.nodes()[0].number;
+        let reply = client.http(at, ("GET", "/ringleader/health"), &[], b"").await;
+        let text = reply.map(|it| it.body.to_string()).unwrap_or_default();
+        let rest = text.split_once("partly undone the deletion of table ");
+        let Some((table, _)) = rest.and_then(|it| it.1.split_once(':')) else { continue };
+        world.record.count("operator: a lost deletion is repeated");
+        let mut request = json!({ "TableName": table });
+        client.native(at, "DeleteTable", request.to_string().as_bytes()).await;
+        request["PointInTimeRecoverySpecification"] =
+            json!({ "PointInTimeRecoveryEnabled": false });
+        client.native(at, "UpdateContinuousBackups", request.to_string().as_bytes()).await;
+        client.http(at, ("POST", "/ringleader/check"), &[], b"").await;
     }
 }
 

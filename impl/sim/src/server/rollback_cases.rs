@@ -2,7 +2,7 @@
 
 use super::connection::Connections;
 use super::machine::{Ending, Role, Sequel};
-use super::plan::{FOUNDERS, Fault};
+use super::plan::{AMPLE_BACKLOG_BYTES, FOUNDERS, Fault};
 use super::recovery_cases::{Case, assert_says, run_with, until};
 use super::settle::each_replica;
 use super::world::sleep_ms;
@@ -89,6 +89,21 @@ fn the_deletion_of_a_table_is_reported_if_only_its_partitions_have_it() {
         case.create("large").await;
         case.regrow().await;
     });
+}
+
+#[test]
+fn such_a_table_can_be_deleted_although_it_is_archived() {
+    let script = |mut case: Case| async move {
+        go_back_during(&mut case, "DeleteTable", json!({ "TableName": "large" })).await;
+        let wanted = json!({ "PointInTimeRecoveryEnabled": true });
+        let request = json!({ "TableName": "large", "PointInTimeRecoverySpecification": wanted });
+        case.call("UpdateContinuousBackups", &request).await;
+        tokio::task::spawn_local(super::operator::repeat_lost_deletions(case.world.clone()));
+        sleep_ms(50_000).await;
+        assert_eq!(case.call("ListTables", &json!({})).await["TableNames"], json!(["small"]));
+        assert_eq!(health(&mut case).await["status"], "healthy");
+    };
+    run_with(&[Role::Router], script, |setup| setup.backlog_bytes = Some(AMPLE_BACKLOG_BYTES));
 }
 
 #[test]
