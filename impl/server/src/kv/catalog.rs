@@ -14,7 +14,8 @@ use ringleader_core::control::{Health, NodeState};
 use ringleader_core::dynamo::{Layout, Member, Progress, Ring, Table};
 use ringleader_core::host::NodeId;
 use ringleader_dynamo::codec;
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -205,7 +206,22 @@ impl Kv {
     async fn first_layout(&self, n: u8) -> Arc<Layout> {
         let health = self.node_health().await.unwrap_or_default();
         let (mut members, _) = self.wanted_nodes(&Layout::default());
-        let is_alive = |it: &Member| health.get(&it.node) != Some(&Health::Dead);
+        // A machine that has lost its disk comes back as a new node at its old address, before the old node is declared
+        // dead. With both nodes in the ring, that machine would count as two owners of some keys.
+        let mut records = self.registry.nodes();
+        records.sort_by_key(|it| Reverse(it.id));
+        let mut addresses = BTreeSet::new();
+        let replaced: BTreeSet<_> = records
+            .iter()
+            .filter(|it| members.iter().any(|member| member.node == it.id))
+            .filter(|it| {
+                !it.info.peer_address.is_empty() && !addresses.insert(&it.info.peer_address)
+            })
+            .map(|it| it.id)
+            .collect();
+        let is_alive = |it: &Member| {
+            health.get(&it.node) != Some(&Health::Dead) && !replaced.contains(&it.node)
+        };
         if members.iter().filter(|it| is_alive(it)).count() >= n.into() {
             members.retain(is_alive);
         }

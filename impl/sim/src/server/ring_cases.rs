@@ -4,6 +4,7 @@ use super::cases::{on_founders, served};
 use super::connection::Connections;
 use super::machine::{Ending, Role, Sequel};
 use super::plan::FOUNDERS;
+use super::recovery_cases::until;
 use super::supervisor;
 use super::world::{World, sleep_ms};
 use serde_json::{Value, json};
@@ -185,5 +186,22 @@ fn a_name_is_not_reused_while_a_minority_serves_the_deleted_table() {
         world.network.cut(&ways, false);
         assert_eq!(served(client, 1, ("PUT", "/kv/carts"), table).await.status, 200);
         assert!(!each_key(client, 2, "GET").await.contains(&200));
+    });
+}
+
+#[test]
+fn the_first_ring_leaves_out_a_node_whose_machine_has_come_back_as_another() {
+    on_founders(|world| async move {
+        supervisor::start(&world, Role::Joiner);
+        sleep_ms(3_000).await;
+        let joined = &world.machines()[FOUNDERS];
+        let old = joined.id.get();
+        assert!(joined.end(Ending::PowerLoss, 100, Sequel::ReplaceDisk));
+        until("the machine has a new id", || joined.id.get() > old).await;
+        sleep_ms(500).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        assert_eq!(served(client, 0, ("PUT", "/kv/carts"), "").await.status, 200);
+        let ring = served(client, 0, ("GET", "/ringleader/kv"), "").await.body;
+        assert!(has_members(&ring, 4) && ring["absent"] == json!([]), "{ring}");
     });
 }
