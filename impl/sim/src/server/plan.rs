@@ -263,6 +263,7 @@ impl Plan {
         if is_scripted {
             return plan;
         }
+        plan.setup.fit_segments();
         plan.setup.choose_founding();
         plan.setup.choose_guarantees();
         plan.with_keys(false)

@@ -189,6 +189,7 @@ impl Plan {
         faults.sort_by_key(|it| it.at_ms);
         let mut plan = Self { setup, operations, faults };
         plan.outlast_wrong_time();
+        plan.setup.fit_segments();
         plan.with_keys(false)
     }
 }

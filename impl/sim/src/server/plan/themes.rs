@@ -67,6 +67,14 @@ impl Theme {
 }
 
 impl Setup {
+    /// Makes the segments of a log that is never trimmed long enough for the longest append, as real segments are. A new
+    /// replica gets all of such a log, and stores each append as one record.
+    pub(super) fn fit_segments(&mut self) {
+        if self.limits[&Limit::Checkpoint] == usize::MAX {
+            self.limits.entry(Limit::Segment).and_modify(|it| *it = (*it).max(2 << 20));
+        }
+    }
+
     /// Gives the log and the store room for the largest items.
     pub(super) fn make_room(&mut self) {
         self.limits.extend([

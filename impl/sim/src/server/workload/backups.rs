@@ -48,6 +48,9 @@ pub(super) struct Archive {
     emptied: RefCell<BTreeSet<String>>,
     /// The names of the backups whose creation was refused.
     refused: RefCell<Vec<Value>>,
+    /// The names of the backups that were recorded, and withdrawn before their refusal. The withdrawal is a write, which
+    /// a disaster may lose.
+    pub(super) withdrawn: RefCell<Vec<Value>>,
     /// When a request last ended with an unknown outcome.
     unknown_ms: Cell<Option<u64>>,
 }
@@ -308,7 +311,14 @@ impl Client {
             let body = json!({ "TableName": table.name, "BackupName": name });
             let reply = self.attempt("CreateBackup", &body).await;
             if reply.outcome() == Outcome::Refused {
-                self.shared.archive.refused.borrow_mut().push(name);
+                let Archive { refused, withdrawn, .. } = &self.shared.archive;
+                let message = reply.body["message"].as_str().unwrap_or_default();
+                let names = if message.starts_with("The backup has not begun") {
+                    withdrawn
+                } else {
+                    refused
+                };
+                names.borrow_mut().push(name);
             }
             if !self.is_passing(&reply) {
                 break reply;

@@ -75,6 +75,7 @@ impl Workload {
         }
         (0..self.table_count.get()).for_each(|table| history.end(table, now));
         self.archive.deleted.take();
+        self.archive.withdrawn.take();
         self.token.take();
         self.keys.doubt_all();
     }

@@ -62,7 +62,8 @@ impl Client {
     /// Checks that no backup exists whose creation was refused.
     async fn check_refused_backups(&mut self) {
         let listed = self.demand("ListBackups", &json!({})).await;
-        let refused = self.shared.archive.refused.take();
+        let refused =
+            [self.shared.archive.refused.take(), self.shared.archive.withdrawn.take()].concat();
         if let Some(it) =
             list(&listed["BackupSummaries"]).iter().find(|it| refused.contains(&it["BackupName"]))
         {
