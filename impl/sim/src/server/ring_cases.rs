@@ -199,6 +199,11 @@ fn the_first_ring_leaves_out_a_node_whose_machine_has_come_back_as_another() {
         assert!(joined.end(Ending::PowerLoss, 100, Sequel::ReplaceDisk));
         until("the machine has a new id", || joined.id.get() > old).await;
         sleep_ms(500).await;
+        // A new control leader does not know yet that the old node is dead.
+        for founder in &world.machines()[..FOUNDERS] {
+            assert!(founder.end(Ending::Kill, 10, Sequel::Restart));
+        }
+        world.record.watch("log: leading the control plane").await.unwrap();
         let client = &mut Connections::new(&world, "client".to_owned());
         assert_eq!(served(client, 0, ("PUT", "/kv/carts"), "").await.status, 200);
         let ring = served(client, 0, ("GET", "/ringleader/kv"), "").await.body;
