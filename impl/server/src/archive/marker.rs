@@ -56,7 +56,7 @@ impl Archive {
 
     /// Stops every cluster from changing the archive, so that a copy of it stays complete.
     pub(crate) async fn retire(&self, successor: &Self) -> Result<(), Error> {
-        let cluster = self.last_cluster().await;
+        let cluster = self.last_cluster().await.unwrap_or_default();
         self.set_marker(&Marker::Moved {
             moved_to: successor.location.clone(),
             cluster: cluster.clone(),
@@ -76,13 +76,8 @@ impl Archive {
         Ok(matches!(self.marker().await?, Marker::Moved { .. }))
     }
 
-    /// The cluster that has prepared the archive last, if that is known.
-    pub(crate) async fn last_cluster(&self) -> Option<String> {
-        self.writing_cluster().await.ok()?
-    }
-
-    /// Returns the same cluster, but fails if the marker cannot be read.
-    pub(crate) async fn writing_cluster(&self) -> Result<Option<String>, Error> {
+    /// Returns the cluster that has prepared the archive last, if the marker names one.
+    pub(crate) async fn last_cluster(&self) -> Result<Option<String>, Error> {
         let (Marker::Used(cluster) | Marker::Moved { cluster, .. }) = self.marker().await?;
         Ok(cluster)
     }

@@ -167,7 +167,9 @@ impl Coordinator {
         let has_no_id =
             || crate::archive::Error::Unavailable("the cluster has no id yet".to_owned());
         let own = self.backups.writer().ok_or_else(has_no_id)?.cluster;
-        if let Some(other) = archive.last_cluster().await.filter(|it| *it != own) {
+        if let Ok(Some(other)) = archive.last_cluster().await
+            && other != own
+        {
             let message = format!(
                 "cluster {other:?} has written to the same archive; if it still runs, give each cluster its own"
             );

@@ -45,7 +45,7 @@ async fn rewrap(archive: Archive, node: Node<NodeState>) {
         }
     };
     loop {
-        if archive.writing_cluster().await.is_ok_and(|last| last.is_none_or(|it| it == own))
+        if archive.last_cluster().await.is_ok_and(|last| last.is_none_or(|it| it == own))
             && let Err(error) = archive.rewrap().await
         {
             tracing::warn!(%error, "cannot move the archive to the new master key");

@@ -103,7 +103,8 @@ async fn audit(
     let (archive, all) = sources.read().await?;
     let mut included: Vec<_> = all.iter().filter(|it| sources.includes(it)).collect();
     if let Some(target) = target {
-        target.prepare(target.last_cluster().await.as_deref()).await.map_err(|it| unusable(&it))?;
+        let cluster = target.last_cluster().await.unwrap_or_default();
+        target.prepare(cluster.as_deref()).await.map_err(|it| unusable(&it))?;
         included
             .retain(|it| pass == Pass::AfterMove || sources.backup.is_some() || !it.is_spent(&all));
     }
