@@ -13,6 +13,7 @@
 //! | `encoding`, `size` | commands and reads as bytes, and their lengths |
 //! | `retry` | how long and how often to try again |
 //! | `write`, `read`, `eventual` | sending, and learning from the answer |
+//! | `monotonic` | eventual reads that do not go back in time |
 //! | `tracking` | reads under a session token |
 //! | `schema` | a table's schema, when the cached one must not decide |
 //! | `walk` | visiting every partition of a table |
@@ -24,6 +25,7 @@ mod eventual;
 mod home;
 mod link;
 mod map;
+mod monotonic;
 mod read;
 mod retry;
 mod routed;
@@ -229,6 +231,7 @@ impl Router {
     /// Forgets a table, so that its next request goes to its home group.
     pub(crate) fn forget(&self, table: &TableName) {
         if self.0.tables.borrow_mut().remove(table).is_some() {
+            monotonic::log_lapse("the map of a table is outdated");
             self.0.partitions.borrow_mut().retain(|_, link| link.table.as_ref() != Some(table));
             increment(&self.0.generation);
         }
@@ -236,6 +239,7 @@ impl Router {
 
     /// Forgets every table.
     pub(crate) fn forget_all(&self) {
+        monotonic::log_lapse("all maps are outdated");
         self.0.tables.borrow_mut().clear();
         self.0.partitions.borrow_mut().clear();
         increment(&self.0.generation);

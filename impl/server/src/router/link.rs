@@ -3,6 +3,7 @@
 //! A session has one command outstanding. A link reuses the session that was freed last, so a group stores
 //! as many sessions of this router as it has had concurrent writes from it.
 
+use super::monotonic::Floor;
 use crate::system::Random;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_item::TableName;
@@ -18,6 +19,7 @@ pub(super) struct Link {
     pub(super) table: Option<TableName>,
     pub(super) reader: Reader<NodeState>,
     pub(super) hints: RefCell<Vec<NodeId>>,
+    pub(super) floor: Floor,
     handle: RefCell<Rc<Handle>>,
     free_sessions: RefCell<Vec<u128>>,
     /// The id of the newest session, once there is one.
@@ -44,6 +46,7 @@ impl Link {
             table,
             reader: hosted.reader,
             hints: RefCell::new(hints.to_vec()),
+            floor: Floor::default(),
             handle: RefCell::new(Rc::new(hosted.handle)),
             free_sessions: RefCell::default(),
             last_session: Cell::new(None),

@@ -108,7 +108,9 @@ impl Router {
         let link = self.link(self.group_of(target));
         match consistency {
             Consistency::Strong => link.reader.read(look),
-            Consistency::Eventual | Consistency::Fresh => link.reader.read_eventual(look),
+            Consistency::Eventual | Consistency::Fresh => link.reader.read_eventual(|state| {
+                link.floor.admits(state.tables().applied()).then(|| look(state))
+            })?,
         }
     }
 
@@ -168,6 +170,11 @@ impl Router {
         match &self.1 {
             Some(tracker) if !tracking::tables_of(read).is_empty() => {
                 Box::pin(self.ask_tracked(tracker, link, read, consistency)).await
+            }
+            None if consistency != Consistency::Strong
+                && matches!(read, Read::Item(_) | Read::Items { .. }) =>
+            {
+                Box::pin(self.ask_monotonic(link, read)).await
             }
             Some(_) | None => Ok(self.ask_group(link, read, &[], consistency).await?.0),
         }

@@ -84,7 +84,7 @@ pub(super) fn tables_of(read: &Read) -> Vec<TableName> {
     }
 }
 
-fn has_items(found: &Found) -> bool {
+pub(super) fn has_items(found: &Found) -> bool {
     !matches!(found, Found::Rejected(_) | Found::Moved(_))
 }
 

@@ -5,7 +5,7 @@
 mod freshness;
 mod prefix;
 
-pub(super) use freshness::{FRESHNESS_EVENTS, Origin};
+pub(super) use freshness::{FRESHNESS_EVENTS, Origin, Stretch};
 pub(super) use prefix::Snapshot;
 
 use super::serializable;
@@ -84,7 +84,7 @@ pub(super) struct History {
     short_lived: BTreeSet<(Key, u64)>,
     /// The tables whose time to live a client has begun to enable.
     with_expiry: BTreeSet<usize>,
-    /// By the moment at which a request returned. It is empty without sessions and without a cache.
+    /// By the moment at which a request returned.
     origins: BTreeMap<u64, Origin>,
 }
 

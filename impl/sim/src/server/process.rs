@@ -238,7 +238,7 @@ impl System for Process {
         self.world.mishaps.loses(self.machine.number, hint)
     }
 
-    /// Returns a replica that a fault makes lag, if there is one.
+    /// Mostly returns a replica that a fault makes lag, if there is one. So a process also changes between replicas.
     fn stalest_replica(&self, group: GroupId) -> Option<NodeId> {
         let mut lagging = self.world.nodes();
         lagging
@@ -248,6 +248,9 @@ impl System for Process {
             Some((node.reader(group).read_eventual(|it| it.tables().applied())?, node.id()))
         };
         let (_, node) = lagging.iter().filter_map(applied).min()?;
+        if self.machine.random.borrow_mut().below(3) == 0 {
+            return None;
+        }
         self.world.record.count(mishaps::EVENTS[10]);
         Some(node)
     }

@@ -106,6 +106,11 @@ impl Record {
         }
     }
 
+    /// Returns how often something has been counted so far.
+    pub(super) fn count_of(&self, name: &str) -> u64 {
+        self.counts.borrow().get(name).copied().unwrap_or_default()
+    }
+
     /// Counts an event for which a fault may wait.
     pub(super) fn event(&self, machine: usize, name: &'static str) {
         self.count(name);
@@ -192,9 +197,10 @@ fn catch_panics() {
 
 pub(super) const CONTRADICTED: &str = "halt: old disks have overwritten a committed entry";
 pub(super) const GAP: &str = "log: the recovery window has a gap";
+pub(super) const LAPSE: &str = "log: eventual reads may go back in time";
 
 /// The messages of the server's log that mark rare events.
-pub(super) const LOGGED: [&str; 26] = [
+pub(super) const LOGGED: [&str; 27] = [
     "log: a peer has decrypted a file of the archive",
     "log: a schema change has not reached every partition",
     "log: adding a replica",
@@ -204,6 +210,7 @@ pub(super) const LOGGED: [&str; 26] = [
     "log: changed the ring",
     "log: cut a torn write from the log",
     "log: encrypted the data directory",
+    LAPSE,
     "log: finished a stalled transaction",
     "log: handing over",
     "log: joined the cluster",

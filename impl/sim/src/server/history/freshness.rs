@@ -1,5 +1,6 @@
-//! What eventually consistent reads promise in a session, and through a router's cache.
+//! What eventually consistent reads promise at one process, in a session, and through a router's cache.
 //!
+//! * `MONOTONIC` a read of an item is not older than an earlier one at the same process;
 //! * `TOKEN-1` a read in a session is not older than what the session has written or read;
 //! * `CACHE-1` a read through the cache is not older than a write that the same router has acknowledged;
 //! * `CACHE-3` nor than any write that was acknowledged a TTL before.
@@ -10,10 +11,11 @@ use super::{Access, Finding, History, Key, Level, Operation, Write};
 use crate::violation::Violation;
 use std::collections::BTreeMap;
 
-pub(in crate::server) const FRESHNESS_EVENTS: [&str; 3] = [
+pub(in crate::server) const FRESHNESS_EVENTS: [&str; 4] = [
     "check: a read after its session's write",
     "check: a read after a write through the cache",
     "cache: an outdated hit",
+    "check: two eventual reads at one process",
 ];
 
 /// How a request was sent.
@@ -24,6 +26,16 @@ pub(in crate::server) struct Origin {
     pub(in crate::server) is_cached: bool,
     /// Such a read lags behind its table.
     pub(in crate::server) is_of_global_index: bool,
+    /// Where an item was read without a session and without a cache.
+    pub(in crate::server) stretch: Option<Stretch>,
+}
+
+/// A time in which a machine has not restarted, and no process has logged that its reads may go back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::server) struct Stretch {
+    pub(in crate::server) machine: usize,
+    pub(in crate::server) boots: u32,
+    pub(in crate::server) lapses: u64,
 }
 
 /// An answered operation on one item.
@@ -69,7 +81,15 @@ impl History {
                         && read.origin.session == earlier.origin.session;
                     let meets_cache = read.origin.is_cached && is_write;
                     let has_passed_cache = meets_cache && earlier.origin.is_cached;
-                    let events = [is_own && is_write, has_passed_cache, meets_cache && is_missed];
+                    let is_repeated = read.origin.stretch.is_some()
+                        && read.origin.stretch == earlier.origin.stretch
+                        && earlier.operation.level == Level::Eventual;
+                    let events = [
+                        is_own && is_write,
+                        has_passed_cache,
+                        meets_cache && is_missed,
+                        is_repeated,
+                    ];
                     FRESHNESS_EVENTS
                         .into_iter()
                         .zip(events)
@@ -77,6 +97,7 @@ impl History {
                         .for_each(|it| count(it.0));
                     let check = match () {
                         () if !is_missed => continue,
+                        () if is_repeated => "MONOTONIC",
                         () if is_own => "TOKEN-1",
                         () if has_passed_cache => "CACHE-1",
                         () if meets_cache
@@ -99,7 +120,7 @@ impl History {
 
     fn seen_by_key(&self) -> BTreeMap<Key, Vec<Seen<'_>>> {
         let (writes, mut all) = (self.writes(), BTreeMap::<_, Vec<_>>::new());
-        for operation in self.operations.iter().filter(|_| !self.origins.is_empty()) {
+        for operation in &self.operations {
             let Some(returned) = operation.returned else { continue };
             let origin = self.origins.get(&returned).copied().unwrap_or_default();
             for &(key, access) in &operation.accesses {

@@ -4,10 +4,13 @@ use super::Client;
 use super::table::{LOCAL_INDEX, Table, number_in};
 use super::writes::Form;
 use crate::server::connection::Reply;
-use crate::server::history::{Key, Origin};
+use crate::server::history::{Key, Origin, Stretch};
+use crate::server::machine::Machine;
+use crate::server::record::LAPSE;
 use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
 use std::rc::Rc;
+use tokio::time::Instant;
 
 pub(in crate::server) const DELETED_ITEM_EVENT: &str = "check: a cached item of a deleted table";
 
@@ -38,15 +41,32 @@ impl Client {
         self.percent(if self.has_guarantees() { percent / 3 } else { percent })
     }
 
-    pub(super) fn note_origin(&self, body: &Value, reply: &Reply) {
-        if self.has_guarantees() {
-            let origin = Origin {
-                session: self.connections.token.as_ref().map(|_| self.number),
-                is_cached: Some(self.last_machine) == self.cache_machine(),
-                is_of_global_index: body["IndexName"].as_str().is_some_and(|it| it != LOCAL_INDEX),
-            };
-            self.shared.history.borrow_mut().note_origin(reply.returned, origin);
+    /// Returns the current stretch of each machine at which this client's reads by an operation must be monotonic.
+    pub(super) fn stretches(&self, operation: &str) -> Vec<Stretch> {
+        if self.connections.token.is_some() || !["GetItem", "BatchGetItem"].contains(&operation) {
+            return Vec::new();
         }
+        let (machines, lapses) = (self.world.machines(), self.world.record.count_of(LAPSE));
+        let stretch =
+            |it: &Rc<Machine>| Stretch { machine: it.number, boots: it.boots.get(), lapses };
+        machines.iter().filter(|it| Some(it.number) != self.cache_machine()).map(stretch).collect()
+    }
+
+    /// Notes how a request was sent. `before` are the stretches from when it began.
+    pub(super) fn note_origin(
+        &self,
+        (operation, body): (&str, &Value),
+        before: &[Stretch],
+        reply: &Reply,
+    ) {
+        let spans_request = |it: &Stretch| it.machine == self.last_machine && before.contains(it);
+        let origin = Origin {
+            session: self.connections.token.as_ref().map(|_| self.number),
+            is_cached: Some(self.last_machine) == self.cache_machine(),
+            is_of_global_index: body["IndexName"].as_str().is_some_and(|it| it != LOCAL_INDEX),
+            stretch: self.stretches(operation).into_iter().find(spans_request),
+        };
+        self.shared.history.borrow_mut().note_origin(reply.returned, origin);
     }
 
     /// Sometimes reads an item through the cache, and has the next write go past the cache.
@@ -60,10 +80,12 @@ impl Client {
 
     /// Reads an item that the last operation has written or read, at once: through the cache, or on any machine.
     pub(super) async fn read_back(&mut self) {
-        let Some(key) = self.last_key.take().filter(|_| self.has_guarantees()) else { return };
+        let Some(key) = self.last_key.take() else { return };
         let table = self.shared.tables.borrow().values().find(|it| it.number == key.table).cloned();
         let Some(table) = table else { return };
-        for _ in 0..self.random.below(3) {
+        self.read_repeatedly(&table, key).await;
+        let reads = if self.has_guarantees() { self.random.below(3) } else { 0 };
+        for _ in 0..reads {
             let any = self.stale_machine();
             let cache = self.cache_machine().filter(|_| self.percent(70));
             self.only_machine = Some(cache.unwrap_or(any));
@@ -75,6 +97,18 @@ impl Client {
         }
         self.only_machine = None;
         self.last_key.take();
+    }
+
+    /// Sometimes reads an item three times while a node lags. The latest machine is the least likely to have a replica.
+    async fn read_repeatedly(&mut self, table: &Rc<Table>, key: Key) {
+        let lags = self.world.nodes().iter().any(|it| Instant::now() < it.lags_until.get());
+        let latest = self.stretches("GetItem").iter().map(|it| it.machine).max();
+        if lags && latest.is_some() && self.percent(50) {
+            self.only_machine = latest;
+            for _ in 0..3 {
+                self.get_key(table, key, false).await;
+            }
+        }
     }
 
     /// Reads an item through the cache, if there is one, and outside the session, which would pass over most entries.

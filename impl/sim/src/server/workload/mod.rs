@@ -368,8 +368,9 @@ impl Client {
 
     /// Calls an operation of the `DynamoDB` API.
     async fn call(&mut self, operation: &str, body: &Value) -> Reply {
+        let before = self.stretches(operation);
         let reply = self.call_by_any_protocol(operation, body).await;
-        self.note_origin(body, &reply);
+        self.note_origin((operation, body), &before, &reply);
         reply
     }
 

@@ -1,0 +1,117 @@
+//! Keeps the eventual reads of items at one node or router from going back in time.
+//!
+//! The replica that answers can change: one fails or moves, or the local one installs a snapshot. So each link has a
+//! floor, which is the latest state of its group that a client has been shown, and an older answer is not returned.
+
+use super::link::Link;
+use super::read::Unread;
+use super::{Consistency, Router, tracking};
+use ringleader_core::ids::LogIndex;
+use ringleader_table::request::{Found, Read};
+use std::cell::Cell;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long a replica may take to reach the floor, which is two heartbeats. Asking the leader at once would raise the
+/// floor again, and a follower of a busy group would never reach it.
+const CATCH_UP_MAX: Duration = Duration::from_millis(100);
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long a read then waits for a leader. Afterwards it returns the older state, because eventual reads must work
+/// without a majority.
+const LEADER_MAX: Duration = Duration::from_secs(1);
+
+/// The applied index of the latest state of a group that an eventual read has returned.
+#[derive(Debug, Default)]
+pub(super) struct Floor(Cell<LogIndex>);
+
+impl Floor {
+    /// Returns whether a state may be shown, and raises the floor to it if so.
+    pub(super) fn admits(&self, applied: LogIndex) -> bool {
+        self.raise(applied);
+        !is_below(applied, self.0.get())
+    }
+
+    fn raise(&self, applied: LogIndex) {
+        self.0.set(self.0.get().max(applied));
+    }
+
+    /// Notes the state that a read returns, which began when the floor was at `floor`. If that state is older, the floor
+    /// is lowered, so that later reads do not wait for entries that are out of reach, or that a recovery has lost.
+    fn settle(&self, floor: LogIndex, applied: LogIndex) {
+        if is_below(applied, floor) {
+            log_lapse("no replica has what an earlier read returned");
+            if self.0.get() == floor {
+                self.0.set(applied);
+            }
+        }
+        self.raise(applied);
+    }
+}
+
+fn is_below(applied: LogIndex, floor: LogIndex) -> bool {
+    applied < floor
+}
+
+/// Logs that a floor is given up.
+pub(super) fn log_lapse(cause: &str) {
+    tracing::debug!(cause, "eventual reads may go back in time");
+}
+
+impl Router {
+    /// Asks a replica that has reached the link's floor, and otherwise the leader.
+    pub(super) async fn ask_monotonic(&self, link: &Link, read: &Read) -> Result<Found, Unread> {
+        let (floor, tables) = (link.floor.0.get(), tracking::tables_of(read));
+        let ask = async |consistency: Consistency| -> Result<(Found, Option<LogIndex>), Unread> {
+            let (found, positions) = self.ask_group(link, read, &tables, consistency).await?;
+            let position = positions.into_iter().flatten().next();
+            let applied = position.filter(|_| tracking::has_items(&found)).map(|it| it.applied);
+            Ok((found, applied))
+        };
+        let mut answer = ask(Consistency::Eventual).await?;
+        let deadline = Instant::now() + CATCH_UP_MAX;
+        while answer.1.is_some_and(|applied| is_below(applied, floor)) {
+            if Instant::now() >= deadline {
+                match timeout(LEADER_MAX, ask(Consistency::Strong)).await {
+                    Ok(Ok(at_leader)) => answer = at_leader,
+                    Ok(Err(Unread::Gone)) => return Err(Unread::Gone),
+                    Ok(Err(Unread::Failed(_))) | Err(_) => {}
+                }
+                break;
+            }
+            sleep(LOOK_INTERVAL).await;
+            answer = ask(Consistency::Eventual).await?;
+        }
+        match answer {
+            (_, Some(applied)) => link.floor.settle(floor, applied),
+            (ref found, None) if tracking::has_items(found) => {
+                log_lapse("a replica has reported no position");
+            }
+            (_, None) => {}
+        }
+        Ok(answer.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_below_the_floor_is_refused_until_a_read_gives_the_floor_up() {
+        let floor = Floor::default();
+        assert!(floor.admits(LogIndex(9)) && floor.admits(LogIndex(9)));
+        assert!(!floor.admits(LogIndex(5)));
+        floor.settle(LogIndex(9), LogIndex(5));
+        assert!(floor.admits(LogIndex(5)) && !floor.admits(LogIndex(4)));
+    }
+
+    #[test]
+    fn a_slow_read_does_not_lower_a_floor_that_has_risen_meanwhile() {
+        let floor = Floor::default();
+        assert!(floor.admits(LogIndex(12)));
+        floor.settle(LogIndex(9), LogIndex(5));
+        floor.settle(LogIndex(9), LogIndex(10));
+        assert!(!floor.admits(LogIndex(11)));
+    }
+}
