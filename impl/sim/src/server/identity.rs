@@ -47,7 +47,8 @@ pub(super) fn note_holdings(machine: &Machine) {
     let held = each_replica(machine, |group, replica| {
         (!replica.state().tables().partitions().is_empty()).then_some(group)
     });
-    if !held.is_empty() {
+    // A running node may have no replica left.
+    if machine.node().is_some_and(|node| node.with_host(|_| ()).is_some()) {
         machine.held.replace(held.into_iter().flatten().collect());
     }
 }

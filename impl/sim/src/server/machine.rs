@@ -74,6 +74,8 @@ pub(super) struct Machine {
     pub(super) moves: Cell<u8>,
     /// How often it has lost power.
     pub(super) boots: Cell<u32>,
+    /// How many of its processes have ended.
+    pub(super) exits: Cell<u32>,
     pub(super) disk: RefCell<SimulatedDisk>,
     pub(super) old_disk: RefCell<SimulatedDisk>,
     /// Its disk is copied to `old_disk` once it has written in so many more turns.
@@ -134,6 +136,7 @@ impl Machine {
             role,
             moves: Cell::new(0),
             boots: Cell::new(0),
+            exits: Cell::new(0),
             disk: RefCell::default(),
             old_disk: RefCell::default(),
             copied_after: Cell::new(setup.copied_at_start.filter(|_| number == setup.fragile)),

@@ -134,6 +134,7 @@ pub(super) async fn run(
             machine.boots.update(|it| it + 1);
         }
     }
+    machine.exits.update(|it| it + 1);
     world.count_store(machine);
     identity::note_holdings(machine);
     drop(tasks);

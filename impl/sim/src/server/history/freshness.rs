@@ -30,11 +30,11 @@ pub(in crate::server) struct Origin {
     pub(in crate::server) stretch: Option<Stretch>,
 }
 
-/// A time in which a machine has not restarted, and no process has logged that its reads may go back.
+/// A time in which a machine runs the same process, and no process has logged that its reads may go back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::server) struct Stretch {
     pub(in crate::server) machine: usize,
-    pub(in crate::server) boots: u32,
+    pub(in crate::server) exits: u32,
     pub(in crate::server) lapses: u64,
 }
 

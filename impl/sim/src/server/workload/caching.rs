@@ -48,7 +48,7 @@ impl Client {
         }
         let (machines, lapses) = (self.world.machines(), self.world.record.count_of(LAPSE));
         let stretch =
-            |it: &Rc<Machine>| Stretch { machine: it.number, boots: it.boots.get(), lapses };
+            |it: &Rc<Machine>| Stretch { machine: it.number, exits: it.exits.get(), lapses };
         machines.iter().filter(|it| Some(it.number) != self.cache_machine()).map(stretch).collect()
     }
 
