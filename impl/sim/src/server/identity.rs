@@ -65,7 +65,10 @@ pub(super) fn check_repair(world: &World, repaired: &Machine) {
     lost.retain(|it| !it.is_draining.get());
     for group in repaired.held.take() {
         let holds = |it: &Rc<Machine>| it.held.borrow().contains(&group);
-        if !group.is_home() && lost.iter().any(holds) && !others.iter().any(holds) {
+        // The group's table may have been deleted while the repaired node was down.
+        let is_needed =
+            !group.is_home() && !world.record.deleted_groups.borrow().contains(&group.0);
+        if is_needed && lost.iter().any(holds) && !others.iter().any(holds) {
             let detail = format!(
                 "the repair of machine {} has set aside the last copy of group {group}",
                 repaired.number

@@ -6,7 +6,7 @@ use crate::violation::Violation;
 use ringleader_storage::engine::is_catching;
 use ringleader_trace::Step;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::hash::Hasher as _;
 use std::rc::Rc;
@@ -38,6 +38,8 @@ pub(super) struct Record {
     /// Several nodes run on old disks, and the cluster has not settled since. If no witness was up when they started,
     /// they may have overwritten committed entries, and a replica that holds those must halt.
     pub(super) has_two_histories: Cell<bool>,
+    /// The groups that the control plane has deleted.
+    pub(super) deleted_groups: RefCell<BTreeSet<u64>>,
 }
 
 thread_local! {
@@ -65,6 +67,7 @@ impl Record {
             watchers: RefCell::default(),
             running: Cell::new(0),
             has_two_histories: Cell::new(false),
+            deleted_groups: RefCell::default(),
         });
         CURRENT.set(Some(Rc::clone(&record)));
         record
@@ -240,10 +243,23 @@ struct Fields {
     others: Option<String>,
     /// Whether the event says that a leader contradicts a committed entry.
     is_contradiction: bool,
+    group: Option<u64>,
+    /// Whether the group is deleted, if the event names its phase.
+    is_deleted: Option<bool>,
 }
 
 impl Visit for Fields {
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        if field.name() == "group" {
+            self.group = Some(value);
+        }
+        self.record_debug(field, &value);
+    }
+
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        if field.name() == "phase" {
+            self.is_deleted = Some(format!("{value:?}") == "Deleted");
+        }
         if field.name() == "invariant" {
             self.is_contradiction = format!("{value:?}").contains("contradicts a committed entry");
         }
@@ -275,6 +291,12 @@ impl Subscriber for ServerLog {
         }
         if let Some(name) = rare {
             record.event(machine, name);
+        }
+        if let Some((group, is_deleted)) = fields.group.zip(fields.is_deleted) {
+            // A recovery can bring a group back.
+            let mut deleted = record.deleted_groups.borrow_mut();
+            deleted.remove(&group);
+            deleted.extend(is_deleted.then_some(group));
         }
         if fields.message.starts_with(super::consistency::JUMPED.0) {
             record.event(machine, super::consistency::JUMPED.1);
