@@ -241,11 +241,7 @@ impl Strike {
     }
 
     async fn cut_all_power(&mut self) {
-        // The nodes go on from their stored time, and follow the corrected clocks only after two minutes.
-        let now_ms = self.world.record.now_ms();
-        if let Some(span) = self.world.wrong_times.borrow().iter().find(|it| it.contains(&now_ms)) {
-            self.world.lags_until_ms.set(span.end + 120_000);
-        }
+        self.world.note_outage();
         for machine in self.world.machines() {
             let down_ms = self.random.between(0, self.duration_ms);
             machine.end(Ending::PowerLoss, down_ms, Sequel::Restart);

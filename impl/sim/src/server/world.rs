@@ -211,6 +211,20 @@ impl World {
         self.wrong_times.borrow().iter().any(|it| it.start <= until_ms && from_ms < it.end)
     }
 
+    /// Notes that all nodes are down. If their clocks are wrong, they go on from their stored time, and follow the
+    /// corrected clocks only after two minutes.
+    pub(super) fn note_outage(&self) {
+        let now_ms = self.record.now_ms();
+        if let Some(span) = self.wrong_times.borrow().iter().find(|it| it.contains(&now_ms)) {
+            self.lags_until_ms.set(span.end + 120_000);
+        }
+    }
+
+    /// Returns whether the cluster's time may lag because of such an outage.
+    pub(super) fn may_lag(&self) -> bool {
+        self.record.now_ms() < self.lags_until_ms.get()
+    }
+
     /// Lets time pass while all machines are suspended.
     pub(super) fn skip(&self, time: Duration) {
         for machine in self.machines() {

@@ -9,7 +9,7 @@ use crate::server::machine::Machine;
 use crate::server::plan::REGION_NAMES;
 use crate::server::settle::{self, Pending, each_replica};
 use crate::server::workload::list;
-use crate::server::{encryption, health};
+use crate::server::{consistency, encryption, health};
 use crate::violation::Violation;
 use ringleader_storage::engine::Engine as _;
 use serde_json::{Value, json};
@@ -74,6 +74,9 @@ impl Run {
 impl Client {
     pub(super) async fn audit(&mut self) {
         let run = Rc::clone(&self.run);
+        for world in &run.worlds {
+            consistency::outlast_lag(world, |it| drop(run.pending.replace(it))).await;
+        }
         let replica = self.any_of(&run.present());
         self.enable_expiry(replica.region).await;
         // From now on nothing makes the regions send everything again, so a write that is lost on its way stays lost.
@@ -112,7 +115,7 @@ impl Client {
             settle::check_replicas(world, &indexes.into_iter().collect());
             settle::check_log_sizes(world);
             encryption::check_all(world);
-            crate::server::consistency::check(world, |it| drop(run.pending.replace(it))).await;
+            consistency::check(world, |it| drop(run.pending.replace(it))).await;
             health::await_healthy(world, |it| drop(run.pending.replace(it))).await;
         }
     }
