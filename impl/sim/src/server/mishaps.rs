@@ -8,6 +8,7 @@ use crate::random::Random;
 use ringleader_core::host::GroupId;
 use ringleader_node::system::{Call, Hint, Mishap};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ const INDIRECT_PERCENT: u64 = 60;
 
 /// Steady mishaps strike the calls to nodes for this long, and then spare those calls for as long.
 const SERVICE_PHASE_MS: u64 = 5_000;
+
+/// Shorter separations of regions do not explain that one is given up, even with timeouts and elections.
+pub(super) const SEPARATION_MS_MIN: u64 = 5_000;
 
 pub(super) const EVENTS: [&str; 13] = [
     "mishap: a refused call",
@@ -48,6 +52,10 @@ pub(super) struct Mishaps {
     cut_off: RefCell<Vec<(usize, Call, u64)>>,
     /// The groups that refuse all calls until some time. An outage without a group takes that of a later call.
     outages: RefCell<Vec<(Option<ClusterGroup>, u64)>>,
+    /// For each machine, since when all its calls to other regions have failed.
+    unreaching_since: RefCell<BTreeMap<usize, u64>>,
+    /// The last time at which that had lasted for [`SEPARATION_MS_MIN`] on some machine.
+    pub(super) separated_ms: Cell<Option<u64>>,
     /// Whether the router of the next request forgets its map.
     pub(super) forgets_map: Cell<bool>,
 }
@@ -125,8 +133,18 @@ enum Place {
 
 impl Mishaps {
     pub(super) fn new(record: Rc<Record>, random: Random) -> Self {
-        let (periods, cut_off, outages, forgets_map) = Default::default();
-        Self { record, random: RefCell::new(random), periods, cut_off, outages, forgets_map }
+        let (periods, cut_off, outages, unreaching_since, separated_ms, forgets_map) =
+            Default::default();
+        Self {
+            record,
+            random: RefCell::new(random),
+            periods,
+            cut_off,
+            outages,
+            unreaching_since,
+            separated_ms,
+            forgets_map,
+        }
     }
 
     /// Begins a period, which mostly strikes all machines and otherwise this one. Dynamo mode runs on one-way
@@ -261,7 +279,11 @@ impl Mishaps {
         {
             return Some(Mishap::Refused);
         }
-        let (mishap, isolates) = self.strike(machine, place)?;
+        let struck = self.strike(machine, place);
+        if place == Place::Region {
+            self.note_call_to_region(machine, struck.map(|it| it.0));
+        }
+        let (mishap, isolates) = struck?;
         if isolates && place == Place::Write && mishap == Mishap::Unanswered {
             cut_off.push((machine, call, now_ms + CUT_OFF_MS));
         }
@@ -274,6 +296,16 @@ impl Mishaps {
         });
         self.record.log(machine, || format!("mishap of {call:?}: {mishap:?}"));
         Some(mishap)
+    }
+
+    /// Notices when mishaps alone separate a machine from the other regions.
+    fn note_call_to_region(&self, machine: usize, mishap: Option<Mishap>) {
+        let (mut since, now_ms) = (self.unreaching_since.borrow_mut(), self.record.now_ms());
+        if matches!(mishap, None | Some(Mishap::SlowRequest(_) | Mishap::SlowAnswer(_))) {
+            since.remove(&machine);
+        } else if now_ms - *since.entry(machine).or_insert(now_ms) > SEPARATION_MS_MIN {
+            self.separated_ms.set(Some(now_ms));
+        }
     }
 
     pub(super) fn loses(&self, machine: usize, hint: Hint) -> bool {

@@ -6,6 +6,7 @@ use super::items::{CONTENDED, LAST_KEY, OLD, read_of, values_of};
 use super::{Life, Replica, Run, TABLE};
 use crate::server::connection::Reply;
 use crate::server::machine::{Ending, Sequel};
+use crate::server::mishaps::SEPARATION_MS_MIN;
 use crate::server::plan::REGION_NAMES;
 use crate::server::settle::each_replica;
 use crate::server::workload::{Outcome, list};
@@ -16,9 +17,6 @@ use std::rc::Rc;
 
 /// A replica that is silent for so long is removed without its writes.
 const SILENCE_MS: u64 = 10_000;
-
-/// Shorter separations do not explain such a silence, even with timeouts and elections.
-const SEPARATION_MS_MIN: u64 = 5_000;
 
 /// By then a request with an unknown outcome has ended, and cannot undo the next change.
 const DOUBT_MS: u64 = 3_000;
@@ -54,6 +52,7 @@ impl Run {
             .map(|it| it.end.min(until).saturating_sub(it.start.max(from)))
             .sum();
         separated_ms > SEPARATION_MS_MIN
+            || self.worlds.iter().any(|it| it.mishaps.separated_ms.get() >= Some(from))
     }
 
     /// A region's floor promises that all regions have every earlier write.
