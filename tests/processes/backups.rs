@@ -278,6 +278,21 @@ fn a_table_whose_history_is_damaged_is_copied_again_before_its_deletion() {
     });
     eventually(|| cluster.ask(0, "Scan", &json!({"TableName": "again"})));
     assert_eq!(ids(&cluster, "again", None), "a misfit");
+    // No late put of the first attempt can replace this file.
+    let last = |folder| fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).max().unwrap();
+    let file = last(last(cluster.path("archive/backups")).join("data"));
+    assert!(file.file_name().unwrap().to_str().unwrap().starts_with("000000000000-"), "{file:?}");
+}
+
+/// The fixture holds the system backup that the previous test leaves.
+#[test]
+fn a_stored_backup_of_a_later_attempt_is_verified_and_restored() {
+    let cluster = Cluster::new(1, ARCHIVE);
+    unpack_fixture("archive-attempt", &cluster.path(""));
+    cluster.expect("backup verify --archive archive", 0, "");
+    let _node = cluster.start(0, &["--bootstrap"]);
+    restore(&cluster, "--table orders", 0, "orders");
+    assert_eq!(ids(&cluster, "orders", None), "a misfit");
 }
 
 #[test]

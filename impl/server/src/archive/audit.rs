@@ -123,7 +123,11 @@ impl<'a> Audit<'a> {
                 kv::manifest(id)
             }
             _ => {
-                self.files(&mut numbers.map(|it| backup_data(id, it)), holds_rows::<Entry>).await?;
+                self.files(
+                    &mut numbers.map(|it| backup_data(id, source.attempt, it)),
+                    holds_rows::<Entry>,
+                )
+                .await?;
                 backup_manifest(id)
             }
         };

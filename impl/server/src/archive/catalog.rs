@@ -54,14 +54,20 @@ impl Archive {
 
     /// Fails unless the manifest of a backup is intact, and all its data files exist. It reads none of those.
     pub(crate) async fn find_backup_files(&self, id: &str) -> Result<(), Error> {
-        self.find_data_files(id, self.backup(id).await?.files).await
+        let backup = self.backup(id).await?;
+        self.find_data_files(id, backup.attempt, backup.files).await
     }
 
     /// Fails unless so many data files of a backup exist.
-    pub(crate) async fn find_data_files(&self, id: &str, files: u64) -> Result<(), Error> {
+    pub(crate) async fn find_data_files(
+        &self,
+        id: &str,
+        attempt: Option<u32>,
+        files: u64,
+    ) -> Result<(), Error> {
         let folder = backup_folder(id);
         let listed = self.names_below(&folder).await?;
-        for name in (0..files).map(|number| backup_data(id, number)) {
+        for name in (0..files).map(|number| backup_data(id, attempt, number)) {
             // A listing alone is not believed.
             if !listed.contains(&name[folder.len() + 1..]) {
                 self.fetch(&name).await?;

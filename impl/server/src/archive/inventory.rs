@@ -62,6 +62,8 @@ pub(crate) struct Source {
     /// The backup's name, if this is a backup.
     pub(crate) name: Option<String>,
     pub(crate) files: u64,
+    /// Part of the names of those files, if the backup has begun more than once.
+    pub(crate) attempt: Option<u32>,
     pub(crate) items: Option<u64>,
     pub(crate) bytes: Option<u64>,
     pub(crate) is_system: bool,
@@ -196,6 +198,7 @@ impl Archive {
                 let Some(it) = source.accept(self.backup(id).await)? else { return Ok(source) };
                 source.set_table(&it.schema);
                 (source.is_system, source.writer) = (it.expiry_unix_ms.is_some(), it.writer);
+                source.attempt = it.attempt;
                 (it.name, it.unix_ms, it.files, it.items, it.bytes)
             }
             Kind::Kv => {

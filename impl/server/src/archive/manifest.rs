@@ -3,7 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `backups/ID/manifest` | a [`Backup`]; it is written last |
-//! | `backups/ID/data/NUMBER` | its [`Entry`]s, in the order of their keys |
+//! | `backups/ID/data/NUMBER[-ATTEMPT]` | its [`Entry`]s, in the order of their keys |
 //! | `catalog/backups/ID`, `catalog/series/TABLE-NUMBER` | an [entry](super::catalog) |
 //! | `series/TABLE-NUMBER/rounds/ROUND` | a [`Round`] |
 //! | `series/TABLE-NUMBER/data/[FIRST/]ROUND-RANDOM` | entries, or records of a journal |
@@ -46,6 +46,9 @@ pub(crate) struct Backup {
     pub(crate) bytes: u64,
     #[serde(default)]
     pub(crate) writer: Option<Writer>,
+    /// Part of the names of its data files, if the backup has begun more than once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) attempt: Option<u32>,
 }
 
 /// What one round has added to a series.
@@ -115,8 +118,9 @@ pub(crate) fn backup_manifest(id: &str) -> String {
     format!("backups/{id}/manifest")
 }
 
-pub(crate) fn backup_data(id: &str, number: u64) -> String {
-    format!("backups/{id}/data/{number:012}")
+pub(crate) fn backup_data(id: &str, attempt: Option<u32>, number: u64) -> String {
+    let suffix = attempt.map(|it| format!("-{it}")).unwrap_or_default();
+    format!("backups/{id}/data/{number:012}{suffix}")
 }
 
 pub(crate) fn series_folder(series: SeriesId) -> String {

@@ -162,8 +162,9 @@ impl Reader {
         };
         match *point {
             Point::Backup(ref id) => {
-                let files = archive.backup(id).await?.files;
-                reader.copy = (0..files).map(|number| backup_data(id, number)).collect();
+                let backup = archive.backup(id).await?;
+                reader.copy =
+                    (0..backup.files).map(|it| backup_data(id, backup.attempt, it)).collect();
             }
             Point::Time(window, unix_ms) => reader.find_files(&window, None, unix_ms).await?,
             Point::Changes(window, from_ms, to_ms) => {

@@ -222,6 +222,8 @@ impl Coordinator {
             ended_ms: None,
             failure: None,
             loss: None,
+            has_begun_again: false,
+            attempt: None,
             writer: self.backups.writer(),
         }
     }

@@ -8,6 +8,7 @@ use crate::archive::manifest::{Backup, backup_data, backup_folder, backup_manife
 use crate::archive::snapshot::{Cursor, Point, Reader, Row};
 use crate::archive::{self, Objects, catalog};
 use crate::clock::unix_ms;
+use crate::system::Random;
 use futures_util::future::join;
 use ringleader_item::PackedItem;
 use ringleader_table::backup::Operation;
@@ -218,7 +219,12 @@ impl Coordinator {
         if !matches!(job.kind, Kind::Backup { .. }) {
             return Ok(false);
         }
-        match self.backups.archive()?.find_data_files(&job.id, job.progress.files).await {
+        match self
+            .backups
+            .archive()?
+            .find_data_files(&job.id, job.attempt, job.progress.files)
+            .await
+        {
             Ok(()) => Ok(false),
             Err(error) if error.is_damage() => Ok(true),
             Err(error) => Err(Error::Passing(error.to_string())),
@@ -229,10 +235,20 @@ impl Coordinator {
         self.backups.bucket(name).map_err(|cause| Error::Final(DENIED, cause))
     }
 
+    /// Chooses new names for the files of a backup that may have written files of another time before, also in a history
+    /// that a rollback has lost. A put of those files could still land, and would replace a part of the backup.
+    fn new_attempt(&self, job: &Job) -> Option<u32> {
+        let is_of_earlier_era = job.writer.as_ref().is_some_and(|it| it.era != self.era());
+        let may_have_written = job.has_begun_again || is_of_earlier_era;
+        // An earlier release would not find the files.
+        (may_have_written && self.backups.service.has_level_7())
+            .then(|| u32::from_le_bytes(Random::secret()))
+    }
+
     async fn begin(&self, job: &Job) -> Result<(), Error> {
-        let mut listed = None;
+        let (mut listed, mut attempt) = (None, None);
         match &job.kind {
-            Kind::Backup { .. } => {}
+            Kind::Backup { .. } => attempt = self.new_attempt(job),
             Kind::Export { bucket, export } => {
                 export.begin(&self.bucket(bucket)?).await.map_err(|it| no_bucket(&it))?;
             }
@@ -244,6 +260,7 @@ impl Coordinator {
         }
         self.update_job(job, &|job| {
             (job.stage, job.progress.listed) = (Stage::Copying, listed.clone());
+            job.attempt = attempt;
         })
         .await
     }
@@ -338,7 +355,11 @@ impl Coordinator {
         if matches!(job.kind, Kind::Restore) {
             return self.load(job, entries).await;
         }
-        Ok(self.backups.archive()?.write_data(&backup_data(&job.id, number), entries).await?)
+        Ok(self
+            .backups
+            .archive()?
+            .write_data(&backup_data(&job.id, job.attempt, number), entries)
+            .await?)
     }
 
     async fn finish(&self, job: &Job) -> Result<(), Error> {
@@ -357,6 +378,7 @@ impl Coordinator {
                     unix_ms,
                     expiry_unix_ms: job.expiry_ms(),
                     writer: job.writer.clone(),
+                    attempt: job.attempt,
                     files,
                     items,
                     bytes,

@@ -223,6 +223,12 @@ pub(super) struct Job {
     /// What a finished backup has lost. The backup stays on record, because a copy of the archive may repair it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) loss: Option<Loss>,
+    /// Whether a backup has given up an earlier time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_begun_again: bool,
+    /// Part of the names of the data files that such a backup writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) attempt: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,6 +270,7 @@ impl Job {
         (self.source, self.stage, self.progress) =
             (Source::NextRound, Stage::New, Progress::default());
         self.started_ms = self.started_ms.min(now_ms);
+        self.has_begun_again = true;
     }
 
     pub(super) fn is_finished_backup(&self) -> bool {

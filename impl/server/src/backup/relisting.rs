@@ -76,5 +76,7 @@ fn finished_job(id: String, backup: Backup) -> Job {
         failure: None,
         writer,
         loss: None,
+        has_begun_again: false,
+        attempt: backup.attempt,
     }
 }
