@@ -2,12 +2,12 @@
 //! occurs once in a source file, what replaces it, and the test that must fail.
 //!
 //! Every run sees that they still apply. `LINCHECK_MUTANTS=1` builds each in a copy of this crate and runs
-//! its test with more cases; it takes some minutes.
+//! its test, with more cases if necessary; it takes some minutes.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// The fields of a mutant: `name = "text"`, or a text over lines between three quotes.
 fn fields(text: &str) -> BTreeMap<String, String> {
@@ -70,20 +70,28 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Whether a test passes in the copy.
+/// Whether a test passes in the copy. A copy that does not compile kills no mutant.
 fn passes(copy: &Path, target: &Path, test: &str) -> bool {
-    let status = Command::new(env!("CARGO"))
-        .args(["test", "--release", "--offline", "-p", "ringleader-lincheck", "--test", "main"])
-        // The tests of that module, and not those of one whose name ends the same.
-        .args(["--", "--include-ignored", &format!("{test}::"), "--skip", &format!("_{test}::")])
-        .current_dir(copy)
-        .env("CARGO_TARGET_DIR", target)
-        .env("LINCHECK_FUZZ_CASES", "300000")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .unwrap();
-    status.success()
+    let cargo_test = |arguments: &[&str], cases: Option<&str>| {
+        Command::new(env!("CARGO"))
+            .args(["test", "--offline", "-p", "ringleader-lincheck", "--test", "main"])
+            .args(arguments)
+            .current_dir(copy)
+            .env("CARGO_TARGET_DIR", target)
+            .env("CARGO_INCREMENTAL", "1")
+            // The test must notice the wrong verdict itself.
+            .env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false")
+            .envs(cases.map(|it| ("LINCHECK_FUZZ_CASES", it)))
+            .output()
+            .unwrap()
+    };
+    let built = cargo_test(&["--no-run"], None);
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    // The tests of that module, and not those of one whose name ends the same.
+    let (module, namesakes) = (format!("{test}::"), format!("_{test}::"));
+    let arguments = ["--", "--include-ignored", &module, "--skip", &namesakes];
+    // The usual number of cases kills most mutants, in a fraction of the time.
+    [None, Some("300000")].into_iter().all(|cases| cargo_test(&arguments, cases).status.success())
 }
 
 #[test]
