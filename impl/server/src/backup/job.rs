@@ -200,13 +200,17 @@ impl Coordinator {
         if !matches!(job.kind, Kind::Backup { .. }) {
             return Ok(false);
         }
-        let Backup { files, items, bytes, .. } = match self.backups.archive()?.backup(&job.id).await
-        {
+        let backup = match self.backups.archive()?.backup(&job.id).await {
             Ok(backup) => backup,
             Err(error) if error.is_damage() => return Ok(false),
             Err(error) => return Err(Error::Passing(error.to_string())),
         };
+        let Backup { files, items, bytes, .. } = backup;
         self.update_job(job, &|job| {
+            if !job.is_system_backup() {
+                // The job may have taken a later time since, whose writes the files do not hold.
+                job.started_ms = backup.unix_ms;
+            }
             job.progress = Progress { files, items, bytes, percent: 100, ..Progress::default() };
             (job.stage, job.ended_ms) = (Stage::Ended, Some(unix_ms()));
         })

@@ -506,3 +506,28 @@ fn after_a_recovery_the_list_of_backups_follows_the_archive() {
         assert_eq!(case.files("backups"), []);
     });
 }
+
+#[test]
+fn a_backup_keeps_its_date_if_only_the_lost_nodes_knew_that_it_is_finished() {
+    run(AMPLE_BACKLOG_BYTES, |mut case| async move {
+        case.put("small", 2..12).await;
+        let request = json!({ "TableName": "small", "BackupName": "dated" }).to_string();
+        let mut client = Connections::new(&case.world, "client".to_owned());
+        tokio::task::spawn_local(async move {
+            client.native(1, "CreateBackup", request.as_bytes()).await
+        });
+        until("the series begins", || !case.files("series").is_empty()).await;
+        assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
+        case.at = 1;
+        sleep_ms(20_000).await;
+        let listed = case.call("ListBackups", &json!({})).await;
+        assert_says(&listed, "AVAILABLE");
+        case.lose(&[1, 2], Sequel::Retire).await;
+        case.machines[0].stays_away.set(false);
+        case.at = 0;
+        sleep_ms(2_000).await;
+        case.recover("").await;
+        sleep_ms(20_000).await;
+        assert_eq!(case.call("ListBackups", &json!({})).await, listed);
+    });
+}
