@@ -27,6 +27,9 @@ const SERVICE_PHASE_MS: u64 = 5_000;
 /// Shorter separations of regions do not explain that one is given up, even with timeouts and elections.
 pub(super) const SEPARATION_MS_MIN: u64 = 5_000;
 
+/// A machine that makes no call to another region for this long may have been able to reach it meanwhile.
+const CALL_GAP_MS_MAX: u64 = 2_500;
+
 pub(super) const EVENTS: [&str; 13] = [
     "mishap: a refused call",
     "mishap: a lost call",
@@ -52,9 +55,9 @@ pub(super) struct Mishaps {
     cut_off: RefCell<Vec<(usize, Call, u64)>>,
     /// The groups that refuse all calls until some time. An outage without a group takes that of a later call.
     outages: RefCell<Vec<(Option<ClusterGroup>, u64)>>,
-    /// For each machine, since when all its calls to other regions have failed.
-    unreaching_since: RefCell<BTreeMap<usize, u64>>,
-    /// The last time at which that had lasted for [`SEPARATION_MS_MIN`] on some machine.
+    /// For each machine, the first and the last time of its current run of failed calls to other regions.
+    failed_calls: RefCell<BTreeMap<usize, (u64, u64)>>,
+    /// The last time at which such a run had lasted for [`SEPARATION_MS_MIN`] on some machine.
     pub(super) separated_ms: Cell<Option<u64>>,
     /// Whether the router of the next request forgets its map.
     pub(super) forgets_map: Cell<bool>,
@@ -133,7 +136,7 @@ enum Place {
 
 impl Mishaps {
     pub(super) fn new(record: Rc<Record>, random: Random) -> Self {
-        let (periods, cut_off, outages, unreaching_since, separated_ms, forgets_map) =
+        let (periods, cut_off, outages, failed_calls, separated_ms, forgets_map) =
             Default::default();
         Self {
             record,
@@ -141,7 +144,7 @@ impl Mishaps {
             periods,
             cut_off,
             outages,
-            unreaching_since,
+            failed_calls,
             separated_ms,
             forgets_map,
         }
@@ -300,10 +303,15 @@ impl Mishaps {
 
     /// Notices when mishaps alone separate a machine from the other regions.
     fn note_call_to_region(&self, machine: usize, mishap: Option<Mishap>) {
-        let (mut since, now_ms) = (self.unreaching_since.borrow_mut(), self.record.now_ms());
+        let (mut runs, now_ms) = (self.failed_calls.borrow_mut(), self.record.now_ms());
         if matches!(mishap, None | Some(Mishap::SlowRequest(_) | Mishap::SlowAnswer(_))) {
-            since.remove(&machine);
-        } else if now_ms - *since.entry(machine).or_insert(now_ms) > SEPARATION_MS_MIN {
+            runs.remove(&machine);
+            return;
+        }
+        let run = runs.get(&machine).filter(|(_, last_ms)| now_ms - last_ms <= CALL_GAP_MS_MAX);
+        let first_ms = run.map_or(now_ms, |it| it.0);
+        runs.insert(machine, (first_ms, now_ms));
+        if now_ms - first_ms > SEPARATION_MS_MIN {
             self.separated_ms.set(Some(now_ms));
         }
     }
