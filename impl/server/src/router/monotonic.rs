@@ -21,6 +21,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// without a majority.
 const LEADER_MAX: Duration = Duration::from_secs(1);
 
+/// What a replica has found, and the applied index of its state if it has found items.
+type Answer = (Found, Option<LogIndex>);
+
 /// The applied index of the latest state of a group that an eventual read has returned.
 #[derive(Debug, Default)]
 pub(super) struct Floor(Cell<LogIndex>);
@@ -62,17 +65,18 @@ impl Router {
     /// Asks a replica that has reached the link's floor, and otherwise the leader.
     pub(super) async fn ask_monotonic(&self, link: &Link, read: &Read) -> Result<Found, Unread> {
         let (floor, tables) = (link.floor.0.get(), tracking::tables_of(read));
-        let ask = async |consistency: Consistency| -> Result<(Found, Option<LogIndex>), Unread> {
+        let ask = async |read: &Read, consistency: Consistency| -> Result<Answer, Unread> {
             let (found, positions) = self.ask_group(link, read, &tables, consistency).await?;
             let position = positions.into_iter().flatten().next();
             let applied = position.filter(|_| tracking::has_items(&found)).map(|it| it.applied);
             Ok((found, applied))
         };
-        let mut answer = ask(Consistency::Eventual).await?;
+        let is_behind = |answer: &Answer| answer.1.is_some_and(|applied| is_below(applied, floor));
+        let mut answer = ask(read, Consistency::Eventual).await?;
         let deadline = Instant::now() + CATCH_UP_MAX;
-        while answer.1.is_some_and(|applied| is_below(applied, floor)) {
+        while is_behind(&answer) {
             if Instant::now() >= deadline {
-                match timeout(LEADER_MAX, ask(Consistency::Strong)).await {
+                match timeout(LEADER_MAX, ask(read, Consistency::Strong)).await {
                     Ok(Ok(at_leader)) => answer = at_leader,
                     Ok(Err(Unread::Gone)) => return Err(Unread::Gone),
                     Ok(Err(Unread::Failed(_))) | Err(_) => {}
@@ -80,7 +84,10 @@ impl Router {
                 break;
             }
             sleep(LOOK_INTERVAL).await;
-            answer = ask(Consistency::Eventual).await?;
+            // Items can be large, so only the position is polled.
+            if !ask(&Read::Applied, Consistency::Eventual).await.is_ok_and(|it| is_behind(&it)) {
+                answer = ask(read, Consistency::Eventual).await?;
+            }
         }
         match answer {
             (_, Some(applied)) => link.floor.settle(floor, applied),

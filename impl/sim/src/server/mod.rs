@@ -32,6 +32,7 @@
 //! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
 //! | `clock_cases` | scripted tests of machines that start with a wrong time |
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
+//! | `read_cases` | scripted tests of eventual reads at a replica that lags |
 //! | `rollback_cases` | scripted tests of nodes that all start from old disks |
 
 #[cfg(test)]
@@ -68,6 +69,8 @@ mod plan;
 mod process;
 mod raft;
 mod rare;
+#[cfg(test)]
+mod read_cases;
 mod record;
 #[cfg(test)]
 mod recovery_cases;

@@ -1,0 +1,56 @@
+//! Scripts for eventual reads at a router that can only reach a replica that lags.
+
+use super::cases::isolate;
+use super::machine::Role;
+use super::plan::FOUNDERS;
+use super::recovery_cases::{Case, run_with};
+use super::world::{World, sleep_ms};
+use serde_json::json;
+
+const ROUTER: usize = FOUNDERS;
+const LAGGING: usize = 2;
+const CURRENT: [usize; 2] = [0, 1];
+
+fn run<F: Future<Output = ()> + 'static>(script: fn(Case) -> F) {
+    run_with(&[Role::Router], script, |setup| (setup.split_bytes, setup.home_groups) = (0, 1));
+}
+
+fn cut_router(world: &World, nodes: &[usize], is_cut: bool) {
+    let ways: Vec<_> = nodes.iter().flat_map(|&it| [(it, ROUTER), (ROUTER, it)]).collect();
+    world.network.cut(&ways, is_cut);
+}
+
+/// Returns whether an eventual read finds an item, and how many milliseconds the read takes.
+async fn read(case: &mut Case, id: &str) -> (bool, u64) {
+    let began_ms = case.world.record.now_ms();
+    let request = json!({ "TableName": "small", "Key": { "id": { "N": id } } });
+    let is_found = case.call("GetItem", &request).await.get("Item").is_some();
+    (is_found, case.world.record.now_ms() - began_ms)
+}
+
+/// Writes items 2 and 3 and reads the first at the router. Then leaves the router with a replica that has neither.
+async fn leave_with_lagging_replica(case: &mut Case) {
+    isolate(&case.world, LAGGING, true);
+    cut_router(&case.world, &[LAGGING], true);
+    sleep_ms(2_000).await;
+    case.put("small", 2..4).await;
+    sleep_ms(500).await;
+    case.at = ROUTER;
+    assert!(read(case, "2").await.0);
+    cut_router(&case.world, &[LAGGING], false);
+    cut_router(&case.world, &CURRENT, true);
+    sleep_ms(5_000).await;
+    // A scan has no floor. It makes the router find the replica that still answers.
+    assert_eq!(case.call("Scan", &json!({ "TableName": "small" })).await["Count"], 2);
+}
+
+#[test]
+fn without_a_leader_only_the_first_read_below_the_floor_waits() {
+    run(|mut case| async move {
+        leave_with_lagging_replica(&mut case).await;
+        let first = read(&mut case, "3").await;
+        assert!(matches!(first, (false, 1_100..2_000)), "{first:?}");
+        let second = read(&mut case, "1").await;
+        assert!(matches!(second, (true, 0..100)), "{second:?}");
+    });
+}
