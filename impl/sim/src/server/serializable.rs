@@ -139,18 +139,9 @@ pub(super) fn check(
     };
     let history: Vec<_> = operations.iter().enumerate().map(convert).collect();
     let model = Items { count: items.len() };
-    let search = |steps| match lincheck::check(&history, &model, &Budget::steps(steps)) {
-        Verdict::Legal(_) => Some(Ok(())),
-        Verdict::Illegal(illegal) => Some(Err(illegal.position)),
-        Verdict::Undecided(_) => None,
-    };
     let try_all = |one_in: u64| {
-        search(model.steps_max() / one_in)
-            .or_else(|| by_item::decide(&history, model.count, BY_ITEM_STEPS_MAX / one_in))
-            .or_else(|| {
-                is_legal_with_few_unknowns(&history, &model, model.steps_max() / one_in)
-                    .then_some(Ok(()))
-            })
+        decide(&history, &model, one_in)
+            .or_else(|| is_legal_with_few_unknowns(&history, &model, one_in).then_some(Ok(())))
     };
     // Which search is quickest depends on the history, so each first gets a small share of its steps.
     let verdict = [100, 10, 1].into_iter().find_map(try_all).ok_or_else(|| {
@@ -163,20 +154,34 @@ pub(super) fn check(
     })
 }
 
+/// Searches over whole states and then by item, each time with one in so many of that search's steps. An error is the
+/// position of an operation that no order explains.
+fn decide(
+    history: &[lincheck::Operation<Action>],
+    model: &Items,
+    one_in: u64,
+) -> Option<Result<(), usize>> {
+    match lincheck::check(history, model, &Budget::steps(model.steps_max() / one_in)) {
+        Verdict::Legal(_) => Some(Ok(())),
+        Verdict::Illegal(illegal) => Some(Err(illegal.position)),
+        Verdict::Undecided(_) => by_item::decide(history, model.count, BY_ITEM_STEPS_MAX / one_in),
+    }
+}
+
 /// Looks for an order in which few operations of unknown outcome have had an effect. It begins with none of them, and
 /// admits those that write an item of the operation which no order explains.
 fn is_legal_with_few_unknowns(
     history: &[lincheck::Operation<Action>],
     model: &Items,
-    steps: u64,
+    one_in: u64,
 ) -> bool {
     let (mut admitted, mut others): (Vec<_>, Vec<_>) =
         history.iter().cloned().partition(|it| it.returned.is_some());
     loop {
-        let stuck = match lincheck::check(&admitted, model, &Budget::steps(steps)) {
-            Verdict::Legal(_) => return true,
-            Verdict::Illegal(illegal) => admitted[illegal.position].clone(),
-            Verdict::Undecided(_) => return false,
+        let stuck = match decide(&admitted, model, one_in) {
+            Some(Ok(())) => return true,
+            Some(Err(position)) => admitted[position].clone(),
+            None => return false,
         };
         let is_read = |it: &(usize, Content)| stuck.action.reads.iter().any(|read| read.0 == it.0);
         let count = admitted.len();
