@@ -7,6 +7,7 @@ use super::link::Link;
 use super::read::Unread;
 use super::{Consistency, Router, tracking};
 use ringleader_core::ids::LogIndex;
+use ringleader_table::partition;
 use ringleader_table::request::{Found, Read};
 use std::cell::Cell;
 use std::time::Duration;
@@ -20,6 +21,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a read then waits for a leader. Afterwards it returns the older state, because eventual reads must work
 /// without a majority.
 const LEADER_MAX: Duration = Duration::from_secs(1);
+
+/// How long a leader has to confirm the map of a table. This is shorter than the timeouts of those who ask for schemas.
+const CONFIRM_MAX: Duration = Duration::from_millis(200);
 
 /// What a replica has found, and the applied index of its state if it has found items.
 type Answer = (Found, Option<LogIndex>);
@@ -97,6 +101,44 @@ impl Router {
             (_, None) => {}
         }
         Ok(answer.0)
+    }
+
+    /// Returns whether an answer would start the map of a table, and may come from below the floor. The table may have been
+    /// deleted and created again since, and the floor does not apply to the old table's partitions.
+    pub(super) fn may_map_a_deleted_table(&self, link: &Link, found: &Found) -> bool {
+        let (schema, placement) = if let Found::Moved(redirect) = found {
+            (&redirect.schema, &redirect.placement)
+        } else if let Found::Partition(partition::Found::Described(described)) = found {
+            (&described.0, &described.1.placement)
+        } else {
+            return false;
+        };
+        let cached = self.cached_schema(&schema.description.definition.name);
+        let starts_map = link.group.is_home()
+            && !placement.children.is_empty()
+            && cached.is_none_or(|it| it.description.id != schema.description.id);
+        // Such an answer has no position, so only a local replica is known to have reached the floor.
+        let applied = link.reader.read_eventual(|state| state.tables().applied());
+        starts_map && is_below(applied.unwrap_or_default(), link.floor.0.get())
+    }
+
+    /// Returns what the leader finds, if the leader answers soon.
+    pub(super) async fn ask_leader_briefly(&self, link: &Link, read: &Read) -> Option<Found> {
+        let asking = async {
+            if let Some(tracker) = &self.1 {
+                return self.ask_tracked(tracker, link, read, Consistency::Strong).await;
+            }
+            let tables = tracking::tables_of(read);
+            let (found, positions) =
+                self.ask_group(link, read, &tables, Consistency::Strong).await?;
+            positions.into_iter().flatten().for_each(|it| link.floor.raise(it.applied));
+            Ok(found)
+        };
+        let found = timeout(CONFIRM_MAX, asking).await.ok().and_then(Result::ok);
+        if found.is_none() {
+            log_lapse("no leader has confirmed the map of a table");
+        }
+        found
     }
 }
 

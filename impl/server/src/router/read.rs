@@ -167,7 +167,7 @@ impl Router {
         read: &Read,
         consistency: Consistency,
     ) -> Result<Found, Unread> {
-        match &self.1 {
+        let found = match &self.1 {
             Some(tracker) if !tracking::tables_of(read).is_empty() => {
                 Box::pin(self.ask_tracked(tracker, link, read, consistency)).await
             }
@@ -177,7 +177,11 @@ impl Router {
                 Box::pin(self.ask_monotonic(link, read)).await
             }
             Some(_) | None => Ok(self.ask_group(link, read, &[], consistency).await?.0),
+        }?;
+        if consistency != Consistency::Strong && self.may_map_a_deleted_table(link, &found) {
+            return Ok(Box::pin(self.ask_leader_briefly(link, read)).await.unwrap_or(found));
         }
+        Ok(found)
     }
 
     /// What one replica finds, and its position in each of `tables` at that moment.

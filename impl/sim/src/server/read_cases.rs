@@ -1,4 +1,4 @@
-//! Scripts for eventual reads at a router that can only reach a replica that lags.
+//! Scripts for eventual reads at a router that meets a replica that lags.
 
 use super::cases::isolate;
 use super::machine::Role;
@@ -6,6 +6,8 @@ use super::plan::FOUNDERS;
 use super::recovery_cases::{Case, run_with};
 use super::world::{World, sleep_ms};
 use serde_json::json;
+use std::time::Duration;
+use tokio::time::Instant;
 
 const ROUTER: usize = FOUNDERS;
 const LAGGING: usize = 2;
@@ -53,4 +55,30 @@ fn without_a_leader_only_the_first_read_below_the_floor_waits() {
         let second = read(&mut case, "1").await;
         assert!(matches!(second, (true, 0..100)), "{second:?}");
     });
+}
+
+#[test]
+fn a_lagging_replica_does_not_lead_a_router_to_the_partitions_of_a_deleted_table() {
+    let script = |mut case: Case| async move {
+        let name = json!({ "TableName": "small" });
+        case.put("small", 2..24).await;
+        sleep_ms(10_000).await;
+        isolate(&case.world, LAGGING, true);
+        sleep_ms(1_000).await;
+        case.call("DeleteTable", &name).await;
+        case.create("small").await;
+        case.put("small", 100..101).await;
+        case.at = ROUTER;
+        cut_router(&case.world, &[LAGGING], true);
+        sleep_ms(200).await;
+        assert!(read(&mut case, "100").await.0);
+        cut_router(&case.world, &[LAGGING], false);
+        // The router now sends most eventual reads to this machine.
+        case.machines[LAGGING].lags_until.set(Instant::now() + Duration::from_mins(1));
+        for _ in 0..20 {
+            case.call("Scan", &name).await;
+            assert!(read(&mut case, "100").await.0);
+        }
+    };
+    run_with(&[Role::Router], script, |setup| setup.home_groups = 1);
 }
