@@ -12,6 +12,7 @@
 mod coordinator;
 mod fenced;
 mod messages;
+mod namesakes;
 mod participant;
 mod plan;
 mod survey;

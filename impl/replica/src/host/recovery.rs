@@ -56,6 +56,10 @@ impl<S: ReplicatedState> Host<S> {
         let from =
             (0..ReplicaSet::IDS).map(ReplicaId).rfind(|&it| !force.members.voters.contains(it));
         let Some((from, message)) = from.zip(message) else { return Ok(()) };
+        // A request alone would leave a follower asleep, and so without elections, while its old leader's node lives.
+        self.consult(now, group, |sleep, local, out| {
+            sleep.on_message(local, force.node, &message, out)
+        })?;
         self.request(now, group, Event::Receive { from, message }).map(drop)
     }
 }

@@ -1,13 +1,13 @@
 //! Asks the surviving nodes what they hold.
 
-use super::Node;
 use super::messages::Holdings;
 use super::messages::{Attempt, NodeFacts, Replica, Request, Response, ask, not_understood};
+use super::{Node, namesakes};
 use crate::system::task::concurrently;
 use ringleader_core::control::{NodeState, Overview};
 use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::Term;
-use ringleader_core::recovery::{Survivor, Verdict, decide, newest_peers, usable};
+use ringleader_core::recovery::{Survivor, Verdict, decide, force, newest_peers, usable};
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,11 @@ impl Group {
     }
 
     pub(super) fn verdict(&self) -> Verdict {
-        decide(&self.survivors())
+        // A namesake only counts as halted. It goes on leading, so the others would hold no election.
+        let is_led_by_namesake = self.0.iter().any(|it| {
+            it.raft.is_halted && it.is_settled_leader && Some(it.raft.term) == self.latest_term()
+        });
+        if is_led_by_namesake { force(&self.survivors()) } else { decide(&self.survivors()) }
     }
 
     pub(super) fn latest_term(&self) -> Option<Term> {
@@ -100,6 +104,7 @@ impl Survey {
                 .filter(|it| !lost.contains(it) && !fenced.contains(it) && !is_drained(it))
                 .collect();
         }
+        namesakes::exclude(&mut survey.groups);
         for &other in survey.nodes.keys() {
             if let Ok(Response::Holdings(holdings)) = ask(node, other, &Request::Holdings).await {
                 survey.holdings.insert(other, holdings);
@@ -116,6 +121,7 @@ impl Survey {
     pub(super) async fn again(&self, node: &Node) -> Result<Self, String> {
         let mut survey = Self { lost: self.lost.clone(), ..Self::default() };
         survey.add(node, self.nodes.keys().copied().collect()).await?;
+        namesakes::exclude(&mut survey.groups);
         Ok(survey)
     }
 
