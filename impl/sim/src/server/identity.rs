@@ -42,10 +42,10 @@ pub(super) async fn check_drains(world: &Rc<World>, at: usize) {
     }
 }
 
-/// Remembers which groups of a running node hold a partition.
+/// Remembers which groups of a running node hold a partition of a table that is not deleted.
 pub(super) fn note_holdings(machine: &Machine) {
     let held = each_replica(machine, |group, replica| {
-        (!replica.state().tables().partitions().is_empty()).then_some(group)
+        replica.state().tables().partitions().iter().any(|it| !it.is_deleted).then_some(group)
     });
     // A running node may have no replica left.
     if machine.node().is_some_and(|node| node.with_host(|_| ()).is_some()) {
