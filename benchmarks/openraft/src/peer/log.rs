@@ -54,7 +54,9 @@ impl Log {
                 if wal.commit().is_err() {
                     return;
                 }
-                group.into_iter().for_each(|(_, done)| done());
+                for (_, done) in group {
+                    done();
+                }
             }
         });
         Ok(Self { held: Arc::default(), records })

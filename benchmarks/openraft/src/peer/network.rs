@@ -145,13 +145,13 @@ impl RaftNetworkV2<Types> for Link {
         Ok(answer.map_err(Into::into))
     }
 
-    fn stream_append<'s, S>(
-        &'s mut self,
+    fn stream_append<S>(
+        &mut self,
         requests: S,
         _: RPCOption,
     ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
+        '_,
+        Result<BoxStream<'_, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
