@@ -67,6 +67,7 @@ fn without_a_majority_an_old_copy_keeps_its_store_until_the_operator_decides() {
     assert_eq!(cluster.status(2)["id"], 2);
     let _second = cluster.start(1, &[]);
     cluster.await_health(0, "store_kept");
+    cluster.await_health(0, "an outdated store on node 2");
     cluster.expect(
         &format!("recover --yes --endpoint {}", cluster.endpoint(0)),
         0,

@@ -82,3 +82,12 @@ fn a_leader_whose_disk_hangs_is_replaced_and_reported_until_the_disk_returns() {
     set_disk(hung, 3, 0);
     await_command(&cluster, "status --check", 0, "the cluster is healthy");
 }
+
+#[test]
+fn the_report_names_the_node_whose_audit_log_fails() {
+    let cluster = Cluster::new(1, "");
+    let _node = cluster.start(0, &["--bootstrap"]);
+    std::fs::write(cluster.path("data-0/audit"), "a file in place of the directory").unwrap();
+    cluster.create_table("songs");
+    await_command(&cluster, "status --check", 1, "cannot be written; check node 0");
+}

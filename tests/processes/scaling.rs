@@ -127,8 +127,11 @@ fn every_founder_can_be_replaced_by_a_node_that_joins() {
     }
     partitions_when(&cluster, 4, |all| holders(all) == BTreeSet::from([64, 65, 66]));
 
-    // They come back without being told of any peer.
     drop(joined);
+    let silent = format!("{}: no answer", cluster.peer_address(1));
+    cluster.expect("repair --config 3.toml --wait 0", 3, &silent);
+
+    // They come back without being told of any peer.
     let _joined =
         [(3, "a"), (4, "b"), (5, "c")].map(|(place, zone)| cluster.start(place, &["--zone", zone]));
     assert_items(&cluster, 5);

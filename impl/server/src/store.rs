@@ -528,7 +528,7 @@ mod tests {
             let damaged = refused(&config, Start::Again);
             assert!(matches!(&damaged, Failure::Storage(_)), "{damaged}");
             let text = damaged.to_string();
-            let advice = "; the log is whole: move it away and start again to rebuild it";
+            let advice = &format!("; move {name} away and start again");
             assert!(
                 text.contains(&format!(": {name} is damaged: ")) && text.contains(advice),
                 "{text}"

@@ -253,6 +253,7 @@ fn describe(plan: &Plan) -> String {
         "\nWhat may be lost:
   - acknowledged writes and table changes after each last entry; the survivors cannot tell how many there were
   - a part of each transaction that was among those writes
+  - the new partition of each split that was among those changes, even if a survivor holds its items
   - keys of /kv that only the lost nodes held"
             .to_owned(),
     );
@@ -276,8 +277,8 @@ fn consequences(plan: &Plan) -> Vec<String> {
     });
     let mut holders: Vec<_> = stores.collect();
     holders.extend(plan.has_archive.then(|| {
-        "  - the archive, for tables with point-in-time recovery: `ringleader backup restore --table NAME --as COPY \
-         --time TIME` reads it".to_owned()
+        "  - the archive, for tables with point-in-time recovery: `ringleader backup restore --archive LOCATION \
+         --table NAME --as COPY --time TIME` reads it".to_owned()
     }));
     holders.extend(plan.has_regions.then(|| "  - the other regions, for global tables".to_owned()));
     if !holders.is_empty() {
@@ -296,4 +297,18 @@ fn consequences(plan: &Plan) -> Vec<String> {
         lines.push("  - the caches of nodes and routers".to_owned());
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[test]
+    fn the_restore_that_a_plan_suggests_is_a_whole_command() {
+        let text = describe(&Plan { has_archive: true, ..Plan::default() });
+        let command = text.split('`').find(|it| it.starts_with("ringleader backup")).unwrap();
+        let command = command.replace("TIME", "2026-03-01T12:00:00Z");
+        crate::cli::Arguments::try_parse_from(command.split(' ')).unwrap();
+    }
 }

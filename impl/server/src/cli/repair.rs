@@ -29,6 +29,7 @@ use ringleader_state::NodeState;
 use ringleader_wire::cluster::{FeatureLevel, Identity, Rejection};
 use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
@@ -433,6 +434,12 @@ impl Peers<'_> {
             if begun.elapsed() >= self.wait {
                 if !is_known && self.cluster.identity().cluster.is_some() {
                     self.explain_silence(&mut said).await;
+                }
+                // A node that has joined asks only the control plane, so no line names a peer yet.
+                if self.id.configured().is_none() {
+                    let seeds: BTreeSet<_> = self.seeds.iter().collect();
+                    let line = |it| format!("{it}: no answer from this cluster's control plane");
+                    said.extend(seeds.into_iter().map(line));
                 }
                 return Err(Failure::NoAnswer(said.join("\n  ")));
             }

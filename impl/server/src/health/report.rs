@@ -35,6 +35,9 @@ const LINKS_NAMED_MAX: usize = 20;
 
 const REBUILDING: &str = "the cluster has gone back to an earlier state or was recovered, and its indexes and global tables may be wrong until they have been compared";
 
+const STORE_KEPT: &str =
+    "run `ringleader recover`, because an operator has kept an outdated store on";
+
 /// A sentence that ends with these nodes, unless there are none.
 fn about(beginning: &str, nodes: &[NodeId]) -> Option<String> {
     (!nodes.is_empty()).then(|| format!("{beginning} {}", named(nodes)))
@@ -86,6 +89,20 @@ impl Survey {
             .map(|it| it.1.clone())
     }
 
+    /// Returns the nodes that report a condition.
+    fn nodes_reporting(&self, condition: Condition) -> Vec<NodeId> {
+        let has = |probe: &Probe| probe.notices.iter().any(|it| it.0 == condition);
+        self.probes.iter().filter(|it| has(it.1)).map(|it| *it.0).collect()
+    }
+
+    /// Describes the first problem of an audit log, and names all nodes whose audit log has one.
+    fn audit_problem(&self) -> Option<String> {
+        let message = self.noticed(Condition::AuditFull)?;
+        let nodes = self.nodes_reporting(Condition::AuditFull);
+        let place = if nodes.is_empty() { "this router" } else { &named(&nodes) };
+        Some(format!("{message}; check {place}"))
+    }
+
     /// Describes the broken links, each once.
     fn broken_link(&self) -> Option<String> {
         let own =
@@ -123,6 +140,7 @@ impl Survey {
             ring.is_short().then(|| "keys of Dynamo mode have fewer copies than n".to_owned())
         });
         let stalled = self.nodes_with(&|it| it.is_disk_stalled);
+        let kept = self.nodes_reporting(Condition::StoreKept);
         let hints = self.nodes_with(&|it| it.hint_bytes > 0);
         let unready = self.nodes_with(&|it| it.not_ready.is_some());
         let drains = self.records.keys().filter_map(|&id| {
@@ -141,13 +159,13 @@ impl Survey {
             ("ring_short_of_copies", Degraded, ring_short),
             ("replication_failing", Degraded, self.noticed(Condition::ReplicationFailing)),
             ("archive_failing", Degraded, self.noticed(Condition::ArchiveFailing)),
-            ("audit_full", Degraded, self.noticed(Condition::AuditFull)),
+            ("audit_full", Degraded, self.audit_problem()),
             ("rebuilding", Degraded, self.is_rebuilding.then(|| REBUILDING.to_owned())),
             ("replicas_differ", Degraded, self.found(Some(Compared::Replicas))),
             ("index_differs", Degraded, self.found(Some(Compared::Index))),
             ("regions_differ", Degraded, self.found(Some(Compared::Region))),
             ("replica_lost", Degraded, self.noticed(Condition::ReplicaLost)),
-            ("store_kept", Degraded, self.noticed(Condition::StoreKept)),
+            ("store_kept", Degraded, about(STORE_KEPT, &kept)),
             ("clock_step", Degraded, self.noticed(Condition::ClockStep)),
             ("clock_doubted", Notice, self.noticed(Condition::ClockDoubted)),
             ("backup_lost", Notice, self.noticed(Condition::BackupLost)),

@@ -23,10 +23,6 @@ const DEFAULT_ENGINE: Engine = Engine::Lsm;
 /// How often an import or a conversion reports its progress.
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What to do about a damaged store if the log can replace it.
-const REBUILD_ADVICE: &str = "the log is whole: move it away and start again to rebuild it, except \
-                              for partitions and Dynamo-mode tables, which `ringleader repair` restores";
-
 impl Engine {
     pub(super) const ALL: [Self; 2] = [Self::Lsm, Self::Btree];
 
@@ -154,7 +150,10 @@ pub(super) fn failure(
         return directory.failed(&format!("{name}:"), error);
     };
     let advice = if can_rebuild(log, groups, directory.is_of_founder()) {
-        REBUILD_ADVICE
+        &format!(
+            "move {name} away and start again: the node rebuilds its data from the log, except for \
+             partitions and Dynamo-mode tables, which `ringleader repair` restores"
+        )
     } else {
         REPAIR_ADVICE
     };
