@@ -2,6 +2,7 @@
 
 use super::coordinator::{entry, order};
 use super::*;
+use ringleader_state::routed::recover;
 
 impl Shop {
     async fn count_records(&self, arn: &Value) -> usize {
@@ -70,20 +71,24 @@ fn an_undecided_transaction_is_aborted_once_the_table_of_its_primary_is_gone() {
 #[test]
 fn a_commit_is_finished_although_its_recovery_knows_an_earlier_table_of_that_name() {
     local(async {
-        let prepare = async |shop: &Shop| {
-            // The partitions of a deleted table stay for its stream.
-            shop.enable_stream().await;
-            shop.split_in_four().await;
-            shop.fill(item).await;
-        };
-        let replace = async |shop: &Shop| {
-            shop.change_elsewhere("DeleteTable", &json!({"TableName": "orders"})).await;
-            shop.create("customer").await;
-            shop.split_in_four().await;
-            shop.create_simple("ledger").await;
-        };
-        let shop = Shop::with_stale_cache(prepare, replace).await;
+        let shop = Shop::start().await;
+        // The partitions of a deleted table stay for its stream.
+        shop.enable_stream().await;
+        shop.split_in_four().await;
+        // The node's background work would refresh the cache of the node's own router.
+        let stale = Router::new(shop.other.node().clone(), 1, Duration::ZERO);
+        stale.partitions(&orders(), None).await.unwrap();
+        let earlier = stale.cached_schema(&orders()).unwrap();
+        shop.ask("DeleteTable", &json!({"TableName": "orders"})).await;
+        shop.create("customer").await;
+        shop.split_in_four().await;
+        shop.create_simple("ledger").await;
         until(async || shop.commit([entry(), order()]).await).await;
+
+        assert_eq!(stale.cached_schema(&orders()).unwrap().description.id, earlier.description.id);
+        let home = stale.node().reader(GroupId(0));
+        let unfinished = home.read_eventual(|it| it.tables().unfinished_transactions()).unwrap();
+        recover(&stale, GroupId(0), unfinished).await;
         until(async || !shop.home_has_unfinished_transactions()).await;
         // The commit record is gone, so nothing can apply the order any more.
         let scan = json!({"TableName": "orders", "ConsistentRead": true});
