@@ -17,6 +17,27 @@ const TABLE_ADVICE: &str =
     "repeat the deletion, switch the table's point-in-time recovery off, and check again";
 
 impl Checker {
+    /// Whether a step cannot succeed until the cluster repeats the deletion of an index. The index looks active and
+    /// answers no read meanwhile, so such a step must not wait for further attempts.
+    pub(super) async fn awaits_index_deletion(&self, step: &Step) -> bool {
+        let (router, registry) = (&self.service.router, &self.service.registry);
+        let Step::Indexes(name) = step else { return false };
+        let may_have_gone_back = registry.checked().covers != registry.to_be_covered();
+        if may_have_gone_back
+            && let Ok(table) = self.service.table(name, Consistency::Strong).await
+            && table.options.replication.is_none()
+            && let indexes @ [_, ..] = &table.description().definition.global_indexes[..]
+            && let Ok(None) = router.deleted_partition(name, None).await
+        {
+            for index in indexes {
+                if let Ok(Some(_)) = router.deleted_partition(name, Some(&index.name)).await {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     /// Looks for a lost deletion as the cause of a comparison's `failure`. Succeeds if it has left that deletion to the
     /// operator, because comparing again would not help.
     ///

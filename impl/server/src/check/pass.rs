@@ -206,7 +206,7 @@ impl Checker {
                 Step::Indexes(table) => Box::pin(self.compare_indexes(step, table, pass)).await,
                 Step::Regions(table) => Box::pin(self.compare_regions(step, table, pass)).await,
             };
-            if result.is_ok() {
+            if result.is_ok() || Box::pin(self.awaits_index_deletion(step)).await {
                 break;
             }
         }

@@ -26,8 +26,8 @@ fn version_in_partitions(case: &Case) -> u64 {
 }
 
 /// Splits `large`, and takes the nodes back in time while the router sends a change of that table to its partitions.
-/// The partitions then get a change that their home group has lost.
-async fn go_back_during(case: &mut Case, operation: &'static str, request: Value) {
+/// The partitions then get a change that their home group has lost. Returns `wait_ms` after the rollback.
+async fn go_back_during(case: &mut Case, operation: &'static str, request: Value, wait_ms: u64) {
     case.at = ROUTER;
     case.put("large", 0..24).await;
     sleep_ms(6_000).await;
@@ -54,7 +54,7 @@ async fn go_back_during(case: &mut Case, operation: &'static str, request: Value
         node.goes_back.set(true);
         assert!(node.end(Ending::Kill, 100, Sequel::Restart));
     }
-    sleep_ms(40_000).await;
+    sleep_ms(wait_ms).await;
     assert!(version_in_partitions(case) > before);
 }
 
@@ -64,11 +64,11 @@ async fn health(case: &mut Case) -> Value {
 }
 
 #[test]
-fn the_deletion_of_an_index_is_repeated_if_only_its_partitions_have_it() {
+fn the_deletion_of_an_index_is_soon_repeated_if_only_its_partitions_have_it() {
     run(|mut case| async move {
         let updates = json!([{ "Delete": { "IndexName": "tags" } }]);
         let request = json!({ "TableName": "large", "GlobalSecondaryIndexUpdates": updates });
-        go_back_during(&mut case, "UpdateTable", request).await;
+        go_back_during(&mut case, "UpdateTable", request, 14_000).await;
         assert_eq!(health(&mut case).await["status"], "healthy");
         let table = case.call("DescribeTable", &json!({ "TableName": "large" })).await;
         assert_eq!(table["Table"]["GlobalSecondaryIndexes"], Value::Null);
@@ -80,7 +80,7 @@ fn the_deletion_of_an_index_is_repeated_if_only_its_partitions_have_it() {
 fn the_deletion_of_a_table_is_reported_if_only_its_partitions_have_it() {
     run(|mut case| async move {
         let request = json!({ "TableName": "large" });
-        go_back_during(&mut case, "DeleteTable", request.clone()).await;
+        go_back_during(&mut case, "DeleteTable", request.clone(), 40_000).await;
         let report = health(&mut case).await;
         assert_says(&report, "partly undone the deletion of table large");
         assert!(!report.to_string().contains("rebuilding"), "{report}");
@@ -94,7 +94,7 @@ fn the_deletion_of_a_table_is_reported_if_only_its_partitions_have_it() {
 #[test]
 fn such_a_table_can_be_deleted_although_it_is_archived() {
     let script = |mut case: Case| async move {
-        go_back_during(&mut case, "DeleteTable", json!({ "TableName": "large" })).await;
+        go_back_during(&mut case, "DeleteTable", json!({ "TableName": "large" }), 40_000).await;
         let wanted = json!({ "PointInTimeRecoveryEnabled": true });
         let request = json!({ "TableName": "large", "PointInTimeRecoverySpecification": wanted });
         case.call("UpdateContinuousBackups", &request).await;
@@ -111,7 +111,7 @@ fn partitions_give_up_a_schema_that_their_home_group_has_lost() {
     run(|mut case| async move {
         let expiry = json!({ "Enabled": true, "AttributeName": "expires" });
         let request = json!({ "TableName": "large", "TimeToLiveSpecification": expiry });
-        go_back_during(&mut case, "UpdateTimeToLive", request).await;
+        go_back_during(&mut case, "UpdateTimeToLive", request, 40_000).await;
         let parts = each_replica(&case.machines[0], |_, it| it.state().tables().parts());
         for schema in parts.into_iter().flatten().filter_map(|it| it.schema) {
             assert_eq!(schema.description.expiry_attribute, None);
