@@ -220,3 +220,40 @@ async fn ask_node(
     }
     Ok((*facts, all, is_any_changing))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringleader_core::group::Membership;
+    use ringleader_core::host::Member;
+    use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId};
+
+    fn member(node: u8) -> Member {
+        Member { slot: ReplicaId(node), node: NodeId(node.into()), store: 1, serial: node.into() }
+    }
+
+    fn replica(node: u8, peers: &PeerList) -> Replica {
+        let raft = Survivor {
+            member: member(node),
+            is_log: false,
+            is_halted: false,
+            peers: peers.clone(),
+            members: Membership::default(),
+            founders: Membership::default(),
+            term: Term(1),
+            start: LogIndex::ZERO,
+            end: LogEnd::default(),
+        };
+        let group = GroupId(128);
+        Replica { group, raft, is_settled_leader: false, last_child: None, parts: Vec::new() }
+    }
+
+    #[test]
+    fn only_listed_replicas_with_an_earlier_peer_list_get_the_latest() {
+        // The group has moved from node 0 to node 3, and only node 3 has learned that.
+        let earlier = PeerList::new(1, [0, 1, 2].map(member).into());
+        let latest = PeerList::new(3, [1, 2, 3].map(member).into());
+        let group = Group(vec![replica(0, &earlier), replica(3, &latest), replica(1, &earlier)]);
+        assert_eq!(group.missed_peer_lists(), [(NodeId(1), latest)]);
+    }
+}
