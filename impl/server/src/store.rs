@@ -528,7 +528,7 @@ mod tests {
             let damaged = refused(&config, Start::Again);
             assert!(matches!(&damaged, Failure::Storage(_)), "{damaged}");
             let text = damaged.to_string();
-            let advice = &format!("; move {name} away and start again");
+            let advice = &format!("; {REPAIR_ADVICE}; if the node has no peers, move {name} away");
             assert!(
                 text.contains(&format!(": {name} is damaged: ")) && text.contains(advice),
                 "{text}"

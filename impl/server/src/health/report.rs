@@ -99,7 +99,12 @@ impl Survey {
     fn audit_problem(&self) -> Option<String> {
         let message = self.noticed(Condition::AuditFull)?;
         let nodes = self.nodes_reporting(Condition::AuditFull);
-        let place = if nodes.is_empty() { "this router" } else { &named(&nodes) };
+        let is_own = self.own_notices.iter().any(|it| it.0 == Condition::AuditFull);
+        let place = match (is_own, nodes.is_empty()) {
+            (_, true) => "this router".to_owned(),
+            (true, false) => format!("this router and {}", named(&nodes)),
+            (false, false) => named(&nodes),
+        };
         Some(format!("{message}; check {place}"))
     }
 

@@ -151,8 +151,8 @@ pub(super) fn failure(
     };
     let advice = if can_rebuild(log, groups, directory.is_of_founder()) {
         &format!(
-            "move {name} away and start again: the node rebuilds its data from the log, except for \
-             partitions and Dynamo-mode tables, which `ringleader repair` restores"
+            "{REPAIR_ADVICE}; if the node has no peers, move {name} away and start again: the node \
+             rebuilds its data from the log, except for partitions and Dynamo-mode tables"
         )
     } else {
         REPAIR_ADVICE
