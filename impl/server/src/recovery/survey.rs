@@ -229,7 +229,7 @@ mod tests {
     use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId};
 
     fn member(node: u8) -> Member {
-        Member { slot: ReplicaId(node), node: NodeId(node.into()), store: 1, serial: node.into() }
+        Member::new(ReplicaId(node), NodeId(node.into()), 1, node.into())
     }
 
     fn replica(node: u8, peers: &PeerList) -> Replica {
