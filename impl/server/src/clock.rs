@@ -178,7 +178,7 @@ pub(crate) fn is_checked() -> bool {
 
 /// Why the clock is not checked although peers have answered, if that is so.
 pub(crate) fn dispute() -> Option<&'static str> {
-    findings(|it| it.is_disputed.get()).then_some(DISPUTED)
+    findings(|it| it.is_disputed.get() && it.is_unchecked.get()).then_some(DISPUTED)
 }
 
 /// Whether a peer runs a release from before clocks were compared. No feature level separates the two.

@@ -156,6 +156,7 @@ impl Survey {
             ("control_plane_down", Unavailable, control),
             ("ring_no_quorum", Unavailable, quorum),
             ("disk_full", Unavailable, about("writes are refused for a full disk on", &full)),
+            ("clocks_disagree", Unavailable, self.noticed(Condition::ClocksDisagree)),
             ("nodes_dead", Degraded, about("data is still assigned to the dead", &dead)),
             ("nodes_silent", Degraded, about("there is no answer from", &silent)),
             ("disk_stalled", Degraded, about("the disk is slow or has stalled on", &stalled)),

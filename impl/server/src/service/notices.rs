@@ -10,6 +10,7 @@ use std::rc::{Rc, Weak};
 pub(crate) enum Condition {
     ClockStep,
     ClockDoubted,
+    ClocksDisagree,
     ReplicaLost,
     StoreKept,
     ArchiveShared,
@@ -66,6 +67,7 @@ impl Notices {
         let mut current =
             Vec::from_iter(crate::clock::pending_step().map(|it| (Condition::ClockStep, it)));
         current.extend(crate::clock::doubted_gap().map(|it| (Condition::ClockDoubted, it)));
+        current.extend(crate::clock::dispute().map(|it| (Condition::ClocksDisagree, it.into())));
         current.extend(
             self.watched
                 .borrow()

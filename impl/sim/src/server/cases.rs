@@ -323,6 +323,9 @@ fn a_node_compares_its_clock_before_it_calls_an_iterator_expired() {
         let reply = call_streams(client, 2, "GetRecords", &iterator).await;
         assert_eq!(reply.status, 503, "{}", reply.body);
         assert!(reply.body.to_string().contains("clocks of the running nodes disagree"));
+        let report = client.http(1, ("GET", "/ringleader/health"), &[], b"").await.unwrap().body;
+        assert_eq!(report["status"], "unavailable", "{report}");
+        assert!(report.to_string().contains("clocks_disagree"), "{report}");
     });
 }
 
