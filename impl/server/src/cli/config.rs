@@ -33,6 +33,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     config.api_address.resolve("api_address")?;
     config.peer_address.resolve("peer_address")?;
     crate::store::encryption::check_key(&config)?;
+    if config.encryption_key_file.is_none() {
+        crate::config::Engine::of(&config)?;
+    }
     Backups::locations(&config).map_err(Failure::Configuration)?;
     let problems = tls::problems(&config)?;
     if !problems.is_empty() {

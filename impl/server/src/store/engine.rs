@@ -35,7 +35,7 @@ impl Engine {
     }
 
     /// The engine of the store in a data directory. The configuration may only confirm it.
-    pub(super) fn of(config: &Config) -> Result<Self, Failure> {
+    pub(crate) fn of(config: &Config) -> Result<Self, Failure> {
         let path = config.data_dir.display();
         let mut found = Self::ALL.into_iter().filter(|it| it.exists_in(&config.data_dir));
         match (found.next(), found.next(), config.engine) {
