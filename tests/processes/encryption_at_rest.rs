@@ -110,6 +110,7 @@ fn a_single_node_keeps_its_data_and_no_readable_file() {
     create_tables(&cluster, r#"{"n": 1, "r": 1, "w": 1}"#);
     plant(&cluster, 0, 0);
     node.stop();
+    cluster.expect("config --config 0.toml --engine btree", 2, "of the other engine");
     let node = cluster.start(0, &[]);
     plant(&cluster, 0, 1);
     drop(node);
@@ -305,4 +306,51 @@ fn health_names_a_backup_whose_master_key_the_cluster_lacks() {
     let request = json!({"BackupArn": listed["BackupSummaries"][0]["BackupArn"]});
     cluster.call(0, "DescribeBackup", &request);
     cluster.await_health(0, "backup_lost");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_first_key_is_recorded_although_a_node_is_dead() {
+    let cluster = Cluster::new(3, "heal_after = 3");
+    let [first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    stored(&cluster, 1, "generation", &json!(0));
+    drop((first, third));
+    set_keys(&cluster, "1");
+    let _first = cluster.start(0, &[WITH_KEY]);
+    let key = stored(&cluster, 1, "master_key", &Value::Null);
+    drop(second);
+    set_keys(&cluster, "2");
+    cluster.expect(&format!("serve --config 1.toml {WITH_KEY}"), 2, key.as_str().unwrap());
+}
+
+#[test]
+#[ignore = "slow"]
+fn backups_go_on_after_the_last_node_with_a_key_has_left() {
+    let mut cluster = Cluster::new(1, "archive = \"archive\"");
+    set_keys(&cluster, "1");
+    let old = cluster.start(0, &["--bootstrap", WITH_KEY]);
+    cluster.create_table("orders");
+    cluster.call(0, "PutItem", &json!({"TableName": "orders", "Item": {"id": {"S": "a"}}}));
+    let recovery = json!({"TableName": "orders", "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": true}});
+    cluster.call(0, "UpdateContinuousBackups", &recovery);
+    stored(&cluster, 0, "master_key", &Value::Null);
+    let at = cluster.endpoint(0);
+    cluster.expect(&format!("settings --endpoint {at} --set encryption=false"), 0, "");
+    backup(&cluster, 0, "create orders", "has 1 item");
+    let listed = cluster.call(0, "ListBackups", &json!({}));
+
+    let seed = cluster.peer_address(0);
+    cluster.configure_joining(&format!("archive = \"archive\"\njoin = \"{seed}\""));
+    let _new = cluster.start(1, &[]);
+    until(|| cluster.run(&format!("drain --node 0 --endpoint {}", cluster.endpoint(1))).0 == 0);
+    drop(old);
+    cluster.await_health(1, "has stopped encrypting");
+    backup(&cluster, 1, "create orders", "has 1 item");
+    let latest = json!({"SourceTableName": "orders", "TargetTableName": "latest", "UseLatestRestorableTime": true});
+    cluster.call(1, "RestoreTableToPointInTime", &latest);
+    assert_eq!(cluster.call(1, "Scan", &json!({"TableName": "latest"}))["Count"], 1);
+
+    let earlier = json!({"BackupArn": listed["BackupSummaries"][0]["BackupArn"], "TargetTableName": "earlier"});
+    let refusal = cluster.ask(1, "RestoreTableFromBackup", &earlier).unwrap_err();
+    assert!(refusal.contains("--encryption-key-file is not set"), "{refusal}");
 }

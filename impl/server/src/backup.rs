@@ -91,6 +91,9 @@ enum Error {
     /// The object store does not allow a request. A restore, an export or an import fails if that lasts.
     #[error("{0}")]
     Refused(archive::Error),
+    /// No node that answers has the master key of a file. It is tried again while the cluster has any master key.
+    #[error("{0}")]
+    LacksKey(String),
     /// A job fails with this code and message.
     #[error("{1}")]
     Final(&'static str, String),
@@ -99,6 +102,7 @@ enum Error {
 impl From<archive::Error> for Error {
     fn from(error: archive::Error) -> Self {
         match error {
+            _ if error.lacks_key() => Self::LacksKey(error.to_string()),
             archive::Error::Unavailable(cause) | archive::Error::Misconfigured(cause) => {
                 Self::Passing(cause)
             }

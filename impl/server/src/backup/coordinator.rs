@@ -66,7 +66,7 @@ pub(super) async fn run(backups: Rc<Backups>) {
         }
         let ledger = match Ledger::load(&backups).await {
             Ok(ledger) => ledger,
-            Err(Error::Passing(_) | Error::Refused(_)) => continue,
+            Err(Error::Passing(_) | Error::Refused(_) | Error::LacksKey(_)) => continue,
             Err(Error::Final(_, cause)) => {
                 tracing::error!(cause, "the ledger of backups cannot be read");
                 sleep(10 * RETRY_DELAY).await;

@@ -65,7 +65,14 @@ impl Coordinator {
             let (code, cause) = match error {
                 None => continue,
                 Some(Error::Final(code, cause)) if job.is_running() => (code, cause),
-                Some(Error::Passing(cause)) if gives_up => ("InternalServerError", cause),
+                Some(Error::LacksKey(cause))
+                    if job.stage == Stage::Copying && self.backups.settings.is_keyless().await =>
+                {
+                    (DAMAGED, cause)
+                }
+                Some(Error::Passing(cause) | Error::LacksKey(cause)) if gives_up => {
+                    ("InternalServerError", cause)
+                }
                 // A backup waits for its rights, because its table waits too. A new copy helps against cold storage.
                 Some(Error::Refused(error))
                     if is_backup && error.is_cold() && job.stage == Stage::Copying =>

@@ -1,7 +1,11 @@
-//! Keeps backups working while the nodes get a master key, or a new one, one after another.
+//! Keeps backups working while the nodes get a master key, change it or give it up, one after another.
 //!
 //! A node that lacks the key of a file has a peer read it. No key leaves a node.
 
+use super::Error;
+use super::coordinator::Coordinator;
+use super::records::{Archived, Series};
+use super::table::Gap;
 use crate::archive::{Archive, AskPeers, bucket};
 use crate::peer_service::PeerService;
 use crate::system::task::spawn_until_stopped;
@@ -18,6 +22,9 @@ pub(super) const READ: &[u8] = b"read:";
 /// Why a file cannot be read for the moment.
 const PEER_IS_SILENT: &str =
     "this node lacks the master key of a file, and a node that may have it does not answer";
+
+/// The cause of the gap in a table's recovery period when the last node with a key has gone.
+const KEY_IS_GONE: &str = "the cluster has stopped encrypting, and cannot read its earlier files";
 
 /// A node that has only the old master key may still create a data key.
 const REWRAP_INTERVAL: Duration = Duration::from_mins(1);
@@ -78,4 +85,29 @@ pub(super) async fn answer(archive: Option<&Archive>, name: &[u8]) -> Bytes {
     let name = str::from_utf8(name).ok().filter(|it| bucket::check_prefix(it).is_ok());
     let Some((archive, name)) = archive.zip(name) else { return Bytes::new() };
     archive.frame_for_peer(name).await.map(|it| [READ, &it].concat().into()).unwrap_or_default()
+}
+
+impl Coordinator {
+    /// Marks a series while encryption is being switched off, and ends that series once the key is gone, so that a new
+    /// copy protects the table. Returns whether it has changed the ledger.
+    pub(super) async fn follow_end_of_encryption(
+        &self,
+        table: &Archived,
+        series: &Series,
+    ) -> Result<bool, Error> {
+        let settings = &self.backups.settings;
+        if series.is_losing_key && settings.is_keyless().await {
+            self.break_off(table, &Gap::Lost(KEY_IS_GONE.to_owned(), None)).await?;
+        } else if !series.is_losing_key && settings.is_dropping_key() {
+            self.update_table(table.id, &|_, changes, table| {
+                if let Some(series) = &mut changes.table(table).series {
+                    series.is_losing_key = true;
+                }
+            })
+            .await?;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
 }

@@ -115,6 +115,9 @@ pub(super) struct Series {
     /// The common time of all tables that the last round has recorded.
     #[serde(default)]
     pub(super) common_ms: u64,
+    /// Whether it may have files under a master key that the cluster is giving up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_losing_key: bool,
 }
 
 impl Series {
@@ -133,6 +136,7 @@ impl Series {
             is_closing: false,
             written_ms: 0,
             common_ms: 0,
+            is_losing_key: false,
         }
     }
 }

@@ -71,7 +71,7 @@ pub(super) enum Gap {
     Incomplete(String),
     /// The archive holds writes that the cluster has lost.
     Rollback(String),
-    /// The archive has lost the last rounds, and can restore only this window.
+    /// Rounds are lost or can no longer be decrypted, and the cluster can restore only this window.
     Lost(String, Option<Window>),
 }
 
@@ -231,6 +231,9 @@ impl Coordinator {
         let Some(series) = &table.series else {
             return self.begin_series(table.id, &walk).await.map(|()| true);
         };
+        if self.follow_end_of_encryption(table, series).await? {
+            return Ok(true);
+        }
         let damage = table.damage.clone().filter(|it| it.0 == series.id);
         if let Some(gap) = find_gap(&walk, series.id).or(damage.map(|it| Gap::Incomplete(it.1))) {
             return self.break_off(table, &gap).await.map(|()| true);

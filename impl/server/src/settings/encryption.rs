@@ -44,7 +44,9 @@ impl ClusterSettings {
     async fn record_encryption(&self, silent: Option<NodeId>) -> Result<(), String> {
         let (version, recorded) = self.recorded();
         if let Some(node) = silent {
-            return Err(format!("node {node} does not answer"));
+            return Err(format!(
+                "node {node} does not answer; start it, or drain it if it is gone"
+            ));
         }
         // From that level on, no node of a release without encryption can join.
         if self.registry.node().cluster().identity().level < FeatureLevel::FIFTH

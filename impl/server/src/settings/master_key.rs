@@ -119,6 +119,31 @@ impl ClusterSettings {
         all.all(|it| reports.contains_key(&it) || is_removed(&it))
     }
 
+    /// Whether these reports are from all nodes that are not dead. A node that has lost its disk leaves a dead one behind.
+    async fn is_all_living(&self, reports: &BTreeMap<NodeId, Report>) -> bool {
+        self.living().await.is_some_and(|all| all.iter().all(|it| reports.contains_key(it)))
+    }
+
+    /// Whether the cluster's settings name a master key.
+    fn has_master_key(&self) -> bool {
+        self.agreed.borrow().master_key.is_some()
+    }
+
+    /// Whether an operator has switched encryption off, and some node still has the master key.
+    pub(crate) fn is_dropping_key(&self) -> bool {
+        self.has_master_key() && self.agreed.borrow().encrypted == Some(false)
+    }
+
+    /// Whether neither the settings nor a living node has a master key. The first node with a key may write encrypted
+    /// files before the settings name that key.
+    pub(crate) async fn is_keyless(&self) -> bool {
+        if self.has_master_key() {
+            return false;
+        }
+        let reports = self.ask_all().await.1;
+        key_files(&reports).next().is_none() && self.is_all_living(&reports).await
+    }
+
     /// The next record, if the nodes' keys call for one.
     pub(super) async fn after_key_change(&self, recorded: &Agreed) -> Option<Agreed> {
         // This node's own keys rule out a change, which saves asking the others.
@@ -132,7 +157,8 @@ impl ClusterSettings {
         }
         let (reports, mut next) = (self.ask_all().await.1, recorded.clone());
         let (is_everyone, keyed) = (self.is_everyone(&reports), key_files(&reports).count());
-        if is_everyone && keyed == 0 {
+        let is_off = recorded.encrypted == Some(false);
+        if keyed == 0 && (is_everyone || is_off && self.is_all_living(&reports).await) {
             (next.master_key, next.encrypted) = (None, None);
         } else if is_everyone && keyed == reports.len() {
             next.encrypted.get_or_insert(true);
@@ -140,10 +166,14 @@ impl ClusterSettings {
         if recorded.master_key.is_none() {
             // An earlier release let each node have a key of its own. Such nodes keep running.
             let is_shared = |key: &String| key_files(&reports).all(|it| it.contains(key));
-            next.master_key = most_held(&reports).filter(|it| is_everyone && is_shared(it));
+            if let Some(key) = most_held(&reports).filter(is_shared)
+                && (is_everyone || self.is_all_living(&reports).await)
+            {
+                next.master_key = Some(key);
+            }
         } else if let Some(key) = common_current(&reports)
             && recorded.master_key.as_ref() != Some(key)
-            && self.living().await?.iter().all(|it| reports.contains_key(it))
+            && self.is_all_living(&reports).await
         {
             next.master_key = Some(key.clone());
         }
