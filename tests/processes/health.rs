@@ -91,3 +91,19 @@ fn the_report_names_the_node_whose_audit_log_fails() {
     cluster.create_table("songs");
     await_command(&cluster, "status --check", 1, "cannot be written; check node 0");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_single_node_is_healthy_again_once_copies_asks_for_no_more() {
+    let cluster = Cluster::new(1, "copies = 3");
+    let node = cluster.start(0, &["--bootstrap"]);
+    cluster.await_health(0, "short_of_copies");
+    // The planner needs a few reports until it has recorded the higher number.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    await_command(&cluster, "settings --set copies=1", 0, "");
+    node.stop();
+    let _node = cluster.start(0, &[]);
+    await_command(&cluster, "status --check", 0, "the cluster is healthy");
+    cluster.create_table("orders");
+    await_command(&cluster, "status --check", 0, "the cluster is healthy");
+}

@@ -89,12 +89,15 @@ pub(crate) struct Census {
 }
 
 impl Census {
-    pub(super) fn of_planner(planner: &Planner, evidence: &Evidence) -> Self {
+    /// Counts the planner's groups. `copies` is the setting of that name, or 0 without one.
+    pub(super) fn of_planner(planner: &Planner, copies: u8, evidence: &Evidence) -> Self {
+        // A group's record keeps the highest number that `copies` has ever had.
+        let most = if copies == 0 { usize::MAX } else { copies.into() };
         let (state, mut census) = (planner.state(), Self::default());
         for group in planner.census() {
             let extent = state.groups.get(&group.id).and_then(|it| it.extent.as_ref());
             let table = extent.and_then(|it| state.tables.get(&it.table));
-            let wanted = planner.wanted_copies(group.id);
+            let wanted = planner.wanted_copies(group.id).min(most);
             census.add((group, wanted), table.map(|it| it.name.as_str()), &state.nodes, evidence);
         }
         for &id in state.nodes.keys() {

@@ -38,6 +38,7 @@ struct PlannerState {
     node: Node,
     term: Term,
     home_groups: u32,
+    copies: u8,
     started: Instant,
     planner: RefCell<Planner>,
     /// The committed part of what nodes cache.
@@ -80,6 +81,7 @@ pub(super) async fn run(registry: Registry, policy: Policy) {
                 node: node.clone(),
                 term,
                 home_groups: policy.home_groups,
+                copies: policy.home_copies,
                 started: Instant::now(),
                 overview: RefCell::new(planner.overview(0).unwrap_or_default()),
                 history: begin_run(&mut planner, !registry.has_heard()),
@@ -317,7 +319,11 @@ impl PlannerState {
         if self.has_ended.get() {
             return Response::NotLeader(None);
         }
-        Response::Census(Box::new(Census::of_planner(&self.planner.borrow(), evidence)))
+        Response::Census(Box::new(Census::of_planner(
+            &self.planner.borrow(),
+            self.copies,
+            evidence,
+        )))
     }
 
     fn routes(&self, table: u128, (first, from): &(Option<String>, Token)) -> Response {
