@@ -30,7 +30,7 @@ use tokio::time::{sleep, timeout};
 
 /// The ids of the two ends in the handshake. A node with a store refuses a greeting for another id.
 const WAITING: NodeId = NodeId(FIRST_CLIENT.0 - 1);
-const INITIATOR: NodeId = NodeId(FIRST_CLIENT.0 - 2);
+pub(crate) const INITIATOR: NodeId = NodeId(FIRST_CLIENT.0 - 2);
 
 const ASK_LOCK: u8 = b'L';
 const CONFIRM: u8 = b'C';

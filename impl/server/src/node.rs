@@ -171,6 +171,7 @@ pub(crate) fn failure(config: &Config, error: &NodeError) -> Failure {
         return Failure::Configuration(format!("flight_dir {}: {error}", directory.display()));
     }
     let found = format!("storage {}: {error}", config.data_dir.display());
-    let is_damage = matches!(error, NodeError::Recover(_));
-    Failure::Storage(if is_damage { format!("{found}; {REPAIR_ADVICE}") } else { found })
+    let lacks_advice =
+        matches!(error, NodeError::Recover(_)) && !found.contains("`ringleader repair`");
+    Failure::Storage(if lacks_advice { format!("{found}; {REPAIR_ADVICE}") } else { found })
 }

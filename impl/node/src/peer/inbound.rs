@@ -5,11 +5,12 @@ use super::handshake::{Accepted, Dialer, Established, HandshakeError};
 use super::network::Network;
 use super::receive::{Closed, Receiver, Sender};
 use super::transport::Connection;
+use crate::founding::INITIATOR;
 use crate::limits::{ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, WARNINGS_MAX};
 use crate::system::{Listener, Stream};
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
-use ringleader_wire::cluster::Purpose;
+use ringleader_wire::cluster::{Purpose, Rejection};
 use ringleader_wire::frame::{GroupNumber, Layout};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,7 +113,11 @@ impl Inbound {
         let mut warned = self.warned.borrow_mut();
         // A certificate's error names the current time, after a colon.
         let reason = error.to_string().split(':').next().unwrap_or_default().to_owned();
+        // `init` finds out by this refusal that a node has a store.
+        let is_expected =
+            matches!(error, HandshakeError::Rejected(INITIATOR, Rejection::Misdirected));
         let is_news = error.is_misconfiguration()
+            && !is_expected
             && warned.len() < WARNINGS_MAX
             && warned.insert((address.ip(), claims, reason));
         let claims = claims.map(|it| it.0);
