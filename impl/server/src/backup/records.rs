@@ -323,3 +323,19 @@ pub(super) fn schema_of(table: TableDetails) -> Schema {
     options.replication = None;
     Schema::new(report.description, options)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_series_opens_with_and_without_the_mark_of_a_leaving_key() {
+        let stored = r#""id":{"table":7,"number":2},"timeline":{"round":3,"sealed_ms":9,"clock_ms":9,
+            "is_journaled":true,"base":null,"next_base":null,"is_copied":false},"unpublished":null,"window":null,
+            "archived":{},"uncopied":[],"copy_bytes":0,"journal_bytes":0,"swept":0,"is_closing":false"#;
+        for mark in ["", r#","is_losing_key":true"#] {
+            let series: Series = serde_json::from_str(&format!("{{{stored}{mark}}}")).unwrap();
+            assert_eq!((series.timeline.round, series.is_losing_key), (3, !mark.is_empty()));
+        }
+    }
+}
