@@ -466,7 +466,11 @@ fn an_archive_moves_without_a_gap_and_a_damaged_round_spares_earlier_times() {
         4,
         "another name",
     );
-    cluster.expect("backup copy --archive archive --to moved --move", 0, "takes no more files");
+    let (code, said) = cluster.run("backup copy --archive archive --to moved --move");
+    assert!(code == 0 && said.contains("takes no more files"), "{said}");
+    let last = said.lines().rfind(|it| it.ends_with("damaged or missing")).unwrap();
+    let verified = last.split(' ').next().unwrap();
+    assert!(last.contains(&format!(", {verified} of them copied")), "{said}");
     put(cluster, "orders", "b");
     let refused =
         cluster.ask(0, "CreateBackup", &json!({"TableName": "orders", "BackupName": "late"}));

@@ -46,6 +46,7 @@ impl Kind {
 
 /// A backup or a series. Without a readable manifest, only its kind and its id are known.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Source {
     pub(crate) kind: Kind,
     pub(crate) id: String,
@@ -59,6 +60,8 @@ pub(crate) struct Source {
     pub(crate) times: Option<(u64, u64)>,
     /// What is wrong with its manifest. A series is then described by its last intact round.
     pub(crate) damage: Vec<String>,
+    /// Whether `damage` only says that this process lacks the master key.
+    pub(crate) lacks_key: bool,
     /// The backup's name, if this is a backup.
     pub(crate) name: Option<String>,
     pub(crate) files: u64,
@@ -144,6 +147,7 @@ impl Archive {
                         kind,
                         id,
                         damage: vec![error.to_string()],
+                        lacks_key: error.lacks_key(),
                         ..Source::default()
                     })
                     .await

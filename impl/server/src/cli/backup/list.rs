@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 A series restores any time from FROM to TO. Only manifests are read; `verify` reads the data too.
 
-Exit codes: 0 done, 1 a manifest is damaged, 2 bad arguments, 4 the archive cannot be used.")]
+Exit codes: 0 done, 1 a manifest is damaged or needs another key, 2 bad arguments, 4 the archive cannot be used.")]
 pub(super) struct Arguments {
     #[command(flatten)]
     sources: Sources,
@@ -31,7 +31,9 @@ pub(super) async fn run(
         all.iter().filter_map(|it| Some(&it.writer.as_ref()?.cluster)).collect();
     columns.extend((clusters.len() > 1).then_some("cluster"));
     output.table(&rows, &columns, "the archive has no backups");
-    all.iter().flat_map(|it| &it.damage).for_each(|it| output.line(it));
+    for problem in all.iter().flat_map(|it| &it.damage).collect::<BTreeSet<_>>() {
+        output.line(problem);
+    }
     output.document(&json!({ "version": 1, "sources": rows }));
     Ok(all.iter().all(|it| it.damage.is_empty()))
 }

@@ -48,6 +48,7 @@ pub(super) fn label(is_kv: bool, table: &str) -> String {
 
 pub(super) fn describe(source: &Source) -> Value {
     let state = match source.times {
+        _ if source.lacks_key => "locked",
         _ if !source.damage.is_empty() => "damaged",
         None => "unfinished",
         Some(_) if source.is_degraded => "degraded",

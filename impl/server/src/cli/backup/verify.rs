@@ -14,7 +14,7 @@ use std::cell::Cell;
   ringleader backup verify --archive s3://backups/prod
   ringleader backup verify --archive /mnt/backups --table orders --json
 
-Exit codes: 0 intact, 1 a file is damaged or missing, 2 bad arguments, 4 the archive cannot be used.")]
+Exit codes: 0 intact, 1 a file is damaged, missing or needs another key, 2 bad arguments, 4 the archive cannot be used.")]
 pub(super) struct Arguments {
     #[command(flatten)]
     sources: Sources,
@@ -28,7 +28,7 @@ pub(super) struct Arguments {
 Run it again to resume, to bring the copy up to date, or to repair it. It deletes nothing.
 With a master key, every file that it writes is encrypted.
 
-Exit codes: 0 done, 1 a file is damaged or missing, 2 bad arguments, 4 an archive cannot be used.")]
+Exit codes: 0 done, 1 a file is damaged, missing or needs another key, 2 bad arguments, 4 an archive cannot be used.")]
 pub(super) struct CopyArguments {
     #[command(flatten)]
     sources: Sources,
@@ -48,7 +48,7 @@ pub(super) struct CopyArguments {
 }
 
 pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, Failure> {
-    audit(&arguments.sources, None, Pass::Whole, output).await
+    audit(&arguments.sources, None, Pass::Whole, &mut 0, output).await
 }
 
 pub(super) async fn copy(arguments: &CopyArguments, output: &Output) -> Result<bool, Failure> {
@@ -60,20 +60,22 @@ pub(super) async fn copy(arguments: &CopyArguments, output: &Output) -> Result<b
     if *to == sources.archive && s3.endpoint == sources.s3.endpoint {
         return Err(Failure::Configuration("--to names the archive itself".to_owned()));
     }
-    let target = sources.open(to, &s3)?;
+    let (target, copied) = (sources.open(to, &s3)?, &mut 0);
     if !moves {
-        return audit(sources, Some(&target), Pass::Whole, output).await;
+        return audit(sources, Some(&target), Pass::Whole, copied, output).await;
     }
     let archive = sources.open(&sources.archive, &sources.s3)?;
     let is_retired = async || archive.is_retired().await.map_err(|it| unusable(&it));
-    if !is_retired().await? && !audit(sources, Some(&target), Pass::BeforeMove, output).await? {
-        output.line("the archive has not moved, because it is damaged; repair or delete what is named above");
+    if !is_retired().await?
+        && !audit(sources, Some(&target), Pass::BeforeMove, copied, output).await?
+    {
+        output.line("the archive has not moved, because what is named above cannot be read; give its key, repair it or delete it");
         return Ok(false);
     }
     // A cluster that was just beginning a series may write its own marker over this one.
     loop {
         archive.retire(&target).await.map_err(|it| unusable(&it))?;
-        let is_intact = audit(sources, Some(&target), Pass::AfterMove, output).await?;
+        let is_intact = audit(sources, Some(&target), Pass::AfterMove, copied, output).await?;
         if is_retired().await? {
             output.line(&format!(
                 "{} takes no more files; now set `archive` to {to} on every node",
@@ -94,10 +96,12 @@ enum Pass {
     AfterMove,
 }
 
+/// Makes one pass, and returns whether all was read. `copied` counts the copied files over all passes.
 async fn audit(
     sources: &Sources,
     target: Option<&Archive>,
     pass: Pass,
+    copied: &mut u64,
     output: &Output,
 ) -> Result<bool, Failure> {
     let (archive, all) = sources.read().await?;
@@ -108,9 +112,11 @@ async fn audit(
         included
             .retain(|it| pass == Pass::AfterMove || sources.backup.is_some() || !it.is_spent(&all));
     }
-    let (number, total) = (Cell::new(0), included.len());
+    let (number, total, earlier) = (Cell::new(0), included.len(), *copied);
+    let locked = included.iter().filter(|it| it.lacks_key).count();
     let summary = |it: Counts| {
-        let copied = target.map(|_| format!(", {} of them copied", it.copied)).unwrap_or_default();
+        let copied = (earlier + it.copied).min(it.files);
+        let copied = target.map(|_| format!(", {copied} of them copied")).unwrap_or_default();
         format!("{} files verified ({} bytes){copied}", it.files, it.bytes)
     };
     let progress = |it| output.progress(&format!("{} of {total}: {}", number.get(), summary(it)));
@@ -123,6 +129,7 @@ async fn audit(
         }
         let state = match &problems {
             None => "deleted",
+            Some(_) if source.lacks_key => "locked",
             Some(problems) if !problems.is_empty() => "damaged",
             Some(_) if source.times.is_none() => "unfinished",
             Some(_) => "intact",
@@ -136,16 +143,22 @@ async fn audit(
         for problem in &problems {
             output.line(&format!("  {problem}"));
         }
-        damaged += problems.len();
+        damaged += if source.lacks_key { 0 } else { problems.len() };
         (row["state"], row["problems"]) = (state.into(), problems.into());
         rows.push(row);
     }
-    let counts @ Counts { files, bytes, copied } = audit.counts();
+    let counts @ Counts { files, bytes, .. } = audit.counts();
+    *copied += counts.copied;
     output.line(&format!("{}; {damaged} damaged or missing", summary(counts)));
-    if pass != Pass::BeforeMove || damaged > 0 {
+    if locked > 0 {
+        output.line(&format!("{locked} of {total} not verified without their master key"));
+    }
+    let is_intact = damaged == 0 && locked == 0;
+    if pass != Pass::BeforeMove || !is_intact {
         output.document(&json!({
         "version": 1, "sources": rows, "files": files, "bytes": bytes, "copied": copied, "damaged": damaged,
+        "locked": locked,
     }));
     }
-    Ok(damaged == 0)
+    Ok(is_intact)
 }
