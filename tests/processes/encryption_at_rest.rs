@@ -293,6 +293,9 @@ fn a_cluster_that_only_restores_does_not_open_the_archive_to_its_own_key() {
     // A backup under the other key hides none of the first cluster's.
     backup(&drill, 0, "create orders", "");
     source.expect(&format!("backup list --archive archive {WITH_KEY}"), 1, "nightly");
+    for words in [": locked", "; 0 damaged or missing", "not verified without their master key"] {
+        source.expect(&format!("backup verify --archive archive {WITH_KEY}"), 1, words);
+    }
 }
 
 #[test]
@@ -353,4 +356,28 @@ fn backups_go_on_after_the_last_node_with_a_key_has_left() {
     let earlier = json!({"BackupArn": listed["BackupSummaries"][0]["BackupArn"], "TargetTableName": "earlier"});
     let refusal = cluster.ask(1, "RestoreTableFromBackup", &earlier).unwrap_err();
     assert!(refusal.contains("--encryption-key-file is not set"), "{refusal}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_missed_the_first_conversion_asks_its_peers_for_the_key() {
+    let mut cluster = Cluster::new(3, "");
+    let [_first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    stored(&cluster, 1, "generation", &json!(0));
+    stored(&cluster, 2, "generation", &json!(0));
+    drop((second, third));
+    set_keys(&cluster, "1");
+    let _third = cluster.start(2, &[WITH_KEY]);
+    set_keys(&cluster, "2");
+    let before = files(&cluster.path("data-1"));
+    cluster.expect(&format!("serve --config 1.toml {WITH_KEY}"), 2, "holds the wrong key");
+    assert!(files(&cluster.path("data-1")) == before);
+    cluster.expect(&format!("repair --config 1.toml {WITH_KEY}"), 2, "holds the wrong key");
+    let new = cluster.configure_joining(&format!("join = \"{}\"", cluster.peer_address(0)));
+    cluster.expect(&format!("serve --config {new}.toml {WITH_KEY}"), 2, "holds the wrong key");
+    set_keys(&cluster, "1");
+    cluster.expect(&format!("repair --config 1.toml {WITH_KEY}"), 0, "before the node can start");
+    fs::remove_dir_all(cluster.path("data-1/damaged-1")).unwrap();
+    let _second = cluster.start(1, &[WITH_KEY]);
+    stored(&cluster, 1, "master_key", &Value::Null);
 }

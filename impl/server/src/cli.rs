@@ -10,6 +10,7 @@ mod dev;
 mod discard;
 mod drain;
 mod endpoint;
+mod first_key;
 pub(crate) mod flight;
 mod init;
 mod join;

@@ -3,7 +3,7 @@
 //! The answer is kept in `DATA_DIR/joined.toml`, which is written before the store is made. A joined node's
 //! replicas are tied to the id of its store, so it may always begin again with an empty directory.
 
-use super::endpoint;
+use super::{endpoint, first_key};
 use crate::config::placement::JOINED as FILE;
 use crate::config::tls::NodeTls;
 use crate::config::{Config, Replica};
@@ -240,6 +240,7 @@ async fn attempt(config: &Config, client: &Node<NodeState>) -> Result<Joined, Fa
     let Some(shared) = cluster_settings::ask(client, peer).await else {
         return Err(Failure::NoAnswer("the node does not report its settings".to_owned()));
     };
+    first_key::check_new_store(config, client, None, &shared.report).await?;
     shared.admit(config)?;
     let registry = Registry::new(client.clone(), Vec::new());
     // The store's id makes the request repeatable, also after a restart.

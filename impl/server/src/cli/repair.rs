@@ -4,6 +4,7 @@
 //! all other replicas of the node.
 
 use super::discard::{self, Need};
+use super::first_key;
 use super::join::{self, Joined};
 use super::rejoin::Forgotten;
 use crate::config::Config;
@@ -227,6 +228,9 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
             "the old store was damaged or lost, and {why}: bring back the other nodes, or see `ringleader recover`"
         ));
     }
+    if let Err(obstacle) = store::encryption::check_old_stores(config) {
+        print(&format!("before the node can start: {obstacle}"));
+    }
     print(&format!("node {id} is repaired: start it without --bootstrap"));
     let nodes = peers.control.get().map(Registry::nodes).unwrap_or_default();
     if nodes.iter().any(|it| it.id == id && it.state != ringleader_core::control::NodeState::Active)
@@ -316,7 +320,12 @@ impl Peers<'_> {
             cluster_settings::ask(node, node.connected(CONTROL_TIMEOUT).await.ok()?).await
         };
         match timeout(CONTROL_TIMEOUT, asking).await.ok().flatten() {
-            Some(settings) => settings.check_encryption(self.config).map(|()| true),
+            Some(settings) => {
+                settings.check_encryption(self.config)?;
+                first_key::check_new_store(self.config, node, Some(self.id), &settings.report)
+                    .await?;
+                Ok(true)
+            }
             // The peers may run a release without encryption, which cannot answer.
             None if self.cluster.identity().level < FeatureLevel::FIFTH => Ok(true),
             None => {

@@ -3,7 +3,7 @@
 use super::copies;
 use super::rejoin::{Forgotten, contradicted};
 use super::waiting::refusing_clients;
-use super::{init, join};
+use super::{first_key, init, join};
 use crate::config::address::Address;
 use crate::config::flags::Flags;
 use crate::config::{Config, tls};
@@ -149,6 +149,7 @@ pub(super) async fn serve(
         tracing::warn!("{warning}");
     }
     store::encryption::check_key(config)?;
+    Box::pin(first_key::check_conversion(config)).await?;
     let original = Box::pin(copies::find_original(config)).await;
     // The ports first: of two processes with one configuration the second touches nothing.
     let api = bind("api_address", &config.api_address).await?;

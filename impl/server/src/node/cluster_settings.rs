@@ -38,7 +38,7 @@ pub(crate) struct SharedSettings {
     index_lag_ms: u64,
     admission: (AdmissionMode, Settings),
     #[serde(flatten)]
-    report: Report,
+    pub(crate) report: Report,
     /// The defaults of a node that joins.
     pub(crate) inherited: toml::Table,
 }

@@ -61,7 +61,22 @@ fn describe(held: &Held) -> Option<String> {
     })
 }
 
+/// The key that a node with the keys `own` needs to begin encrypting. Before the cluster has recorded one, the current
+/// key of any peer will do, because an earlier release let each node have a key of its own.
+fn needed_key<'a>(peers: &'a [Report], own: &[String]) -> Option<&'a String> {
+    let latest = peers.iter().map(|it| &it.agreed).max_by_key(|it| it.generation)?;
+    let current = peers.iter().filter_map(|it| it.master_keys.first());
+    latest.master_key.as_ref().or(current.max_by_key(|it| own.contains(it)))
+}
+
 impl Report {
+    /// Refuses a node that is about to encrypt for the first time, if it lacks the key of these peers.
+    pub(crate) fn check_first_key(peers: &[Self], config: &Config) -> Result<(), String> {
+        let own = ids(config);
+        let master_key = needed_key(peers, &own).cloned();
+        Agreed { master_key, ..Agreed::default() }.check_master_key(&own)
+    }
+
     /// Refuses a node that is about to get a new store, if it lacks the key of this peer's cluster.
     pub(crate) fn check_new_store(&self, config: &Config) -> Result<(), String> {
         let (agreed, own) = (&self.agreed, ids(config));
@@ -192,6 +207,22 @@ mod tests {
             ..Report::default()
         };
         (0..).map(NodeId).zip(files.split(' ').map(report)).collect()
+    }
+
+    #[test]
+    fn a_conversion_needs_the_recorded_key_or_else_that_of_a_peer() {
+        for (files, recorded, needed) in [
+            ("- -", None, None),
+            ("- a", None, Some("a")),
+            ("a b c", None, Some("b")),
+            ("a b", Some("a"), Some("a")),
+        ] {
+            let mut peers: Vec<_> = reports(files).into_values().collect();
+            peers[0].agreed.generation = 1;
+            peers[0].agreed.master_key = recorded.map(str::to_owned);
+            let found = needed_key(&peers, &["b".to_owned()]);
+            assert_eq!(found.map(String::as_str), needed, "{files}");
+        }
     }
 
     #[test]

@@ -39,6 +39,19 @@ pub(crate) fn check_key(config: &Config) -> Result<(), Failure> {
     }
 }
 
+/// Whether the node has a key that neither its files nor its copy of the cluster's settings can confirm.
+pub(crate) fn has_unconfirmed_key(config: &Config) -> bool {
+    config.encryption_key_file.is_some()
+        && !Directory(&config.data_dir).is_encrypted()
+        && Agreed::read(&config.data_dir).is_ok_and(|it| it.master_key.is_none())
+}
+
+/// Fails if the node has a key, and an unencrypted store that was set aside would keep it from starting.
+pub(crate) fn check_old_stores(config: &Config) -> Result<(), Failure> {
+    let directory = Directory(&config.data_dir);
+    if config.encryption_key_file.is_some() { directory.refuse_plaintext() } else { Ok(()) }
+}
+
 impl Directory<'_> {
     pub(super) fn has(&self, name: &str) -> bool {
         files().exists(&self.0.join(name))
