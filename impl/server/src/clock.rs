@@ -126,7 +126,8 @@ pub(crate) fn unix_us() -> u64 {
 
 /// The time that has certainly come. Everything that deletes data for its age goes by it.
 pub(crate) fn expiry_ms() -> u64 {
-    clock().map_or_else(unix_ms, |it| it.expiry_ms(unix_ms()))
+    let now_ms = unix_ms();
+    clock().map_or_else(|| now_ms.saturating_sub(doubted_gap_ms()), |it| it.expiry_ms(now_ms))
 }
 
 /// Returns how far the time has jumped ahead, while the cluster doubts that jump, and otherwise 0.

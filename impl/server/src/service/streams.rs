@@ -17,8 +17,9 @@ use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::changes::ShardId;
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
+use ringleader_item::stream::RETENTION_MS;
 use ringleader_item::{StreamDetails, TableId, TableName};
-use ringleader_table::changes::{Found, Read, Shards};
+use ringleader_table::changes::{Found, Read, Records, Shards};
 use ringleader_table::request;
 use std::ops::Range;
 
@@ -27,6 +28,17 @@ const FAN_OUT_MAX: usize = 32;
 
 /// A client that asks for an iterator at its present time may have a clock that is so far ahead.
 const CLIENT_CLOCK_AHEAD_MAX_MS: u64 = 1_000;
+
+/// The age at which the removal of a record is overdue. A partition that can write removes the record a minute earlier.
+const OVERDUE_AGE_MS: u64 = RETENTION_MS + 120_000;
+
+/// Returns the time before which records are overdue for removal.
+///
+/// A new reader begins after such records, because they may go between two of its pages. A reader that has a position
+/// among them reads on for as long as they exist.
+fn overdue_before_ms() -> u64 {
+    clock::expiry_ms().saturating_sub(OVERDUE_AGE_MS)
+}
 
 /// Reads from the group that holds the change records of a token. The table may be deleted, and another
 /// table may have its name now.
@@ -206,7 +218,8 @@ impl Service {
             }
             Start::AtTime(unix_ms) => {
                 let kept = shard.start.max(found.trimmed)..end;
-                Some(self.first_record_since(&stream, id, kept, unix_ms).await?)
+                let since_ms = unix_ms.max(overdue_before_ms());
+                Some(self.first_record_since(&stream, id, kept, since_ms).await?)
             }
             _ => return Err(ApiError::not_supported("This ShardIteratorType")),
         };
@@ -261,27 +274,63 @@ impl Service {
         Ok(range.end)
     }
 
-    async fn records(&self, iterator: &ShardIterator, limit: u32) -> Result<Vec<u8>, ApiError> {
-        self.router.await_clock().await?;
-        iterator.check_age(unix_ms())?;
-        let ShardIterator { table_id: table, shard, position, .. } = *iterator;
+    /// Reads a page of an iterator's shard. Returns `None` if the record at the position has been removed.
+    async fn page(
+        &self,
+        iterator: &ShardIterator,
+        position: Option<u64>,
+        limit: u32,
+    ) -> Result<Option<Box<Records>>, ApiError> {
+        let ShardIterator { table_id: table, shard, .. } = *iterator;
         let read = Read::Records { table, shard, position, limit };
-        let found =
-            read_log(&self.router, (&iterator.stream.table, table), shard.first, read).await?;
-        let page = match found {
+        match read_log(&self.router, (&iterator.stream.table, table), shard.first, read).await? {
             // Access was granted by the name in the iterator, and the records were found by the id.
-            Found::Records(page) if StreamName::from(&page.stream) == iterator.stream => page,
-            Found::Records(_) | Found::NoShard => return Err(ApiError::shard_not_found()),
-            Found::Trimmed => return Err(ApiError::trimmed()),
+            Found::Records(page) if StreamName::from(&page.stream) == iterator.stream => {
+                Ok(Some(page))
+            }
+            Found::Records(_) | Found::NoShard => Err(ApiError::shard_not_found()),
+            Found::Trimmed => Ok(None),
             Found::Streams(_)
             | Found::Shards(_)
             | Found::Log(_)
             | Found::Work(_)
             | Found::Moved(_)
-            | _ => {
-                return Err(not_understood());
-            }
+            | _ => Err(not_understood()),
+        }
+    }
+
+    /// Reads the page at `TRIM_HORIZON`, which begins with the oldest record that is not overdue for removal.
+    async fn first_page(
+        &self,
+        iterator: &ShardIterator,
+        limit: u32,
+    ) -> Result<Option<Box<Records>>, ApiError> {
+        let Some(page) = self.page(iterator, None, limit).await? else { return Ok(None) };
+        let (id, since_ms) = (iterator.shard, overdue_before_ms());
+        let Some(overdue) = page.records.iter().take_while(|it| it.unix_ms < since_ms).last()
+        else {
+            return Ok(Some(page));
         };
+        let found = shards(&self.router, &page.stream, id.first).await?;
+        let shard =
+            found.shards.iter().find(|it| it.id == id).ok_or_else(ApiError::shard_not_found)?;
+        let rest = overdue.sequence + 1..shard.end.unwrap_or(found.next);
+        let position = self.first_record_since(&page.stream, id, rest, since_ms).await?;
+        match self.page(iterator, Some(position), limit).await? {
+            // The removal has passed that position, so no overdue record is left.
+            None => self.page(iterator, None, limit).await,
+            page => Ok(page),
+        }
+    }
+
+    async fn records(&self, iterator: &ShardIterator, limit: u32) -> Result<Vec<u8>, ApiError> {
+        self.router.await_clock().await?;
+        iterator.check_age(unix_ms())?;
+        let page = match iterator.position {
+            None => self.first_page(iterator, limit).await?,
+            position => self.page(iterator, position, limit).await?,
+        };
+        let (page, shard) = (page.ok_or_else(ApiError::trimmed)?, iterator.shard);
         let next = page.next.map(|next| self.issue(&page.stream, shard, Some(next)));
         let images = page.records.iter().flat_map(|record| record.old.iter().chain(&record.new));
         let (bytes, place) = (images.map(|it| it.as_bytes().len()).sum(), self.place.clone());

@@ -64,7 +64,7 @@ pub(super) async fn create_orders(client: &mut Connections) -> Value {
     reply.body["TableDescription"].take()
 }
 
-async fn call_streams(
+pub(super) async fn call_streams(
     client: &mut Connections,
     machine: usize,
     operation: &str,

@@ -13,7 +13,7 @@ use std::path::Path;
 
 impl Case {
     /// Cuts the power of all machines and sets their clocks. The last founder stays off.
-    async fn restart_a_year_ahead(&self) {
+    pub(super) async fn restart_a_year_ahead(&self) {
         for machine in &self.machines {
             let sequel = if machine.number == 2 { Sequel::StayAway } else { Sequel::Restart };
             assert!(machine.end(Ending::PowerLoss, 100, sequel));

@@ -228,11 +228,22 @@ impl Mishaps {
     /// Refuses all calls of a machine to other nodes for some time.
     #[cfg(test)]
     pub(super) fn refuse_services(&self, machine: usize, duration_ms: u64) {
+        self.refuse(Some(machine), Place::Service, duration_ms);
+    }
+
+    /// Refuses all writes of all machines for some time.
+    #[cfg(test)]
+    pub(super) fn refuse_writes(&self, duration_ms: u64) {
+        self.refuse(None, Place::Write, duration_ms);
+    }
+
+    #[cfg(test)]
+    fn refuse(&self, machine: Option<usize>, place: Place, duration_ms: u64) {
         self.periods.borrow_mut().push(Period {
-            machine: Some(machine),
+            machine,
             until_ms: self.record.now_ms() + duration_ms,
             percent: 100,
-            places: vec![Place::Service],
+            places: vec![place],
             kinds: vec![Mishap::Refused],
             cut_off_percent: 0,
         });

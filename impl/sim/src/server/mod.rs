@@ -34,6 +34,7 @@
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
 //! | `read_cases` | scripted tests of eventual reads at a replica that lags |
 //! | `rollback_cases` | scripted tests of nodes that all start from old disks |
+//! | `stream_cases` | scripted tests of stream records that are past their retention |
 
 #[cfg(test)]
 mod admission_cases;
@@ -83,6 +84,8 @@ mod serializable;
 #[cfg(test)]
 mod settings_cases;
 mod settle;
+#[cfg(test)]
+mod stream_cases;
 mod supervisor;
 mod workload;
 mod world;

@@ -1,0 +1,83 @@
+//! Scripts in which a stream still holds records that are past their retention.
+
+use super::cases::call_streams;
+use super::machine::{FIRST_SECOND, Role};
+use super::plan::FOUNDERS;
+use super::recovery_cases::{Case, run_with};
+use super::world::sleep_ms;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+impl Case {
+    async fn ask_streams(&mut self, operation: &str, request: &Value) -> Value {
+        let reply = call_streams(&mut self.client, self.at, operation, request).await;
+        assert_eq!(reply.status, 200, "{operation}: {}", reply.body);
+        reply.body
+    }
+
+    /// Returns the first record from a start in the only shard of the table `small`, or null.
+    async fn first_record(&mut self, mut start: Value) -> Value {
+        let streams = self.ask_streams("ListStreams", &json!({ "TableName": "small" })).await;
+        let arn = &streams["Streams"][0]["StreamArn"];
+        let stream = self.ask_streams("DescribeStream", &json!({ "StreamArn": arn })).await;
+        start["StreamArn"] = arn.clone();
+        start["ShardId"] = stream["StreamDescription"]["Shards"][0]["ShardId"].clone();
+        let mut request = self.ask_streams("GetShardIterator", &start).await;
+        request["Limit"] = 1.into();
+        let page = self.ask_streams("GetRecords", &request).await;
+        assert!(page["NextShardIterator"].is_string(), "{page}");
+        page["Records"][0]["dynamodb"].clone()
+    }
+
+    /// Asserts with which item a reader without a checkpoint begins, on a node and on the router.
+    async fn assert_readers_begin_with(&mut self, id: Option<&str>) {
+        let at_time =
+            json!({ "ShardIteratorType": "AT_TIMESTAMP", "Timestamp": FIRST_SECOND - 60 });
+        for machine in [0, FOUNDERS] {
+            self.at = machine;
+            for start in [json!({ "ShardIteratorType": "TRIM_HORIZON" }), at_time.clone()] {
+                let record = self.first_record(start.clone()).await;
+                assert_eq!(record["Keys"]["id"]["N"].as_str(), id, "{start} on {machine}");
+            }
+        }
+    }
+
+    async fn pass(&self, time: Duration) {
+        self.world.skip(time);
+        sleep_ms(3_000).await;
+    }
+}
+
+#[test]
+fn only_a_reader_with_a_checkpoint_gets_records_whose_removal_is_overdue() {
+    let script = |mut case: Case| async move {
+        let oldest = case.first_record(json!({ "ShardIteratorType": "TRIM_HORIZON" })).await;
+        case.pass(Duration::from_hours(12)).await;
+        case.put("small", 2..4).await;
+        case.world.mishaps.refuse_writes(60_000);
+        case.pass(Duration::from_hours(12)).await;
+        case.assert_readers_begin_with(Some("0")).await;
+        case.pass(Duration::from_mins(2)).await;
+        case.assert_readers_begin_with(Some("2")).await;
+        case.pass(Duration::from_hours(12)).await;
+        case.assert_readers_begin_with(None).await;
+
+        let (kind, number) = ("AFTER_SEQUENCE_NUMBER", &oldest["SequenceNumber"]);
+        let checkpoint = json!({ "ShardIteratorType": kind, "SequenceNumber": number });
+        assert_eq!(case.first_record(checkpoint).await["Keys"]["id"]["N"], "1");
+    };
+    run_with(&[Role::Router], script, |setup| setup.split_bytes = 1 << 20);
+}
+
+#[test]
+fn no_reader_skips_records_by_a_doubted_time() {
+    let script = |mut case: Case| async move {
+        case.restart_a_year_ahead().await;
+        for machine in [0, FOUNDERS] {
+            case.at = machine;
+            case.put("small", 2..3).await;
+        }
+        case.assert_readers_begin_with(Some("0")).await;
+    };
+    run_with(&[Role::Router], script, |setup| setup.split_bytes = 1 << 20);
+}
