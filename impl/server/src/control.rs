@@ -85,6 +85,7 @@ pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn
     let configured = config.replicas.iter().map(|it| it.id).chain(config.log_replicas.clone());
     policy.configured = configured.map(ReplicaId).collect();
     spawn_until_stopped(node, Box::pin(bootstrap::run(registry.clone())));
+    spawn_until_stopped(node, Box::pin(bootstrap::watch(node.clone())));
     spawn_until_stopped(node, Box::pin(leader::run(registry.clone(), policy)));
     let counting = counting::Counting::new(node, config);
     let agent = agent::run(registry.clone(), info, splits, counting, interval, advisor);

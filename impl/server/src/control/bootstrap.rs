@@ -1,4 +1,7 @@
 //! Creates the control group, by a fork of group 0, once the cluster has feature level 3.
+//!
+//! The planner creates the replicas that a fork has not started. There is no planner while the control group has no
+//! leader, so the members of that group then create each other's replicas.
 
 use super::messages::{decode, encode};
 use super::{Node, Registry};
@@ -21,6 +24,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long the creation waits for members that do not answer. Those get their replica later.
 const ABSENCE_MAX: Duration = Duration::from_secs(3);
 
+/// How often a member looks whether the control group has a leader. An election takes less time.
+const WATCH_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Runs until this node has heard from the control plane.
 pub(super) async fn run(registry: Registry) {
     let node = registry.node();
@@ -36,7 +42,8 @@ pub(super) async fn run(registry: Registry) {
             continue;
         }
         if node.report(GroupId::CONTROL).is_some() {
-            create_log_replicas(node);
+            // No fork starts a log replica, and the first leader may need their votes.
+            create_replicas(node, Member::is_log_replica);
         } else if node.leader(GroupId(0)) == Some(node.id()) {
             let is_overdue = first_attempt.get_or_insert_with(Instant::now).elapsed() > ABSENCE_MAX;
             if propose(node, is_overdue).await.is_some() {
@@ -69,14 +76,30 @@ async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
     Some(())
 }
 
-/// No fork starts a log replica, and the first leader may need their votes.
-fn create_log_replicas(node: &Node) {
+/// Creates the missing replicas of the control group whenever the group stays without a leader.
+///
+/// A member that gets a snapshot of group 0 never applies the fork, and an election may need that member's vote.
+pub(super) async fn watch(node: Node) {
+    let mut was_leaderless = false;
+    loop {
+        sleep(WATCH_INTERVAL).await;
+        if was_leaderless {
+            create_replicas(&node, |member| member.store != 0);
+        }
+        was_leaderless = node.leader(GroupId::CONTROL).is_none();
+    }
+}
+
+/// Tells the chosen members to create an empty replica, if this node's replica knows of no leader. A member ignores the
+/// order if it has its replica, or may still apply the fork.
+fn create_replicas(node: &Node, is_chosen: fn(Member) -> bool) {
     let group = GroupId::CONTROL;
     let report = node.report(group).filter(|it| it.leader.is_none());
     let Some(roster) = report.and_then(|it| it.roster) else { return };
-    let step = Step::Assign { group, roster: roster.clone(), create: true, parent: None };
-    let orders = encode(&Orders::new(0, vec![step]));
-    for member in roster.members.iter().filter(|it| it.is_log_replica()) {
-        node.send(member.node, PeerService::ControlOrders.into(), orders.clone());
+    for member in roster.members.iter().filter(|it| is_chosen(**it)) {
+        let parent = (!member.is_log_replica()).then_some(GroupId(0));
+        let step = Step::Assign { group, roster: roster.clone(), create: true, parent };
+        let orders = encode(&Orders::new(0, vec![step]));
+        node.send(member.node, PeerService::ControlOrders.into(), orders);
     }
 }

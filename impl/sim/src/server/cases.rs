@@ -397,6 +397,30 @@ async fn write_large_orders(client: &mut Connections, rounds: usize) {
 }
 
 #[test]
+fn a_founder_that_has_missed_the_fork_of_the_control_group_helps_to_elect_its_leader() {
+    let mut setup = Plan::of_seed(0, 0, Preset::Kv).setup;
+    (setup.has_log_replica, setup.split_bytes, setup.home_groups) = (false, 1 << 30, 1);
+    setup.limits.extend([(Limit::Checkpoint, 4_000), (Limit::HeldBack, 4_000)]);
+    let (report, _) = on_own_thread(&setup, false, None, |world| async move {
+        (0..FOUNDERS).for_each(|_| supervisor::start(&world, Role::Founder));
+        let leader = world.record.watch("entry: partition").await.unwrap();
+        let machines = world.machines();
+        let (late, lost) = if leader == 2 { (1, 2) } else { (2, 1) };
+        assert!(machines[late].end(Ending::PowerLoss, 20_000, Sequel::Restart));
+        sleep_ms(3_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        create_orders(client).await;
+        write_large_orders(client, 10).await;
+        assert!(machines[late].node().is_none());
+        assert!(machines[lost].end(Ending::PowerLoss, 0, Sequel::StayAway));
+        world.sleep_until_ms(30_000).await;
+        assert!(world.record.counts().contains_key("message: SnapshotPart"));
+        assert!(machines[late].node().unwrap().leader(GroupId::CONTROL).is_some());
+    });
+    assert_eq!(report.violation, None);
+}
+
+#[test]
 fn the_log_rests_while_a_storage_node_is_away() {
     let mut setup = Plan::of_seed(0, 0, Preset::Kv).setup;
     (setup.has_log_replica, setup.split_bytes, setup.home_groups) = (true, 8_000, 1);
