@@ -234,6 +234,9 @@ impl Pair<'_> {
         second.retain(|key, new| {
             first.get(key).is_some_and(|old| is_same(&old.0, &new.0) && is_same(&old.1, &new.1))
         });
+        if !second.is_empty() {
+            self.check_members().await?;
+        }
         for (here, there) in second.values() {
             let name = here.name.as_ref().or(there.name.as_ref()).map_or("", String::as_str);
             differences.add(match (&here.row, &there.row) {
@@ -243,6 +246,17 @@ impl Pair<'_> {
             });
         }
         Ok(second.into_keys().collect())
+    }
+
+    /// Fails if the table's replicas have changed since the comparison began. The comparison has not waited for the
+    /// writes of a replica that it does not know, so those writes may explain any difference.
+    async fn check_members(&self) -> Result<(), ApiError> {
+        let table = self.global.table(&self.own.table).await?;
+        let replication = table.and_then(|it| it.options.replication);
+        if replication.is_none_or(|it| it.view.members != self.view.members) {
+            return Err(unavailable("a replica was added or removed during the comparison"));
+        }
+        Ok(())
     }
 
     async fn mend(&self, mut keys: &[Vec<u8>]) -> Result<(), ApiError> {
