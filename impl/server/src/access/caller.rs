@@ -76,7 +76,8 @@ impl Caller {
         let Some(facts) = need.resource.table().and_then(|it| tables.peek(it, is_user, now)) else {
             return false;
         };
-        if snapshot.audits(&need.resource) || is_user && directory.confirmation.peek(now).is_none()
+        if self.is_audited(&snapshot, &need.resource)
+            || is_user && directory.confirmation.peek(now).is_none()
         {
             return false;
         }

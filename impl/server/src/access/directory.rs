@@ -9,6 +9,7 @@ use crate::control::{PutError, Registry};
 use crate::policy::{Owner, Policy};
 use ring::digest::{SHA256, digest};
 use ringleader_api::ApiError;
+use ringleader_wire::cluster::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const SHARDS: usize = 8;
+
+/// The age at which the directory has missed an update. Routers, which ask least often, do so every two seconds.
+const STALE_AFTER: Duration = Duration::from_secs(4);
 
 /// Attempts of a change that meets other changes.
 const ATTEMPTS_MAX: usize = 20;
@@ -122,6 +126,12 @@ impl Directory {
             unavailable(format!("this release cannot read some users or policies: {error}"))
         };
         Ok((version, serde_json::from_slice(&bytes).map_err(unreadable)?))
+    }
+
+    /// Whether this server may have missed a change, because it has just started or is cut off from the control plane.
+    pub(super) fn is_stale(&self) -> bool {
+        self.registry.age().is_none_or(|age| age >= STALE_AFTER)
+            && self.registry.node().cluster().identity().level >= FeatureLevel::THIRD
     }
 
     /// What this server knows now.

@@ -69,8 +69,8 @@ fn code(error: &ApiError) -> &'static str {
 }
 
 impl Snapshot {
-    /// Whether access to the data of a resource is recorded.
-    pub(super) fn audits(&self, resource: &Resource<'_>) -> bool {
+    /// Whether an operator has asked to record access to the data of a resource.
+    fn audits(&self, resource: &Resource<'_>) -> bool {
         let name = match resource {
             Resource::Table(name, _) => name.as_str(),
             Resource::Path(path) => path,
@@ -81,6 +81,12 @@ impl Snapshot {
 }
 
 impl Caller {
+    /// Whether access to the data of a resource is recorded. A log that must lose no record takes all such access while
+    /// the server cannot know which tables are audited.
+    pub(super) fn is_audited(&self, snapshot: &Snapshot, resource: &Resource<'_>) -> bool {
+        snapshot.audits(resource) || self.access.log.refuses() && self.access.directory.is_stale()
+    }
+
     /// Begins the record if these needs or their denial call for one. A full log may refuse the request.
     pub(super) fn note(
         &self,
@@ -91,7 +97,7 @@ impl Caller {
         let denial = result.as_ref().err().filter(|it| is_denial(it));
         let is_audited = |it: &Need<'_>| {
             !Action::named(it.action).is_some_and(Action::is_data_access)
-                || snapshot.audits(&it.resource)
+                || self.is_audited(&snapshot, &it.resource)
         };
         if denial.is_none() {
             if !needs.iter().any(is_audited) {

@@ -53,6 +53,8 @@ struct Shared {
     recorded: RefCell<Recorded>,
     /// Whether any control leader has answered this process.
     has_heard: Cell<bool>,
+    /// When a control leader last brought the cache up to date.
+    updated: Cell<Option<Instant>>,
     /// The node that answered last.
     leader: Cell<Option<NodeId>>,
     /// Counts searches, so that each begins with another node.
@@ -74,6 +76,7 @@ impl Registry {
             revision: watch::Sender::new(overview.revision),
             recorded: RefCell::new(recorded_in(&overview)),
             has_heard: Cell::new(false),
+            updated: Cell::new(None),
             overview: RefCell::new(overview),
             leader: Cell::new(None),
             searches: Cell::new(0),
@@ -137,6 +140,11 @@ impl Registry {
         self.0.has_heard.get()
     }
 
+    /// Returns how long ago the cache was brought up to date, if that has happened in this process.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        self.0.updated.get().map(|it| it.elapsed())
+    }
+
     /// The control leader that has answered last.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.0.leader.get()
@@ -196,6 +204,7 @@ impl Registry {
 
     /// Takes in what the leader has sent.
     pub(super) fn learn(&self, changes: Option<Overview>) {
+        self.0.updated.set(Some(Instant::now()));
         let Some(changes) = changes.filter(|it| it.revision > self.revision()) else { return };
         self.connect(&changes);
         let revision = changes.revision;

@@ -1,8 +1,8 @@
 //! Scripts for the cluster's settings and the rotation of its secret.
 
-use super::cases::{on_founders, served};
+use super::cases::{create_orders, isolate, on_founders, served};
 use super::connection::Connections;
-use super::files::{EXTRA_SETTINGS, FileSystem};
+use super::files::{DATA, EXTRA_SETTINGS, FileSystem};
 use super::machine::{Ending, Role, Sequel};
 use super::plan::FOUNDERS;
 use super::supervisor;
@@ -10,6 +10,7 @@ use super::world::{World, sleep_ms};
 use ringleader_node::system::Files as _;
 use serde_json::json;
 use std::path::Path;
+use std::rc::Rc;
 
 fn write(world: &World, machine: usize, path: &str, text: &str) {
     let disk = world.machines()[machine].disk.borrow().clone();
@@ -101,6 +102,41 @@ fn nodes_connect_in_the_middle_of_a_rotation_of_the_secret() {
             write(&world, 0, "/secret", new);
             restart(&world, 0).await;
             assert_eq!(served(client, 0, ("PUT", "/kv/carts/key?w=3"), "v").await.status, 200);
+        }
+    });
+}
+
+/// Reads an item of the table `orders` on the last founder, and returns how many reads its audit log then has.
+async fn recorded_reads(world: &Rc<World>) -> usize {
+    let get = br#"{"TableName":"orders","Key":{"id":{"S":"a"},"line":{"N":"1"}}}"#;
+    let mut client = Connections::new(world, "client".to_owned());
+    assert_eq!(client.native(2, "GetItem", get).await.unwrap().status, 200);
+    let disk = world.machines()[2].disk.borrow().clone();
+    let (files, directory) =
+        (FileSystem { disk, configuration: String::new() }, Path::new(DATA).join("audit"));
+    let read = |name| String::from_utf8(files.read(&directory.join(name)).unwrap()).unwrap();
+    let log: String = files.list(&directory).unwrap().into_iter().map(read).collect();
+    log.lines().filter(|it| it.contains("GetItem")).count()
+}
+
+#[test]
+fn a_node_that_must_lose_no_audit_record_records_all_reads_while_it_is_cut_off() {
+    on_founders(|world| {
+        write(&world, 2, EXTRA_SETTINGS, "audit_when_full = \"refuse\"\n");
+        async move {
+            sleep_ms(3_000).await;
+            create_orders(&mut Connections::new(&world, "client".to_owned())).await;
+            sleep_ms(6_000).await;
+            assert_eq!(recorded_reads(&world).await, 0);
+            isolate(&world, 2, true);
+            sleep_ms(5_000).await;
+            assert_eq!(recorded_reads(&world).await, 1);
+            assert!(world.machines()[2].end(Ending::Stop, 50, Sequel::Restart));
+            sleep_ms(15_000).await;
+            assert_eq!(recorded_reads(&world).await, 2);
+            isolate(&world, 2, false);
+            sleep_ms(6_000).await;
+            assert_eq!(recorded_reads(&world).await, 2);
         }
     });
 }
