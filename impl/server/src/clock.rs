@@ -13,7 +13,7 @@ pub(crate) use saved::FILE;
 
 use crate::faults::wall_offset_ms;
 use crate::system::{self, since_boot_ms};
-use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS};
+use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS, hold_ms};
 use ringleader_core::history::{Ground, may_discard};
 use ringleader_core::host::NodeId;
 use std::cell::{Cell, RefCell};
@@ -157,9 +157,10 @@ pub(crate) fn is_settled() -> bool {
 
 /// Describes a step of the machines' clocks that the cluster does not follow yet.
 pub(crate) fn pending_step() -> Option<String> {
-    let seconds = clock()?.pending_step_ms()? / 1_000;
+    let step_ms = clock()?.pending_step_ms()?;
+    let (seconds, minutes) = (step_ms / 1_000, hold_ms(step_ms) / 60_000);
     Some(format!(
-        "most clocks were set by {seconds:+} s, and the cluster keeps its earlier time until that has lasted for two minutes"
+        "most clocks were set by {seconds:+} s, and the cluster keeps its previous time until that has lasted for {minutes} min"
     ))
 }
 

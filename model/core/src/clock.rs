@@ -7,13 +7,15 @@
 //! * `CLOCK-2` after a large step, or a long time for which all machines were off, nothing expires by the new time
 //!   until that has lasted for a hundredth of the gap: at least ten minutes, and at most a day.
 //! * `CLOCK-3` a clock that the machines agree with for long enough follows them, for dates and for expiry.
+//! * `CLOCK-4` after a large step back, nothing is dated by the new time until that has lasted as long as in `CLOCK-2`.
+//!   Data with too early a date would expire as soon as the clocks are corrected. Expiry follows such a step at once.
 //!
 //! All times are milliseconds. `now` is the monotonic clock, and an *offset* added to it gives a time since 1970.
 
 /// Two times agree if they differ by no more than this.
 pub const SKEW_MAX_MS: u64 = 5_000;
 
-/// How long a step must last before dates follow it.
+/// The least time that a step must last before dates follow it.
 pub const STEP_HOLD_MS: i64 = 120_000;
 
 /// The least time for which a gap is doubted. Smaller gaps than this are not doubted at all.
@@ -54,10 +56,19 @@ pub struct Reading {
     pub doubt: Option<(i64, i64)>,
 }
 
+/// Returns for how long a gap is doubted, if the gap is large enough for that.
+fn doubt_ms(gap: i64) -> Option<i64> {
+    (gap > DOUBT_MIN_MS).then_some((gap / 100).clamp(DOUBT_MIN_MS, DOUBT_MAX_MS))
+}
+
+/// Returns how long a step of this size must last before dates follow it.
+#[must_use]
+pub fn hold_ms(step_ms: i64) -> i64 {
+    doubt_ms(step_ms.saturating_neg()).unwrap_or(STEP_HOLD_MS)
+}
+
 fn doubt_of(trusted: i64, offset: i64, now: i64) -> Option<Other> {
-    let gap = offset.saturating_sub(trusted).saturating_abs();
-    let at = now + (gap / 100).clamp(DOUBT_MIN_MS, DOUBT_MAX_MS);
-    (gap > DOUBT_MIN_MS).then_some(Other { offset: trusted, at })
+    doubt_ms(offset.saturating_sub(trusted)).map(|it| Other { offset: trusted, at: now + it })
 }
 
 impl Clock {
@@ -103,7 +114,8 @@ impl Clock {
     /// The time that has certainly come when the clock shows `unix_ms`. Data expires by it.
     #[must_use]
     pub fn expiry_ms(&self, unix_ms: u64) -> u64 {
-        let gap = self.doubt.map_or(0, |it| self.offset.saturating_sub(it.offset));
+        let earliest = [self.doubt, self.step].into_iter().flatten().map(|it| it.offset).min();
+        let gap = earliest.map_or(0, |it| self.offset.saturating_sub(it));
         unix_ms.saturating_sub(gap.try_into().unwrap_or(0))
     }
 
@@ -121,13 +133,14 @@ impl Clock {
 
     /// Takes in the offset that most machines show now.
     pub fn observe(&mut self, shown: i64, now: i64) {
-        let takes_gap_back = self
-            .doubt
-            .is_some_and(|it| shown.abs_diff(it.offset) < self.offset.abs_diff(it.offset) / 2);
+        let takes_gap_back = self.doubt.is_some_and(|it| {
+            let overshoots = it.offset.saturating_sub(shown) > DOUBT_MIN_MS;
+            !overshoots && shown.abs_diff(it.offset) < self.offset.abs_diff(it.offset) / 2
+        });
         let since = self.step.filter(|it| agree(it.offset, shown)).map_or(now, |it| it.at);
         if agree(shown, self.offset) {
             (self.offset, self.step) = (shown, None);
-        } else if takes_gap_back || now - since >= STEP_HOLD_MS {
+        } else if takes_gap_back || now - since >= hold_ms(shown.saturating_sub(self.offset)) {
             self.jump(shown, now);
         } else {
             self.step = Some(Other { offset: shown, at: since });
@@ -150,7 +163,12 @@ impl Clock {
         // The margin keeps a doubt that has just ended here from coming back.
         let lasts = |it: &Other| it.at - now > 2 * SKEW_MAX_MS.cast_signed();
         let agreeing = peers.iter().filter(|it| agree(it.offset, self.offset));
-        self.doubt = self.doubt.or(agreeing.filter_map(|it| it.doubt).find(lasts));
+        self.doubt = self.doubt.or(agreeing.clone().filter_map(|it| it.doubt).find(lasts));
+        // The peers may have taken the gap back while this node was away, so only a majority ends a doubt.
+        let has_majority = 2 * (agreeing.count() + 1) > peers.len() + 1;
+        if let Some(doubt) = self.doubt.as_mut().filter(|_| !has_majority) {
+            doubt.at = doubt.at.max(now + 1);
+        }
     }
 
     fn jump(&mut self, shown: i64, now: i64) {

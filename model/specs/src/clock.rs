@@ -30,7 +30,8 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("CLOCK-1", |_, state| state.shown != 0)
             .trigger("CLOCK-2", |_, state| state.clock.offset() > 0)
             .trigger("CLOCK-3", |_, state| state.calm_days >= 2 && state.steps > 0)
-            .states(208_912)
+            .trigger("CLOCK-4", |_, state| state.shown < state.clock.offset())
+            .states(207_408)
             .build(),
     ]
 }
@@ -139,6 +140,11 @@ impl Model for Clocks {
             }),
             Property::always("CLOCK-3", |_, state: &State| {
                 state.calm_days < 2 || state.clock == Clock::new(state.shown)
+            }),
+            Property::always("CLOCK-4", |_, state: &State| {
+                let may_date_early = state.wrong_ms >= DOUBT_MIN_MS || state.has_started_wrong;
+                (state.clock.offset() >= 0 || may_date_early)
+                    && (state.shown > 0 || !state.expires_early())
             }),
             Property::sometimes("a wrong time is believed in the end", |_, state: &State| {
                 state.expires_early()

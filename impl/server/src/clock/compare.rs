@@ -130,7 +130,7 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
     for &peer in peers.iter().cycle().skip(turn % peers.len()).take(PEERS_MAX.min(peers.len())) {
         asking.spawn_local(ask(node.clone(), peer));
     }
-    let (mut votes, before) = (Vec::new(), offsets(|it| it.used.get()));
+    let (mut votes, mut before) = (Vec::new(), offsets(|it| it.used.get()));
     while let Some(answer) = asking.join_next().await {
         match answer.ok().flatten() {
             Some(Answer::Vote(vote)) => votes.push(vote),
@@ -140,6 +140,9 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
         // A peer that hangs must not delay the first write.
         if !is_checked() {
             adopt(node, &votes, before);
+            // A stored time that the peers have outvoted must not decide a tie.
+            let used = offsets(|it| it.used.get());
+            before = before.map(|old| used.filter(|&new| !agree(old, new)).unwrap_or(old));
         }
     }
     adopt(node, &votes, before);
@@ -155,7 +158,7 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
         median(checked, before)
     } else if !node.is_client() && !votes.is_empty() {
         shown.push(own_offset());
-        median(shown, before.or(checked.first().copied()))
+        median(shown, tie_breaker(votes, before))
     } else {
         return;
     };
@@ -170,6 +173,19 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
     } else if let Some(shown) = median {
         observe(shown, votes);
     }
+}
+
+/// Returns the offset that decides between an even number of machines, which is normally the one in use.
+///
+/// A node that has just started may have stored a time that the cluster has given up since. If a peer goes by another
+/// time, the stored one is therefore only one vote.
+fn tie_breaker(votes: &[Vote], before: Option<i64>) -> Option<i64> {
+    let Some(before) = before else { return votes.iter().find_map(|it| it.checked) };
+    let of_peers = votes.iter().filter_map(|it| Some(it.clock?.offset()));
+    if is_checked() || of_peers.clone().all(|it| agree(it, before)) {
+        return Some(before);
+    }
+    median(of_peers.chain([before]).collect(), None)
 }
 
 /// Passes the offset that most machines show, and the clocks of peers, to the node's clock.

@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Groups whose background work runs at the same time.
 const BUSY_GROUPS_MAX: usize = 64;
@@ -44,6 +44,9 @@ const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
 /// The pause after an attempt to undo a wrong time.
 const REDATING_RETRY_MS: u64 = 500;
 
+/// How often a leader looks for times from the future. Another node's wrong clock leaves them without making work due.
+const MISDATING_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Proposes what is due in the groups that this node leads, for ever. `also` hears of each such group too.
 pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(GroupId)) {
     let node = router.node().clone();
@@ -56,6 +59,7 @@ pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(Gr
     // What has expired depends on the clock.
     while router.await_clock().await.is_err() {}
     let (mut previous_ms, mut could_redate) = (0_u64, may_redate(&node));
+    let mut searched = Instant::now();
     loop {
         let now_ms = unix_ms();
         // What the last tick put off is due also if the clock has been set back since.
@@ -64,6 +68,12 @@ pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(Gr
         let is_set_back = now_ms + AHEAD_MAX_MS < until_ms;
         if std::mem::replace(&mut could_redate, may_redate(&node)) != could_redate || is_set_back {
             node.groups().into_iter().for_each(|group| schedule.note(group, 0));
+        }
+        if searched.elapsed() >= MISDATING_INTERVAL {
+            searched = Instant::now();
+            let led = node.groups().into_iter().filter(|&group| leads(&node, group));
+            led.filter(|&group| next_redating(&router, group).is_some())
+                .for_each(|group| schedule.note(group, 0));
         }
         let due = std::iter::from_fn(|| schedule.take_due(until_ms)).take(TICK_GROUPS_MAX);
         let due: Vec<_> = due.collect();

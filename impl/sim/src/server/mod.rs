@@ -34,7 +34,7 @@
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
 //! | `read_cases` | scripted tests of eventual reads at a replica that lags |
 //! | `rollback_cases` | scripted tests of nodes that all start from old disks |
-//! | `stream_cases` | scripted tests of stream records that are past their retention |
+//! | `stream_cases` | scripted tests of the retention of stream records, also under wrong clocks |
 
 #[cfg(test)]
 mod admission_cases;
