@@ -104,7 +104,7 @@ impl Plan {
         plan.deleted_tables = outdated.iter().map(|it| it.info.name.to_string()).collect();
         let parts = parts.iter();
         let mut gaps = BTreeMap::new();
-        for info in parts.clone().map(|it| &it.info) {
+        for info in with_deleted_descendants(parts.clone().map(|it| &it.info).collect(), &best) {
             let (_, ranges) =
                 gaps.entry(&info.placement.source).or_insert((info, vec![KeyRange::EVERYTHING]));
             if let Some(owned) = info.placement.owned {
@@ -157,6 +157,28 @@ impl ForcedGroup {
             holds: held(chosen).map(name_of).collect(),
         }
     }
+}
+
+/// Adds the surviving partitions that these parts lead to, but that have applied a deletion which the parts have not.
+///
+/// Their ranges do not lack a survivor, and no recovery brings them back. The cluster's next check handles the deletion.
+fn with_deleted_descendants<'s>(
+    mut parts: Vec<&'s PartitionInfo>,
+    replicas: &[&'s Replica],
+) -> Vec<&'s PartitionInfo> {
+    let mut deleted: BTreeMap<_, _> = replicas
+        .iter()
+        .flat_map(|replica| replica.parts.iter().map(|part| (replica.group, &part.info)))
+        .filter(|(_, info)| info.is_deleted)
+        .map(|(group, info)| ((group, &info.placement.source), info))
+        .collect();
+    let mut next = 0;
+    while let Some(parent) = parts.get(next).map(|&it| &it.placement) {
+        let children = parent.children.iter();
+        parts.extend(children.filter_map(|it| deleted.remove(&(it.group, &parent.source))));
+        next += 1;
+    }
+    parts
 }
 
 fn held(replica: &Replica) -> impl Iterator<Item = &PartitionInfo> {
