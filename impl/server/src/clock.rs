@@ -127,7 +127,12 @@ pub(crate) fn unix_us() -> u64 {
 /// The time that has certainly come. Everything that deletes data for its age goes by it.
 pub(crate) fn expiry_ms() -> u64 {
     let now_ms = unix_ms();
-    clock().map_or_else(|| now_ms.saturating_sub(doubted_gap_ms()), |it| it.expiry_ms(now_ms))
+    if let Some(clock) = clock() {
+        return clock.expiry_ms(now_ms);
+    }
+    // A stand-alone router has no clock, so it works out the nodes' doubt and their pending step from their answers.
+    let undoubted_ms = now_ms.saturating_sub(doubted_gap_ms());
+    unfollowed_ms().map_or(undoubted_ms, |shown_ms| shown_ms.min(undoubted_ms))
 }
 
 /// Returns how far the time has jumped ahead, while the cluster doubts that jump, and otherwise 0.

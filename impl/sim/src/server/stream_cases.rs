@@ -106,6 +106,19 @@ fn no_reader_skips_records_by_a_doubted_time() {
 }
 
 #[test]
+fn no_reader_skips_records_by_a_time_from_which_the_clocks_have_stepped_back() {
+    let script = |mut case: Case| async move {
+        case.world.mishaps.refuse_writes(60_000);
+        case.pass(Duration::from_hours(25)).await;
+        case.assert_readers_begin_with(None).await;
+        case.set_clocks(0..FOUNDERS, -25 * HOUR_MS);
+        sleep_ms(10_000).await;
+        case.assert_readers_begin_with(Some("0")).await;
+    };
+    run_with(&[Role::Router], script, |setup| setup.split_bytes = 1 << 20);
+}
+
+#[test]
 fn a_stream_that_ends_while_all_clocks_are_behind_outlasts_their_correction() {
     let script = |mut case: Case| async move {
         case.set_clocks(0..FOUNDERS, -48 * HOUR_MS);
