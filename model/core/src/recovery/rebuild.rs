@@ -15,6 +15,9 @@ use alloc::vec::Vec;
 /// The most records in one update.
 const RECORDS_PER_UPDATE: usize = 2048;
 
+/// The most copies that a group gets if no survivor knows how many it had.
+const PRESUMED_COPIES_MAX: usize = 3;
+
 /// The next state of the control plane, while it is put together.
 #[derive(Debug)]
 pub struct Rebuild<'r> {
@@ -108,11 +111,23 @@ impl<'r> Rebuild<'r> {
     /// The recorded shape of a group, or else that of group 0, or else its initial one.
     fn shape(&self, id: GroupId, leader: &Survivor) -> Shape {
         let recorded = self.state.groups.get(&id).filter(|it| it.shape.storage > 0);
-        let initial = Shape {
-            storage: leader.founders.storage_voters().iter().count(),
-            logs: leader.founders.log_replicas.iter().count(),
-        };
-        recorded.or(self.kept.get(&GroupId(0))).map_or(initial, |it| it.shape)
+        recorded
+            .or(self.kept.get(&GroupId(0)))
+            .map_or_else(|| self.initial_shape(leader), |it| it.shape)
+    }
+
+    /// Returns the shape with which a group was founded. A group without a survivor has been founded again with one
+    /// replica, so the number of lost nodes is all that tells how many replicas it had.
+    fn initial_shape(&self, leader: &Survivor) -> Shape {
+        let founders = leader.founders;
+        if founders.voters.iter().count() == 1 {
+            let lost = self.state.nodes.keys().filter(|it| self.recovery.fenced.contains(it));
+            return Shape { storage: lost.count().clamp(1, PRESUMED_COPIES_MAX), logs: 0 };
+        }
+        Shape {
+            storage: founders.storage_voters().iter().count(),
+            logs: founders.log_replicas.iter().count(),
+        }
     }
 
     /// The updates to commit, in order. They rewrite every record with a revision above those in any cache or fence.

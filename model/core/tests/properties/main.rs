@@ -7,5 +7,6 @@ mod cluster;
 mod control;
 mod dynamo;
 mod host;
+mod recovery;
 mod resend;
 mod transaction;
