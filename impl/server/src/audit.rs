@@ -37,8 +37,8 @@ const FLUSH_MAX: Duration = Duration::from_secs(2);
 pub(crate) enum RecordKind {
     /// The request had no effect, so its record may be dropped.
     Denial,
-    /// It takes rights away, and is never refused. If the log is full, the server's own log gets the record too.
-    Revocation,
+    /// It takes rights away or recovers the cluster, and is never refused. If the log is full, the server's own log gets the record too.
+    Urgent,
     Other,
 }
 
@@ -161,8 +161,8 @@ impl AuditLog {
         }
         match kind {
             RecordKind::Denial => self.shares.borrow_mut().count_denial(author, line.len() as u64),
-            RecordKind::Revocation if self.is_full() => tracing::warn!(target: "audit", "{line}"),
-            RecordKind::Revocation | RecordKind::Other => {
+            RecordKind::Urgent if self.is_full() => tracing::warn!(target: "audit", "{line}"),
+            RecordKind::Urgent | RecordKind::Other => {
                 self.shares.borrow_mut().count(author, line.len() as u64, self.stored_bytes.get());
             }
         }

@@ -50,9 +50,10 @@ fn is_denial(error: &ApiError) -> bool {
     )
 }
 
-/// Whether an event takes rights away.
-fn is_revocation(event: &str) -> bool {
-    matches!(event, "DeleteAccessKey" | "DeleteUser" | "DetachUserPolicy")
+/// Whether an event must go on although the log is full, because it ends what may be filling the log. It takes rights
+/// away, or brings back a lost control plane.
+fn is_urgent(event: &str) -> bool {
+    matches!(event, "DeleteAccessKey" | "DeleteUser" | "DetachUserPolicy" | "RecoverCluster")
 }
 
 fn author(identity: Option<&Value>) -> Author {
@@ -103,7 +104,7 @@ impl Caller {
             if !needs.iter().any(is_audited) {
                 return result;
             }
-            if !is_revocation(self.operation.get()) {
+            if !is_urgent(self.operation.get()) {
                 self.access.log.check_room(&author(self.identity(&snapshot).as_ref()))?;
             }
         }
@@ -200,7 +201,7 @@ impl Caller {
         let kind = match author {
             Author::Stranger => RecordKind::Denial,
             Author::Root | Author::User(_) if denial.is_some() && !is_audited => RecordKind::Denial,
-            Author::Root | Author::User(_) if is_revocation(operation) => RecordKind::Revocation,
+            Author::Root | Author::User(_) if is_urgent(operation) => RecordKind::Urgent,
             Author::Root | Author::User(_) => RecordKind::Other,
         };
         if kind == RecordKind::Denial && !access.log.admits_denial(&author) {

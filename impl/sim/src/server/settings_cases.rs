@@ -5,6 +5,7 @@ use super::connection::Connections;
 use super::files::{DATA, EXTRA_SETTINGS, FileSystem};
 use super::machine::{Ending, Role, Sequel};
 use super::plan::FOUNDERS;
+use super::recovery_cases::{assert_says, run_with};
 use super::supervisor;
 use super::world::{World, sleep_ms};
 use ringleader_node::system::Files as _;
@@ -139,4 +140,33 @@ fn a_node_that_must_lose_no_audit_record_records_all_reads_while_it_is_cut_off()
             assert_eq!(recorded_reads(&world).await, 2);
         }
     });
+}
+
+#[test]
+fn a_full_audit_log_does_not_block_a_recovery() {
+    run_with(
+        &[],
+        |mut case| async move {
+            write(
+                &case.world,
+                0,
+                EXTRA_SETTINGS,
+                "audit_when_full = \"refuse\"\naudit_bytes = 262144\n",
+            );
+            assert!(case.machines[0].end(Ending::Stop, 50, Sequel::Restart));
+            sleep_ms(5_000).await;
+            case.lose(&[1, 2], Sequel::StayAway).await;
+            sleep_ms(6_000).await;
+            let get = br#"{"TableName":"small","Key":{"id":{"N":"1"}}}"#;
+            let mut reply = case.client.native(0, "GetItem", get).await.unwrap();
+            for _ in 0..400 {
+                reply = case.client.native(0, "GetItem", get).await.unwrap();
+            }
+            assert_says(&reply.body, "audit log of this server is full");
+            case.recover("").await;
+            sleep_ms(3_000).await;
+            assert_eq!(case.scan("small", None).await, (0..2).collect());
+        },
+        |_| {},
+    );
 }
