@@ -82,7 +82,12 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
     for source in &included {
         source.damage.iter().for_each(|it| warn(it));
         if source.times.is_none() && source.damage.is_empty() {
-            warn(&format!("{} is unfinished or has lost its manifest, and is left out", source.id));
+            // Only a manifest names the table, so a series with a name has its files.
+            let cause = match source.table {
+                Some(_) => "has no restorable time",
+                None => "is unfinished or has lost its manifest",
+            };
+            warn(&format!("{} {cause}, and is left out", source.id));
         }
     }
     let refused = |reason: &str| Err(Failure::Configuration(reason.to_owned()));
