@@ -24,6 +24,9 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 const DISPUTED: &str = "the clocks of the running nodes disagree and no majority settles it, so writes \
                         are refused: correct the wrong clock, or start another node";
 
+/// A node whose time no comparison has confirmed for this long has missed a comparison, and so perhaps a correction.
+const UNCONFIRMED_MS_MAX: i64 = 7_000;
+
 /// Milliseconds to add to [`since_boot_ms`], once they are known.
 #[derive(Debug)]
 struct Offset(AtomicI64);
@@ -83,6 +86,8 @@ struct Findings {
     before_boot: Cell<Option<Reading>>,
     /// The gap that the nodes doubt, if this is a stand-alone router.
     gap_of_nodes_ms: Cell<u64>,
+    /// When most of the nodes that answered last went by this node's time, on the monotonic clock.
+    confirmed_ms: Cell<Option<i64>>,
     is_unchecked: Cell<bool>,
     is_disputed: Cell<bool>,
     /// The peers that lacked the service when they were last asked.
@@ -157,7 +162,13 @@ pub(crate) fn unfollowed_ms() -> Option<u64> {
 /// Whether nothing casts doubt on the time, so that a stored time which lies far ahead of it must be wrong.
 pub(crate) fn is_settled() -> bool {
     is_checked()
+        && is_confirmed()
         && clock().is_some_and(|it| it.pending_step_ms().is_none() && it.doubted_gap().is_none())
+}
+
+/// Whether the last comparison is recent, and has found that the other nodes go by the same time.
+fn is_confirmed() -> bool {
+    findings(|it| it.confirmed_ms.get()).is_some_and(|at| since_boot_ms() - at < UNCONFIRMED_MS_MAX)
 }
 
 /// Describes a step of the machines' clocks that the cluster does not follow yet.
@@ -179,6 +190,7 @@ pub(crate) fn doubted_gap() -> Option<String> {
 }
 
 /// False from the start of a node until it has compared its clock, or has found that it has no peer to ask.
+/// It is false again during a [`dispute`].
 pub(crate) fn is_checked() -> bool {
     !findings(|it| it.is_unchecked.get())
 }

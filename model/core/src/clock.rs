@@ -9,6 +9,10 @@
 //! * `CLOCK-3` a clock that the machines agree with for long enough follows them, for dates and for expiry.
 //! * `CLOCK-4` after a large step back, nothing is dated by the new time until that has lasted as long as in `CLOCK-2`.
 //!   Data with too early a date would expire as soon as the clocks are corrected. Expiry follows such a step at once.
+//! * `CLOCK-5` the nodes follow a step together, also if some restart meanwhile. A node that followed alone would be
+//!   outvoted, and would begin its wait again.
+//! * `CLOCK-6` a clock that goes on from its stored time after an outage follows the machines as soon as they show a later
+//!   time. That clock lags by the length of the outage, so a wait would only date more writes too early.
 //!
 //! All times are milliseconds. `now` is the monotonic clock, and an *offset* added to it gives a time since 1970.
 
@@ -22,6 +26,9 @@ pub const STEP_HOLD_MS: i64 = 120_000;
 pub const DOUBT_MIN_MS: i64 = 600_000;
 
 const DOUBT_MAX_MS: i64 = 86_400_000;
+
+/// The nodes' records of when a step began may differ by this much, so that slow answers do not keep postponing it.
+const STEP_SPREAD_MAX_MS: u64 = 1_000;
 
 /// Whether two times or offsets agree.
 #[must_use]
@@ -44,6 +51,8 @@ pub struct Clock {
     doubt: Option<Other>,
     /// The offset that the machines show instead, and since when.
     step: Option<Other>,
+    /// Whether the offset is that from before an outage of unknown length, and the machines have shown only earlier times since.
+    may_lag: bool,
 }
 
 /// A clock at one moment, in a form that another process can take up.
@@ -54,6 +63,12 @@ pub struct Reading {
     pub unix_ms: i64,
     /// While a gap is doubted: the time that it would be without the gap, and how long the doubt still lasts.
     pub doubt: Option<(i64, i64)>,
+    /// While a step is pending: the time that the machines show, and how long the step has lasted.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    pub step: Option<(i64, i64)>,
+    /// Whether the time leaves out an outage of unknown length.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "core::ops::Not::not"))]
+    pub may_lag: bool,
 }
 
 /// Returns for how long a gap is doubted, if the gap is large enough for that.
@@ -75,7 +90,7 @@ impl Clock {
     /// The clock of a cluster that knows no earlier time.
     #[must_use]
     pub const fn new(offset: i64) -> Self {
-        Self { offset, doubt: None, step: None }
+        Self { offset, doubt: None, step: None, may_lag: false }
     }
 
     /// Takes up a reading that was made when this monotonic clock showed `at`.
@@ -85,13 +100,17 @@ impl Clock {
             offset: unix_ms.saturating_sub(at),
             at: at + left.clamp(0, DOUBT_MAX_MS),
         });
-        Self { offset: reading.unix_ms.saturating_sub(at), doubt, step: None }
+        let step = reading.step.map(|(unix_ms, lasted)| Other {
+            offset: unix_ms.saturating_sub(at),
+            at: at - lasted.clamp(0, DOUBT_MAX_MS),
+        });
+        Self { offset: reading.unix_ms.saturating_sub(at), doubt, step, may_lag: reading.may_lag }
     }
 
     /// Takes up a reading of unknown age, because all machines were off. They show the offset `shown` now.
     #[must_use]
     pub fn after_outage(reading: Reading, shown: i64, now: i64) -> Self {
-        let mut clock = Self::resume(reading, now);
+        let mut clock = Self { step: None, may_lag: true, ..Self::resume(reading, now) };
         if shown > clock.offset {
             clock.jump(shown, now);
         }
@@ -102,7 +121,8 @@ impl Clock {
     #[must_use]
     pub fn read(&self, now: i64) -> Reading {
         let doubt = self.doubt.map(|it| (it.offset.saturating_add(now), it.at - now));
-        Reading { unix_ms: self.offset.saturating_add(now), doubt }
+        let step = self.step.map(|it| (it.offset.saturating_add(now), now - it.at));
+        Reading { unix_ms: self.offset.saturating_add(now), doubt, step, may_lag: self.may_lag }
     }
 
     /// The offset by which writes are dated.
@@ -137,10 +157,14 @@ impl Clock {
             let overshoots = it.offset.saturating_sub(shown) > DOUBT_MIN_MS;
             !overshoots && shown.abs_diff(it.offset) < self.offset.abs_diff(it.offset) / 2
         });
-        let since = self.step.filter(|it| agree(it.offset, shown)).map_or(now, |it| it.at);
+        let ends_outage = self.may_lag && shown > self.offset;
+        let since = self.shown_since(shown, now);
         if agree(shown, self.offset) {
-            (self.offset, self.step) = (shown, None);
-        } else if takes_gap_back || now - since >= hold_ms(shown.saturating_sub(self.offset)) {
+            (self.offset, self.step, self.may_lag) = (shown, None, false);
+        } else if takes_gap_back
+            || ends_outage
+            || now - since >= hold_ms(shown.saturating_sub(self.offset))
+        {
             self.jump(shown, now);
         } else {
             self.step = Some(Other { offset: shown, at: since });
@@ -149,7 +173,7 @@ impl Clock {
     }
 
     /// Takes in the clocks of peers, before [`Self::observe`]. A node follows most of them, because its own
-    /// monotonic clock may have stood still, and it shares their doubt.
+    /// monotonic clock may have stood still, and it shares their doubt and their wait for a step.
     pub fn align(&mut self, peers: &[Self], shown: i64, now: i64) {
         let all = || peers.iter().chain([&*self]);
         let rank = |clock: &&Self| {
@@ -169,10 +193,33 @@ impl Clock {
         if let Some(doubt) = self.doubt.as_mut().filter(|_| !has_majority) {
             doubt.at = doubt.at.max(now + 1);
         }
+        self.share_step(peers, shown, now);
+    }
+
+    /// Begins the wait for a step at the moment since which a majority has seen that step.
+    fn share_step(&mut self, peers: &[Self], shown: i64, now: i64) {
+        let moments = || peers.iter().chain([&*self]).map(|it| it.shown_since(shown, now));
+        let is_of_majority =
+            |&at: &i64| 2 * moments().filter(|&it| it <= at).count() > peers.len() + 1;
+        let at = moments().filter(is_of_majority).min().unwrap_or(now);
+        if !agree(self.offset, shown)
+            && at.abs_diff(self.shown_since(shown, now)) > STEP_SPREAD_MAX_MS
+        {
+            self.step = Some(Other { offset: shown, at });
+        }
+    }
+
+    /// Returns the moment since which this clock has seen the machines show an offset. A clock that goes by that offset
+    /// counts as having seen it for the longest wait.
+    fn shown_since(&self, shown: i64, now: i64) -> i64 {
+        if agree(self.offset, shown) {
+            return now - DOUBT_MAX_MS;
+        }
+        self.step.filter(|it| agree(it.offset, shown)).map_or(now, |it| it.at)
     }
 
     fn jump(&mut self, shown: i64, now: i64) {
         let trusted = self.doubt.map_or(self.offset, |it| it.offset);
-        *self = Self { offset: shown, doubt: doubt_of(trusted, shown, now), step: None };
+        *self = Self { doubt: doubt_of(trusted, shown, now), ..Self::new(shown) };
     }
 }

@@ -1,6 +1,8 @@
 //! The model of a cluster's [`Clock`]. All machines are set to one wrong time and back, and they lose power.
 //!
-//! The nodes act as one, so the model leaves out how they compare their clocks.
+//! The nodes act as one, so the model leaves out how they compare their clocks. The module `peers` models that.
+
+mod peers;
 
 use crate::{Spec, Tier};
 use ringleader_core::clock::{Clock, DOUBT_MIN_MS, STEP_HOLD_MS};
@@ -19,7 +21,7 @@ const OUTAGES_MAX: u8 = 1;
 pub(crate) fn specs() -> Vec<Spec> {
     let question = "whether a wrong time of all machines dates writes or deletes data";
     let bounds = format!(
-        "an error of -1 h, 1 h or 40 days, {STEPS_MAX} steps, {OUTAGES_MAX} outage of no time or a day, {WAITS_MAX} \
+        "an error of -1 h, 1 h or 40 days, {STEPS_MAX} steps, {OUTAGES_MAX} outage of no time, a minute or a day, {WAITS_MAX} \
          waits of 1 min, 10 min or a day"
     );
     vec![
@@ -31,8 +33,10 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("CLOCK-2", |_, state| state.clock.offset() > 0)
             .trigger("CLOCK-3", |_, state| state.calm_days >= 2 && state.steps > 0)
             .trigger("CLOCK-4", |_, state| state.shown < state.clock.offset())
-            .states(207_408)
+            .trigger("CLOCK-6", |_, state| state.has_started_wrong && state.shown == 0)
+            .states(254_613)
             .build(),
+        peers::spec(),
     ]
 }
 
@@ -97,7 +101,7 @@ impl Model for Clocks {
         );
         actions.extend((state.steps < STEPS_MAX).then_some(Action::Step));
         actions.extend(
-            [0, DAY_MS]
+            [0, MINUTE_MS, DAY_MS]
                 .map(|ms| Action::Outage { ms })
                 .iter()
                 .filter(|_| state.outages < OUTAGES_MAX),
@@ -145,6 +149,10 @@ impl Model for Clocks {
                 let may_date_early = state.wrong_ms >= DOUBT_MIN_MS || state.has_started_wrong;
                 (state.clock.offset() >= 0 || may_date_early)
                     && (state.shown > 0 || !state.expires_early())
+            }),
+            // Only a wrong time that the cluster has believed may outlast its correction.
+            Property::always("CLOCK-6", |_, state: &State| {
+                state.shown != 0 || !(-DOUBT_MIN_MS..0).contains(&state.clock.offset())
             }),
             Property::sometimes("a wrong time is believed in the end", |_, state: &State| {
                 state.expires_early()

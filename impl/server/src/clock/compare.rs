@@ -1,7 +1,7 @@
 //! Compares the machine's clock with those of some peers, and keeps the node's [`Clock`] up to date.
 
 use super::{
-    DISPUTED, clock, dispute, doubted_gap, findings, gap_ahead_ms, is_checked, is_settled,
+    DISPUTED, clock, dispute, doubted_gap, findings, gap_ahead_ms, is_checked, is_confirmed,
     note_release, offset_ms, offsets, own_ms, pending_step, saved, set_clock, unix_ms,
 };
 use crate::peer_service::{PeerService, has_few_services};
@@ -12,6 +12,7 @@ use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS, agree};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::{CallError, Node};
 use ringleader_state::NodeState;
+use ringleader_table::check::AHEAD_MAX_MS;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
@@ -24,7 +25,7 @@ const PEERS_MAX: usize = 4;
 /// An answer that takes longer says too little about the peer's clock.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// The pauses between comparisons: until the first has succeeded, while the node's clock is off, and otherwise.
+/// The pauses between comparisons: until the first has succeeded, while the node's time is in question, and otherwise.
 const FIRST_INTERVAL: Duration = Duration::from_millis(10);
 const OFF_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -82,16 +83,18 @@ fn is_off() -> bool {
 }
 
 async fn watch(node: Node<NodeState>) {
-    let (mut due, mut was_off, mut was_settled) = (Instant::now(), false, true);
+    let (mut due, mut was_off, mut has_warned) = (Instant::now(), false, false);
     for turn in 0.. {
-        if !is_checked() || is_off() || pending_step().is_some() || Instant::now() >= due {
+        let is_urgent = !is_checked() || !is_confirmed() || is_off() || pending_step().is_some();
+        if is_urgent || Instant::now() >= due {
             compare(&node, turn).await;
             due = Instant::now() + INTERVAL;
             if std::mem::replace(&mut was_off, is_off()) != was_off {
                 report(was_off);
             }
-            if is_checked() && std::mem::replace(&mut was_settled, is_settled()) {
-                pending_step().or_else(doubted_gap).inspect(|it| tracing::warn!("{it}"));
+            let warning = pending_step().or_else(doubted_gap);
+            if is_checked() && !std::mem::replace(&mut has_warned, warning.is_some()) {
+                warning.inspect(|it| tracing::warn!("{it}"));
             }
         }
         sleep(if is_checked() || dispute().is_some() { OFF_INTERVAL } else { FIRST_INTERVAL })
@@ -131,14 +134,15 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
         asking.spawn_local(ask(node.clone(), peer));
     }
     let (mut votes, mut before) = (Vec::new(), offsets(|it| it.used.get()));
+    let was_disputed = dispute().is_some();
     while let Some(answer) = asking.join_next().await {
         match answer.ok().flatten() {
             Some(Answer::Vote(vote)) => votes.push(vote),
-            Some(Answer::EarlierRelease) => findings(|it| it.is_unchecked.set(false)),
+            Some(Answer::EarlierRelease) => note_checked(true),
             None => continue,
         }
-        // A peer that hangs must not delay the first write.
-        if !is_checked() {
+        // A peer that hangs must not delay the first write. One answer alone ends no dispute, though.
+        if !is_checked() && !was_disputed {
             adopt(node, &votes, before);
             // A stored time that the peers have outvoted must not decide a tie.
             let used = offsets(|it| it.used.get());
@@ -169,20 +173,32 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
         offsets(|it| it.used.set(offset));
         let clocks = votes.iter().filter_map(|it| it.clock).filter(|it| agree(it.offset(), offset));
         findings(|it| it.gap_of_nodes_ms.set(clocks.map(gap_ahead_ms).max().unwrap_or(0)));
-        findings(|it| it.is_unchecked.set(false));
+        note_checked(true);
     } else if let Some(shown) = median {
         observe(shown, votes);
+    } else {
+        findings(|it| it.is_unchecked.set(true));
     }
+}
+
+/// Records that a comparison has given the node a time, and whether most of the nodes that answered go by it.
+fn note_checked(is_shared: bool) {
+    findings(|it| {
+        it.is_unchecked.set(false);
+        it.confirmed_ms.set(is_shared.then(since_boot_ms));
+    });
 }
 
 /// Returns the offset that decides between an even number of machines, which is normally the one in use.
 ///
-/// A node that has just started may have stored a time that the cluster has given up since. If a peer goes by another
-/// time, the stored one is therefore only one vote.
+/// A node that was down, paused or cut off may go by a time that the cluster has given up since, and cannot tell that it
+/// is the one. If a peer goes by another time, the node's own is therefore only one vote. Running nodes tolerate the
+/// differences that undo no date, because their clocks drift apart while no third node settles them.
 fn tie_breaker(votes: &[Vote], before: Option<i64>) -> Option<i64> {
     let Some(before) = before else { return votes.iter().find_map(|it| it.checked) };
     let of_peers = votes.iter().filter_map(|it| Some(it.clock?.offset()));
-    if is_checked() || of_peers.clone().all(|it| agree(it, before)) {
+    let tolerance_ms = if is_checked() { AHEAD_MAX_MS } else { SKEW_MAX_MS };
+    if of_peers.clone().all(|it| it.abs_diff(before) <= tolerance_ms) {
         return Some(before);
     }
     median(of_peers.chain([before]).collect(), None)
@@ -203,7 +219,8 @@ fn observe(shown: i64, votes: &[Vote]) {
     clock.observe(shown, now);
     set_clock(clock);
     offsets(|it| it.shown.set(shown));
-    findings(|it| it.is_unchecked.set(false));
+    let agreeing = peers.iter().filter(|it| it.offset().abs_diff(clock.offset()) <= AHEAD_MAX_MS);
+    note_checked(2 * (agreeing.count() + 1) > peers.len() + 1);
 }
 
 async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {

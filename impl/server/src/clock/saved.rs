@@ -50,6 +50,7 @@ pub(super) async fn keep(data_dir: PathBuf) {
                 now - at < INTERVAL_MS
                     && agree(stored.offset(), clock.offset())
                     && stored.doubted_gap().is_some() == clock.doubted_gap().is_some()
+                    && stored.pending_step_ms().is_some() == clock.pending_step_ms().is_some()
             })
         };
         if let Some(clock) = clock().filter(|it| is_checked() && !is_stored(it)) {
@@ -69,5 +70,24 @@ pub(super) async fn keep(data_dir: PathBuf) {
             }
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_keeps_its_format_with_and_without_a_pending_step() {
+        let start = r#"{"boot":"a","since_boot_ms":9000,"reading":{"unix_ms":500000,"doubt":null"#;
+        let pending = r#","step":[200000,4000],"may_lag":true}}"#;
+        for (end, step_ms) in [("}}", None), (pending, Some(-300_000))] {
+            let text = format!("{start}{end}");
+            let saved: Saved = serde_json::from_str(&text).unwrap();
+            let clock = Clock::resume(saved.reading, saved.since_boot_ms);
+            assert_eq!((clock.offset(), clock.pending_step_ms()), (491_000, step_ms));
+            let again = Saved { reading: clock.read(saved.since_boot_ms), ..saved };
+            assert_eq!(serde_json::to_string(&again).unwrap(), text);
+        }
     }
 }

@@ -95,10 +95,10 @@ pub(super) async fn watch(node: Node) {
 fn create_replicas(node: &Node, is_chosen: fn(Member) -> bool) {
     let group = GroupId::CONTROL;
     let report = node.report(group).filter(|it| it.leader.is_none());
-    let Some(roster) = report.and_then(|it| it.roster) else { return };
-    for member in roster.members.iter().filter(|it| is_chosen(**it)) {
+    let Some(peers) = report.and_then(|it| it.roster) else { return };
+    for member in peers.members.iter().filter(|it| is_chosen(**it)) {
         let parent = (!member.is_log_replica()).then_some(GroupId(0));
-        let step = Step::Assign { group, roster: roster.clone(), create: true, parent };
+        let step = Step::Assign { group, roster: peers.clone(), create: true, parent };
         let orders = encode(&Orders::new(0, vec![step]));
         node.send(member.node, PeerService::ControlOrders.into(), orders);
     }

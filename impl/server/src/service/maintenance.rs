@@ -61,6 +61,8 @@ pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(Gr
     let (mut previous_ms, mut could_redate) = (0_u64, may_redate(&node));
     let mut searched = Instant::now();
     loop {
+        // A dispute about the time can also begin later.
+        while router.await_clock().await.is_err() {}
         let now_ms = unix_ms();
         // What the last tick put off is due also if the clock has been set back since.
         let until_ms = if now_ms < previous_ms { previous_ms + 1 } else { now_ms };

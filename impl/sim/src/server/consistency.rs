@@ -118,13 +118,6 @@ pub(super) async fn await_rebuilding(world: &Rc<World>, report: impl Fn(Pending)
     }
 }
 
-/// Waits until a cluster whose time lags follows its corrected clocks. Items expire late until then.
-pub(super) async fn outlast_lag(world: &Rc<World>, report: impl Fn(Pending)) {
-    while world.may_lag() && health(world, &report).await.contains("\"clock_step\"") {
-        sleep_ms(500).await;
-    }
-}
-
 /// Lets two days pass whenever the cluster doubts the days that have passed while it was off. Nothing expires before.
 pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
     while world.skipped.get().0 > 0 && health(world, &report).await.contains("\"clock_doubted\"") {

@@ -31,6 +31,7 @@
 //! | `admission_cases` | scripted tests of admission control |
 //! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
 //! | `clock_cases` | scripted tests of machines that start with a wrong time |
+//! | `correction_cases` | scripted tests of nodes that restart or are cut off while the clocks are corrected |
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
 //! | `read_cases` | scripted tests of eventual reads at a replica that lags |
 //! | `rollback_cases` | scripted tests of nodes that all start from old disks |
@@ -48,6 +49,8 @@ mod clock_cases;
 mod commits;
 mod connection;
 mod consistency;
+#[cfg(test)]
+mod correction_cases;
 mod cost;
 mod disaster;
 mod encryption;

@@ -241,7 +241,6 @@ impl Strike {
     }
 
     async fn cut_all_power(&mut self) {
-        self.world.note_outage();
         for machine in self.world.machines() {
             let down_ms = self.random.between(0, self.duration_ms);
             machine.end(Ending::PowerLoss, down_ms, Sequel::Restart);

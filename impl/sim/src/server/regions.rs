@@ -220,7 +220,6 @@ impl Run {
             .filter(|it| it.number / REGION_MACHINES == region)
             .map(|it| clock_ms(it))
             .min()
-            .filter(|_| !self.worlds[region].may_lag())
             .map_or(0, |it| it - self.error_ms())
     }
 

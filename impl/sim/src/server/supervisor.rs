@@ -76,9 +76,6 @@ impl Supervisor {
             machine.may_stop.set(machine.fillers.get() > 0);
             let may_convert = machine.role != Role::Router && !self.needs_repair;
             let is_doomed = may_convert && encryption::before_start(&world, &machine, self.key());
-            if world.nodes().iter().all(|it| it.node().is_none()) {
-                world.note_outage();
-            }
             let result =
                 process::run((&world, &machine), self.configuration(), self.command(is_doomed))
                     .await;

@@ -38,8 +38,6 @@ pub(super) struct World {
     pub(super) skipped: Cell<(u64, u64)>,
     /// The virtual times at which the cluster may have gone by a wrong time, because most of its clocks were set.
     pub(super) wrong_times: RefCell<Vec<Range<u64>>>,
-    /// Until when the cluster's time may lag, because it was without power while its clocks were wrong.
-    pub(super) lags_until_ms: Cell<u64>,
     pub(super) mishaps: Rc<Mishaps>,
     /// Each client of items holds a clone while it has operations left.
     pub(super) at_work: Rc<()>,
@@ -107,7 +105,6 @@ impl World {
             at_work: Rc::default(),
             skipped: Cell::default(),
             wrong_times: RefCell::default(),
-            lags_until_ms: Cell::new(0),
             store_ids: RefCell::default(),
             has_rewound: Cell::new(false),
             has_run_clone: Cell::new(false),
@@ -209,20 +206,6 @@ impl World {
     /// Whether the cluster may have gone by a wrong time at any point between two virtual times.
     pub(super) fn had_wrong_time(&self, from_ms: u64, until_ms: u64) -> bool {
         self.wrong_times.borrow().iter().any(|it| it.start <= until_ms && from_ms < it.end)
-    }
-
-    /// Notes that all nodes are down. If their clocks are wrong, they go on from their stored time, and follow the
-    /// corrected clocks only after two minutes.
-    pub(super) fn note_outage(&self) {
-        let now_ms = self.record.now_ms();
-        if let Some(span) = self.wrong_times.borrow().iter().find(|it| it.contains(&now_ms)) {
-            self.lags_until_ms.set(span.end + 120_000);
-        }
-    }
-
-    /// Returns whether the cluster's time may lag because of such an outage.
-    pub(super) fn may_lag(&self) -> bool {
-        self.record.now_ms() < self.lags_until_ms.get()
     }
 
     /// Lets time pass while all machines are suspended.

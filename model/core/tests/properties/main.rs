@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 mod allocations;
+mod clock;
 mod cluster;
 mod control;
 mod dynamo;

@@ -74,9 +74,6 @@ impl Run {
 impl Client {
     pub(super) async fn audit(&mut self) {
         let run = Rc::clone(&self.run);
-        for world in &run.worlds {
-            consistency::outlast_lag(world, |it| drop(run.pending.replace(it))).await;
-        }
         let replica = self.any_of(&run.present());
         self.enable_expiry(replica.region).await;
         // From now on nothing makes the regions send everything again, so a write that is lost on its way stays lost.

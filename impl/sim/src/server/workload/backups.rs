@@ -57,12 +57,8 @@ pub(super) struct Archive {
 
 impl Archive {
     pub(super) fn check(&self, world: &World, history: &History) -> Result<(), Finding> {
-        let is_undated = |moment| {
-            world.ms_of(moment).is_some_and(|it| {
-                world.had_wrong_time(it, it)
-                    || it < world.lags_until_ms.get() && world.had_wrong_time(0, it)
-            })
-        };
+        let is_undated =
+            |moment| world.ms_of(moment).is_some_and(|it| world.had_wrong_time(it, it));
         let check = |what: &str, snapshot: &Snapshot| {
             let violation = |why| (Violation::new("RESTORE", format!("{what} {why}")), None);
             history.check_prefix(snapshot, &is_undated).map_err(violation)

@@ -1,0 +1,43 @@
+//! Cases of the cluster's clock that its models do not reach.
+
+use ringleader_core::clock::{Clock, STEP_HOLD_MS};
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Returns a clock that has started two days ahead at the moment 0, and doubts that gap.
+fn doubting() -> Clock {
+    Clock::after_outage(Clock::new(0).read(0), 2 * DAY_MS, 0)
+}
+
+#[test]
+fn only_a_majority_ends_a_doubt() {
+    for (peer, keeps_doubt) in [(Clock::new(0), true), (doubting(), false)] {
+        let mut clock = doubting();
+        clock.align(&[peer], 2 * DAY_MS, DAY_MS);
+        clock.observe(2 * DAY_MS, DAY_MS);
+        assert_eq!((clock.offset(), clock.doubted_gap().is_some()), (2 * DAY_MS, keeps_doubt));
+    }
+}
+
+#[test]
+fn a_correction_that_overshoots_the_doubted_gap_is_a_step_of_its_own() {
+    for (shown, offset) in [(0, 0), (-DAY_MS / 2, 2 * DAY_MS)] {
+        let mut clock = doubting();
+        clock.observe(shown, 1_000);
+        assert_eq!(clock.offset(), offset);
+    }
+}
+
+#[test]
+fn slow_answers_do_not_postpone_a_step() {
+    let (mut clocks, shown) = ([Clock::new(0); 2], DAY_MS);
+    for now in (0..=STEP_HOLD_MS).step_by(250) {
+        for node in 0..2 {
+            // Each reading is taken for 400 ms younger than it is.
+            let peer = Clock::resume(clocks[1 - node].read(now), now + 400);
+            clocks[node].align(&[peer], shown, now);
+            clocks[node].observe(shown, now);
+        }
+    }
+    assert!(clocks.iter().all(|it| it.pending_step_ms().is_none()), "{clocks:?}");
+}
