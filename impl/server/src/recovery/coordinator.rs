@@ -48,9 +48,6 @@ const PULL_MAX: Duration = Duration::from_secs(10);
 
 const CONCURRENT_STEPS_MAX: usize = 256;
 
-/// A rewound control group may have given out node ids that no survivor knows. So many are fenced too.
-const UNKNOWN_NODES_MAX: u64 = 32;
-
 type Leaders<'s> = BTreeMap<GroupId, &'s Replica>;
 
 /// Why a round has not finished the recovery.
@@ -253,13 +250,7 @@ impl Coordinator<'_> {
 
     fn rewind(&mut self, survey: &Survey, group: GroupId) {
         if self.attempt.rewound.insert(group) && group == GroupId::CONTROL {
-            let first = survey
-                .known_nodes()
-                .iter()
-                .map(|it| it.0 + 1)
-                .fold(NodeId::FIRST_JOINED.0, u64::max);
-            let end = (first + UNKNOWN_NODES_MAX).next_multiple_of(100);
-            self.attempt.recovery.fenced.extend((first..end).map(NodeId));
+            self.attempt.recovery.fenced.extend(survey.possible_later_nodes().map(NodeId));
         }
     }
 

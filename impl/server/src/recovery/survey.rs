@@ -10,6 +10,10 @@ use ringleader_core::ids::Term;
 use ringleader_core::recovery::{Survivor, Verdict, decide, force, newest_peers, usable};
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// The most nodes that may have joined without any survivor hearing of them.
+const UNKNOWN_NODES_MAX: u64 = 32;
 
 /// The surviving replicas of one group.
 #[derive(Default)]
@@ -110,11 +114,20 @@ impl Survey {
                 survey.holdings.insert(other, holdings);
             }
         }
+        // The survivors may have been cut off while a lost node joined, so only an id that no node can have had is a mistake.
         let known = survey.known_nodes();
-        match lost.difference(&known).next() {
+        let joined = NodeId::FIRST_JOINED.0..survey.possible_later_nodes().end;
+        match lost.difference(&known).find(|it| !joined.contains(&it.0)) {
             Some(unknown) => Err(format!("the cluster has no node {unknown}")),
             None => Ok(survey),
         }
+    }
+
+    /// Returns the ids that a lost control plane may have given out after the last one that a survivor knows.
+    pub(super) fn possible_later_nodes(&self) -> Range<u64> {
+        let after_known = self.known_nodes().into_iter().map(|it| it.0 + 1);
+        let first = after_known.fold(NodeId::FIRST_JOINED.0, u64::max);
+        first..(first + UNKNOWN_NODES_MAX).next_multiple_of(100)
     }
 
     /// Asks the same nodes again.

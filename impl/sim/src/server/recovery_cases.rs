@@ -1,6 +1,7 @@
 //! `ringleader recover` as scripts. `RECOVERY_SEEDS=N` runs each with N setups instead of one, and `RECOVERY_LOG=1`
 //! prints their logs.
 
+use super::cases::isolate;
 use super::connection::{Connections, Reply};
 use super::machine::{Ending, Machine, Role, Sequel};
 use super::plan::{FOUNDERS, Plan, Preset, Setup};
@@ -324,6 +325,21 @@ fn an_interrupted_recovery_goes_on_and_releases_the_locks_of_open_transactions()
         assert_eq!(case.recover("").await["resumes"], true);
         case.check_writes(&OLD.collect()).await;
         case.regrow().await;
+    });
+}
+
+#[test]
+fn a_lost_node_may_have_joined_while_the_survivor_was_cut_off() {
+    run(&[], false, |mut case| async move {
+        isolate(&case.world, 0, true);
+        supervisor::start(&case.world, Role::Joiner);
+        case.machines = case.world.machines();
+        case.world.network.cut(&[(0, FOUNDERS), (FOUNDERS, 0)], true);
+        until("the node has joined", || case.machines[FOUNDERS].node().is_some()).await;
+        case.lose(&[1, 2, FOUNDERS], Sequel::Retire).await;
+        assert_says(&case.ask("&lost=100").await, "the cluster has no node 100");
+        case.recover("").await;
+        case.put("small", 2..3).await;
     });
 }
 
