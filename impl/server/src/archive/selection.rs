@@ -40,6 +40,11 @@ impl Source {
         self.kind == Kind::Series && all.iter().any(is_its_backup)
     }
 
+    /// Whether a restore has made its table after the last write of another source.
+    fn succeeds(&self, other: &Source) -> bool {
+        self.is_restored && other.times.is_some_and(|it| self.table_created_ms >= it.1)
+    }
+
     /// Says why this source and the chosen one may belong to different tables that only share their name.
     fn rivals(&self, chosen: &Source, target: Option<&str>) -> Option<String> {
         let (own_ms, chosen_ms) = (self.times?.1, chosen.times?.1);
@@ -49,8 +54,7 @@ impl Source {
         let both = format!("{} or {}", chosen.id, self.id);
         match (&self.writer, &chosen.writer) {
             (Some(own), Some(other)) if own.cluster != other.cluster => {
-                let is_successor = chosen.is_restored && chosen.table_created_ms >= own_ms;
-                (!is_successor && target != Some(&other.cluster)).then(|| {
+                (!chosen.succeeds(self) && target != Some(&other.cluster)).then(|| {
                     format!(
                         "the clusters {} and {} both have this table; choose one with --cluster",
                         other.cluster, own.cluster
@@ -104,7 +108,9 @@ pub(crate) fn select<'a>(
         ));
     };
     let time = time_text(unix_ms);
-    let mut others = own().filter(|it| it.id != source.id);
+    // A table that continues the chosen one after a disaster is no rival for the times before that.
+    let continues = |it: &Source| it.succeeds(source) && it.table_created_ms > limit_ms;
+    let mut others = own().filter(|it| it.id != source.id && !continues(it));
     if let Some(rivalry) = others.find_map(|it| it.rivals(source, wanted.cluster)) {
         return Selection::Refused(rivalry);
     }
@@ -174,7 +180,9 @@ pub(crate) fn common_time(all: &[Source], series: &Source) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Kind, Source, common_time};
+    use super::{Kind, Selection, Source, Wanted, common_time, select};
+    use crate::archive::manifest::Writer;
+    use ringleader_core::history::Era;
     use ringleader_item::TableId;
 
     /// The common time of series that end at these seconds, and have recorded these common times.
@@ -189,6 +197,34 @@ mod tests {
         };
         let all: Vec<_> = series.iter().zip(0..).map(source).collect();
         common_time(&all, &all[0]).map(|it| it / 1_000)
+    }
+
+    #[test]
+    fn a_time_before_a_disaster_comes_from_the_lost_cluster() {
+        let series = |cluster: &str, times: (u64, u64), is_restored| Source {
+            kind: Kind::Series,
+            id: cluster.to_owned(),
+            table: Some("orders".to_owned()),
+            table_created_ms: times.0,
+            is_restored,
+            writer: Some(Writer {
+                cluster: cluster.to_owned(),
+                era: Era(0),
+                branch: 1,
+                since_ms: 0,
+            }),
+            times: Some(times),
+            ..Source::default()
+        };
+        let wanted = Wanted { cluster: Some("new"), unix_ms: Some(50), ..Wanted::default() };
+        for (created_ms, is_restored, is_clear) in
+            [(100, true, true), (100, false, false), (70, true, false)]
+        {
+            let all =
+                [series("lost", (0, 90), false), series("new", (created_ms, 200), is_restored)];
+            let selection = select(&all, (false, "orders"), wanted);
+            assert_eq!(matches!(selection, Selection::From(it, 50) if it.id == "lost"), is_clear);
+        }
     }
 
     #[test]
