@@ -43,6 +43,9 @@ struct Message {
     /// The last time that it has stored before its machine started.
     #[serde(default)]
     before_boot: Option<Reading>,
+    /// Whether it refuses writes, because the running nodes are split between two times.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_disputed: bool,
 }
 
 /// A peer's [`Message`], as offsets to this node's monotonic clock. So it does not matter when it was sent.
@@ -52,6 +55,7 @@ struct Vote {
     checked: Option<i64>,
     clock: Option<Clock>,
     before_boot: Option<Reading>,
+    is_disputed: bool,
 }
 
 enum Answer {
@@ -71,7 +75,8 @@ pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path) {
         let clock = clock().map(|it| it.read(since_boot_ms()));
         let (checked, before_boot) =
             (is_checked().then(unix_ms), findings(|it| it.before_boot.get()));
-        let message = Message { own: own_ms(), checked, clock, before_boot };
+        let is_disputed = dispute().is_some();
+        let message = Message { own: own_ms(), checked, clock, before_boot, is_disputed };
         let answer = serde_json::to_vec(&message).expect("numbers are JSON");
         Box::pin(std::future::ready(answer.into()))
     });
@@ -162,7 +167,15 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
         median(checked, before)
     } else if !node.is_client() && !votes.is_empty() {
         shown.push(own_offset());
-        median(shown, tie_breaker(votes, before))
+        let decided = median(shown.clone(), tie_breaker(votes, before));
+        if decided.is_some_and(|it| leaves_step_open(&shown, it)) {
+            findings(|it| it.is_disputed.set(false));
+            return note_checked(true);
+        }
+        decided
+    } else if votes.iter().any(|it| it.is_disputed) {
+        // A router dates writes too, so it refuses them together with the nodes.
+        None
     } else {
         return;
     };
@@ -179,6 +192,15 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
     } else {
         findings(|it| it.is_unchecked.set(true));
     }
+}
+
+/// Whether the machines are evenly split, some still show a pending step, and only the node's own time has decided against
+/// that step. Such a tie neither ends the step nor lets the node follow it.
+fn leaves_step_open(shown: &[i64], decided: i64) -> bool {
+    let clock = clock().filter(|it| agree(it.offset(), decided));
+    let step = clock.and_then(|it| Some(it.offset().saturating_add(it.pending_step_ms()?)));
+    step.is_some_and(|step| shown.iter().any(|&it| agree(it, step)))
+        && median(shown.to_vec(), None).is_none()
 }
 
 /// Records that a comparison has given the node a time, and whether most of the nodes that answered go by it.
@@ -236,14 +258,15 @@ async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
         answer => answer.ok()?,
     };
     note_release(peer, false);
-    let Message { own, checked, clock, before_boot } = serde_json::from_slice(&answer).ok()?;
+    let Message { own, checked, clock, before_boot, is_disputed } =
+        serde_json::from_slice(&answer).ok()?;
     // Timers stand still while the machine is suspended.
     let received =
         Some(since_boot_ms()).filter(|it| it.abs_diff(sent) <= 2_000 * ANSWER_MAX.as_secs())?;
     let at = sent.midpoint(received);
     let (checked, clock) =
         (checked.map(|it| offset_of(it, at)), clock.map(|it| Clock::resume(it, at)));
-    Some(Answer::Vote(Vote { own: offset_of(own, at), checked, clock, before_boot }))
+    Some(Answer::Vote(Vote { own: offset_of(own, at), checked, clock, before_boot, is_disputed }))
 }
 
 fn own_offset() -> i64 {

@@ -1,7 +1,7 @@
 //! Scripts in which the clocks are corrected while a node is cut off or restarts.
 
 use super::cases::{create_orders, isolate};
-use super::machine::{Ending, HOUR_MS, Sequel};
+use super::machine::{Ending, HOUR_MS, Role, Sequel};
 use super::plan::FOUNDERS;
 use super::recovery_cases::{Case, put_request, run_with, until};
 use super::settle::each_replica;
@@ -211,4 +211,31 @@ fn a_cluster_that_has_started_with_clocks_behind_follows_their_correction_at_onc
         sleep_ms(1_000).await;
         assert_eq!(case.are_off().await, [false; FOUNDERS]);
     });
+}
+
+#[test]
+fn a_tie_of_the_machines_keeps_a_step_pending() {
+    run(|mut case| async move {
+        case.set_clocks(0..LATE, 5 * 60_000);
+        sleep_ms(40_000).await;
+        assert!(case.machines[0].end(Ending::Kill, 10_000, Sequel::Restart));
+        sleep_ms(75_000).await;
+        assert_eq!(case.are_off().await, [true, true, false]);
+        sleep_ms(12_000).await;
+        assert_eq!(case.are_off().await, [false, false, true]);
+    });
+}
+
+#[test]
+fn a_router_refuses_writes_while_the_nodes_dispute_the_time() {
+    let script = |mut case: Case| async move {
+        case.leave_the_last_founder_ahead().await;
+        assert!(case.machines[1].end(Ending::Kill, 15_000, Sequel::Restart));
+        isolate(&case.world, LATE, false);
+        sleep_ms(11_000).await;
+        case.assert_refuses_writes(FOUNDERS).await;
+        case.at = FOUNDERS;
+        case.put("small", 2..3).await;
+    };
+    run_with(&[Role::Router], script, |_| {});
 }
