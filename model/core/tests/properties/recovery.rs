@@ -25,6 +25,6 @@ fn a_home_group_of_which_nothing_is_known_regains_up_to_three_of_the_lost_copies
         let wanted = records.filter_map(|it| {
             if let Record::Group(_, Some(group)) = it { Some(group.shape.storage) } else { None }
         });
-        assert_eq!(Vec::from_iter(wanted), [copies], "{lost} nodes are lost");
+        assert_eq!(wanted.collect::<Vec<_>>(), [copies], "{lost} nodes are lost");
     }
 }
