@@ -189,7 +189,8 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
         note_checked(true);
     } else if let Some(shown) = median {
         observe(shown, votes);
-    } else {
+    } else if !super::has_peer_of_earlier_release() {
+        // A peer of an earlier release cannot settle the dispute, and an upgrade must not stop writes.
         findings(|it| it.is_unchecked.set(true));
     }
 }
