@@ -33,11 +33,11 @@ fn slow_answers_do_not_postpone_a_step() {
     let (mut clocks, shown) = ([Clock::new(0); 2], DAY_MS);
     for now in (0..=STEP_HOLD_MS).step_by(250) {
         for node in 0..2 {
-            // Each reading is taken for 400 ms younger than it is.
+            // A slow answer makes the peer's step seem to have begun 400 ms later.
             let peer = Clock::resume(clocks[1 - node].read(now), now + 400);
             clocks[node].align(&[peer], shown, now);
             clocks[node].observe(shown, now);
         }
     }
-    assert!(clocks.iter().all(|it| it.pending_step_ms().is_none()), "{clocks:?}");
+    assert!(clocks.iter().all(|it| it.offset() == shown), "{clocks:?}");
 }
