@@ -64,11 +64,13 @@ fn encrypt_segment(
             }
             Damage { file, offset: offset as u64, expected, found: error.to_string() }.into()
         })?;
-        if kind == Kind::Seal {
-            // A recycled segment has old records here.
-            bytes[offset + length..].fill(0);
-        }
-        offset += length.next_multiple_of(BLOCK);
+        // A recycled segment has old records after its seal, and in the padding of a group whose write was torn there.
+        let next = match kind {
+            Kind::Seal => bytes.len(),
+            Kind::Payload => offset + length.next_multiple_of(BLOCK),
+        };
+        bytes[offset + length..next].fill(0);
+        offset = next;
     }
     Ok(())
 }

@@ -161,6 +161,33 @@ fn the_conversion_of_a_recycled_log_survives_a_crash_at_every_step() {
 }
 
 #[test]
+fn the_conversion_erases_the_old_records_that_a_torn_write_has_left() {
+    let original = SimulatedDisk::new();
+    let mut wal = Wal::create(&plain(&original), OPTIONS).unwrap();
+    commit(&mut wal, 7);
+    wal.trimmer().trim(wal.durable()).unwrap();
+    commit(&mut wal, 3);
+    let mut old = original.cached_image();
+    // The group takes one sector. The rest of its block overwrites old records with zeros.
+    wal.append(7, b"short");
+    wal.commit().unwrap();
+    let expected = records(&plain(&original)).unwrap();
+    let mut torn = original.cached_image();
+    let block = expected.last().unwrap().lsn.0;
+    let name = format!("{:012}.wal", block / OPTIONS.segment_length);
+    let block = usize::try_from(block % OPTIONS.segment_length).unwrap();
+    let padding = block + 512..block + 4096;
+    let remains = &old.files_mut()[&name][padding.clone()];
+    assert!(remains.windows(TEXT.len()).any(|it| it == TEXT));
+    torn.files_mut().get_mut(&name).unwrap()[padding].copy_from_slice(remains);
+    let disk = torn.into_disk();
+    assert!(records(&plain(&disk)).unwrap() == expected);
+    encrypt_log(&plain(&disk), OPTIONS, &key(1)).unwrap();
+    assert!(!is_readable(&disk));
+    assert!(records(&keyed(&disk)).unwrap() == expected);
+}
+
+#[test]
 fn a_flush_is_atomic_whichever_sectors_a_crash_keeps() {
     let original = SimulatedDisk::new();
     fill(&mut store(&keyed(&original)).unwrap().view(0), 20, &TEXT.repeat(40));
