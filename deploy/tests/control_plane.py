@@ -41,9 +41,13 @@ class ControlPlane:
         host.until("the API server is ready", lambda: succeeds("kubectl", "get", "--raw=/readyz"))
         self.tls = ssl.create_default_context(cafile=authority)
         common = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0"
-        start(f"kube-scheduler {common}")
+        # A pod waits for its claim to be bound. If the scheduler misses that event, its default is to try again only
+        # after five minutes.
+        start(f"kube-scheduler {common} --pod-max-in-unschedulable-pods-duration=5s")
         start(f"""kube-controller-manager {common} --root-ca-file=pki/apiserver.crt
             --controllers={CONTROLLERS},persistentvolume-binder --flex-volume-plugin-dir=plugins""")
+        # A timeout shows the end of each log, and this one says why a pod has not started.
+        start("kubectl get events --watch")
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
         """Calls the core API. A path without a leading slash is within the default namespace."""
