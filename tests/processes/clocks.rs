@@ -78,10 +78,48 @@ fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it
     cluster.call(1, "PutItem", &put);
 }
 
+/// Starts two of three stopped nodes without their stored time. The clock of node 0 is a year behind.
+fn start_in_a_tie(cluster: &Cluster) -> [Node; 2] {
+    (0..2).for_each(|id| cluster.forget_time(id));
+    set_clock(cluster, 0, 1, -YEAR_MS);
+    [cluster.start(0, &["--inject-faults", "clock-0.toml"]), cluster.start(1, &[])]
+}
+
 #[test]
-fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
+#[ignore = "slow"]
+fn an_evacuation_sees_the_backlog_while_the_nodes_dispute_the_time() {
+    let ([east, _west], [first, second, third, of_west]) = regions::start_with_three();
+    drop(of_west);
+    east.call(0, "PutItem", &song("undelivered"));
+    drop([first, second, third]);
+    let _nodes = start_in_a_tie(&east);
+    eventually(|| {
+        let (code, said) =
+            east.run(&format!("region evacuate --timeout 4 --endpoint {}", east.endpoint(0)));
+        assert_ne!(code, 0, "{said}");
+        (said.contains("west is behind") && said.contains("disagree")).then_some(()).ok_or(said)
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_policy_with_a_time_allows_nothing_while_the_nodes_dispute_the_time() {
     let cluster = Cluster::new(3, "election_timeout_ms = 1000\nfrontend_threads = 1");
-    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    create_table_whose_reads_have_ended(&cluster);
+    drop(nodes);
+    let _nodes = start_in_a_tie(&cluster);
+    let get = json!({"TableName": "events", "Key": {"id": {"S": "a"}}});
+    let is_refused = || {
+        cluster.ask(0, "GetItem", &get).is_err_and(|it| it.contains("A policy depends on the time"))
+    };
+    // The root goes by the node's own replica, which may not have applied the policy again yet.
+    until(is_refused);
+    // From now on the front-end thread knows the policy too.
+    assert!((0..5).all(|_| is_refused()));
+}
+
+fn create_table_whose_reads_have_ended(cluster: &Cluster) {
     cluster.create_table("events");
     let arn = "arn:aws:dynamodb:local:000000000000:table/events";
     let ended = UNIX_EPOCH.elapsed().unwrap().as_secs() - 60;
@@ -94,6 +132,13 @@ fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
         "PutResourcePolicy",
         &json!({"ResourceArn": arn, "Policy": policy.to_string()}),
     );
+}
+
+#[test]
+fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
+    let cluster = Cluster::new(3, "election_timeout_ms = 1000\nfrontend_threads = 1");
+    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    create_table_whose_reads_have_ended(&cluster);
     set_clock(&cluster, 2, 1, -YEAR_MS);
     let _behind = cluster.start(2, &["--bootstrap", "--inject-faults", "clock-2.toml"]);
     let key = json!({"id": {"S": "a"}});

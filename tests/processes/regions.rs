@@ -1,8 +1,9 @@
-//! Global tables between two regions of one node each, `ringleader region`, and the client that fails over.
+//! Global tables between two regions, `ringleader region`, and the client that fails over.
 
 use crate::cluster::{Cluster, Node, eventually, until};
 use crate::encrypted::issue;
 use ringleader_client::{Access, Outcome, Regions};
+use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -10,13 +11,18 @@ use std::{fs, thread};
 use tokio::runtime::{Builder, Runtime};
 
 pub(crate) fn configure(scheme: &str, settings: &str) -> [Cluster; 2] {
-    let both = ["east", "west"].map(|name| {
+    configure_sized(1, scheme, settings)
+}
+
+fn configure_sized(east_nodes: usize, scheme: &str, settings: &str) -> [Cluster; 2] {
+    let sizes = [("east", east_nodes), ("west", 1)];
+    let both = sizes.map(|(name, nodes)| {
         let own = format!("region = '{name}'\nregions = []\nreplication_secret_file = 'secret'");
-        Cluster::new(1, &format!("{own}\n{settings}"))
+        Cluster::new(nodes, &format!("{own}\n{settings}"))
     });
     let [east, west] = both.each_ref().map(|it| format!("{scheme}://{}", it.address(0)));
-    for region in &both {
-        region.edit(0, "[]", &format!("['east={east}', 'west={west}']"));
+    for (region, (_, nodes)) in both.iter().zip(sizes) {
+        (0..nodes).for_each(|id| region.edit(id, "[]", &format!("['east={east}', 'west={west}']")));
         fs::write(region.path("secret"), "s".repeat(32)).unwrap();
     }
     both
@@ -50,11 +56,24 @@ pub(crate) fn replica(region: &Cluster) -> Value {
 pub(crate) fn start() -> ([Cluster; 2], [Node; 2]) {
     let both = configure("http", "");
     let nodes = both.each_ref().map(|it| it.start(0, &["--bootstrap"]));
-    both[0].create_table("songs");
-    both[0].call(0, "PutItem", &song("old"));
-    both[0].call(0, "UpdateTable", &update("Create"));
-    until(|| replica(&both[0])["ReplicaStatus"] == "ACTIVE");
+    replicate_songs(&both[0]);
     (both, nodes)
+}
+
+/// The same with three nodes in the east. The west's node comes last.
+pub(crate) fn start_with_three() -> ([Cluster; 2], [Node; 4]) {
+    let both = configure_sized(3, "http", "election_timeout_ms = 1000");
+    let nodes =
+        [(0, 0), (0, 1), (0, 2), (1, 0)].map(|(it, id)| both[it].start(id, &["--bootstrap"]));
+    replicate_songs(&both[0]);
+    (both, nodes)
+}
+
+fn replicate_songs(east: &Cluster) {
+    east.create_table("songs");
+    east.call(0, "PutItem", &song("old"));
+    east.call(0, "UpdateTable", &update("Create"));
+    until(|| replica(east)["ReplicaStatus"] == "ACTIVE");
 }
 
 fn runtime() -> Runtime {
@@ -97,6 +116,29 @@ fn a_replica_is_added_cut_off_evacuated_and_removed() {
     });
     until(|| replica(&east).is_null());
     assert!(has(&east, "last"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_was_paused_during_an_evacuation_serves_no_client() {
+    let ([east, _west], nodes) = start_with_three();
+    let get = json!({"TableName": "songs", "Key": {"id": {"S": "old"}}});
+    east.call(2, "GetItem", &get);
+    kill_process(nodes[2].pid(), Signal::STOP).unwrap();
+    let evacuate = format!("region evacuate --endpoint {}", east.endpoint(0));
+    until(|| east.run(&evacuate).0 == 0);
+    // Without the other nodes, the paused one cannot learn of the evacuation before it reads the request.
+    let signal_others =
+        |signal| nodes[..2].iter().for_each(|it| kill_process(it.pid(), signal).unwrap());
+    signal_others(Signal::STOP);
+    kill_process(nodes[2].pid(), Signal::CONT).unwrap();
+    thread::scope(|scope| {
+        let asking = scope.spawn(|| east.ask(2, "GetItem", &get));
+        thread::sleep(Duration::from_millis(200));
+        signal_others(Signal::CONT);
+        let refusal = asking.join().unwrap().unwrap_err();
+        assert!(refusal.contains("This region is evacuated"), "{refusal}");
+    });
 }
 
 #[test]

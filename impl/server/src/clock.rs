@@ -19,7 +19,7 @@ use ringleader_core::host::NodeId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
 const DISPUTED: &str = "the clocks of the running nodes disagree and no majority settles it, so writes \
                         are refused: correct the wrong clock, or start another node";
@@ -59,6 +59,8 @@ struct Offsets {
     used: Offset,
     /// The time that most of its machines show.
     shown: Offset,
+    /// See [`is_checked`].
+    is_unchecked: AtomicBool,
 }
 
 /// The results of the comparisons. A clone lets another thread read the node's time.
@@ -88,7 +90,6 @@ struct Findings {
     gap_of_nodes_ms: Cell<u64>,
     /// When most of the nodes that answered last went by this node's time, on the monotonic clock.
     confirmed_ms: Cell<Option<i64>>,
-    is_unchecked: Cell<bool>,
     is_disputed: Cell<bool>,
     /// The peers that lacked the service when they were last asked.
     earlier_peers: RefCell<BTreeSet<NodeId>>,
@@ -192,12 +193,16 @@ pub(crate) fn doubted_gap() -> Option<String> {
 /// False from the start of a node until it has compared its clock, or has found that it has no peer to ask.
 /// It is false again during a [`dispute`].
 pub(crate) fn is_checked() -> bool {
-    !findings(|it| it.is_unchecked.get())
+    !offsets(|it| it.is_unchecked.load(Relaxed))
+}
+
+fn set_checked(is_checked: bool) {
+    offsets(|it| it.is_unchecked.store(!is_checked, Relaxed));
 }
 
 /// Why the clock is not checked although peers have answered, if that is so.
 pub(crate) fn dispute() -> Option<&'static str> {
-    findings(|it| it.is_disputed.get() && it.is_unchecked.get()).then_some(DISPUTED)
+    (findings(|it| it.is_disputed.get()) && !is_checked()).then_some(DISPUTED)
 }
 
 /// Whether a peer runs a release from before clocks were compared. No feature level separates the two.

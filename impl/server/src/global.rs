@@ -36,7 +36,7 @@ mod switch;
 
 pub(crate) use clients::{Asker, Forwarded, Host, Petition, Purpose};
 pub(crate) use link::{ROUTE, SIGNATURE};
-pub(crate) use switch::Switch;
+pub(crate) use switch::{SWITCH_DELAY_MAX, Switch};
 
 use crate::admission::Admission;
 use crate::config::Config;
@@ -46,7 +46,7 @@ use crate::settings::ClusterSettings;
 use jobs::{Job, Running};
 use link::Links;
 use ringleader_api::{ApiError, ErrorKind};
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -65,6 +65,7 @@ pub(crate) struct Global {
     host: OnceCell<Weak<dyn Host>>,
     /// The other regions that the nodes have named, and when. Only a server without `regions` asks them.
     heard_of: RefCell<Option<(Instant, BTreeSet<String>)>>,
+    hold: Cell<Option<switch::Hold>>,
 }
 
 impl Global {
@@ -84,6 +85,7 @@ impl Global {
             jobs: RefCell::default(),
             host: OnceCell::new(),
             heard_of: RefCell::default(),
+            hold: Cell::default(),
         });
         if !service.node.is_client() {
             link::serve(&global);

@@ -7,13 +7,13 @@ use super::requester::Requester;
 use super::subject::{self, Subject, tag};
 use super::tables::Facts;
 use crate::archive::time_text;
-use crate::clock::unix_ms;
+use crate::clock::{self, unix_ms};
 use crate::policy::{Action, Budget, Context, Effect, Key, Policy, Question, Values};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::ReturnCapacity;
 use ringleader_item::options::Security;
 use std::borrow::Cow;
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 
 /// What all needs of a request share.
 #[derive(Clone, Copy)]
@@ -57,9 +57,12 @@ pub(super) struct Case<'a> {
     pub(super) scanned: Scanned<'a>,
 }
 
-/// The values that take a pass over the request's items. Each is found once, however many conditions use it.
+/// What the conditions have asked for. A value that takes a pass over the request's items is found once, however many
+/// conditions use it.
 #[derive(Default)]
 pub(super) struct Scanned<'a> {
+    /// Whether a condition has asked for the time while the node's clock was unchecked.
+    lacks_time: Cell<bool>,
     leading_keys: OnceCell<Values<'a>>,
     attributes: OnceCell<Values<'a>>,
 }
@@ -128,6 +131,11 @@ impl<'a> Case<'a> {
                 None => {}
             }
         }
+        if self.scanned.lacks_time.get() {
+            let cause = clock::dispute().unwrap_or("this server has not compared its clock yet");
+            let message = format!("A policy depends on the time, but {cause}");
+            return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
+        }
         let cause = match denier {
             _ if question.budget.is_spent() => {
                 "because the policies take too long to evaluate for this request"
@@ -151,7 +159,14 @@ impl<'a> Case<'a> {
         let arn = self.arn();
         let question = self.question(&arn, self);
         let is_denied = self.policies().any(|it| it.1.effect(&question) == Some(Effect::Deny));
-        if is_denied || question.budget.is_spent() { self.decide(self) } else { Ok(()) }
+        let is_undecided = question.budget.is_spent() || self.scanned.lacks_time.get();
+        if is_denied || is_undecided { self.decide(self) } else { Ok(()) }
+    }
+
+    /// Returns the time for a condition. An unchecked clock could revive a right that has ended, so it decides nothing.
+    fn now_ms(&self) -> u64 {
+        self.scanned.lacks_time.set(!clock::is_checked());
+        unix_ms()
     }
 
     /// A backup or an old stream may belong to an earlier table, so the present table's tags do not open it.
@@ -193,8 +208,8 @@ impl Context for Case<'_> {
         let boolean = |it| if it { "true" } else { "false" };
         match key {
             Key::Account => Some(&place.account).into(),
-            Key::CurrentTime => Some(time_text(unix_ms())).into(),
-            Key::EpochTime => Some((unix_ms() / 1_000).to_string()).into(),
+            Key::CurrentTime => Some(time_text(self.now_ms())).into(),
+            Key::EpochTime => Some((self.now_ms() / 1_000).to_string()).into(),
             Key::PrincipalArn => Some(request.site.principal_arn(user.map(|it| &*it.name))).into(),
             Key::PrincipalTag(name) => {
                 user.map_or(Values::ABSENT, |it| tag(&it.tags, name, request.budget))

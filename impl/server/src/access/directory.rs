@@ -130,7 +130,7 @@ impl Directory {
 
     /// Whether this server may have missed a change, because it has just started or is cut off from the control plane.
     pub(super) fn is_stale(&self) -> bool {
-        self.registry.age().is_none_or(|age| age >= STALE_AFTER)
+        self.registry.updated().is_none_or(|it| it.elapsed() >= STALE_AFTER)
             && self.registry.node().cluster().identity().level >= FeatureLevel::THIRD
     }
 

@@ -152,7 +152,8 @@ impl Backups {
                 return answer;
             }
             if !retries.wait().await {
-                return Err(unavailable("group 0, which coordinates backups, has no leader"));
+                let no_leader = "group 0, which coordinates backups, has no leader";
+                return Err(unavailable(crate::clock::dispute().unwrap_or(no_leader)));
             }
         }
     }

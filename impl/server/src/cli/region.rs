@@ -16,8 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long the backlog must stay empty. Routers take writes for up to two seconds after an evacuation.
-const QUIET: Duration = Duration::from_millis(2_500);
+/// How long the backlog must stay empty. A server takes writes until it learns of the evacuation.
+const QUIET: Duration = crate::global::SWITCH_DELAY_MAX;
 
 /// Show the replication of global tables, or cut, evacuate or restore a region.
 #[derive(Debug, clap::Args)]

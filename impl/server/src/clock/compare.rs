@@ -2,7 +2,7 @@
 
 use super::{
     DISPUTED, clock, dispute, doubted_gap, findings, gap_ahead_ms, is_checked, is_confirmed,
-    note_release, offset_ms, offsets, own_ms, pending_step, saved, set_clock, unix_ms,
+    note_release, offset_ms, offsets, own_ms, pending_step, saved, set_checked, set_clock, unix_ms,
 };
 use crate::peer_service::{PeerService, has_few_services};
 use crate::system::since_boot_ms;
@@ -66,7 +66,7 @@ enum Answer {
 
 /// Answers the comparisons of peers, and makes those of this node until it stops.
 pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path) {
-    findings(|it| it.is_unchecked.set(true));
+    set_checked(false);
     if !node.is_client() {
         saved::load(data_dir);
         spawn_until_stopped(node, Box::pin(saved::keep(data_dir.to_owned())));
@@ -191,7 +191,7 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
         observe(shown, votes);
     } else if !super::has_peer_of_earlier_release() {
         // A peer of an earlier release cannot settle the dispute, and an upgrade must not stop writes.
-        findings(|it| it.is_unchecked.set(true));
+        set_checked(false);
     }
 }
 
@@ -206,10 +206,8 @@ fn leaves_step_open(shown: &[i64], decided: i64) -> bool {
 
 /// Records that a comparison has given the node a time, and whether most of the nodes that answered go by it.
 fn note_checked(is_shared: bool) {
-    findings(|it| {
-        it.is_unchecked.set(false);
-        it.confirmed_ms.set(is_shared.then(since_boot_ms));
-    });
+    set_checked(true);
+    findings(|it| it.confirmed_ms.set(is_shared.then(since_boot_ms)));
 }
 
 /// Returns the offset that decides between an even number of machines, which is normally the one in use.

@@ -140,9 +140,9 @@ impl Registry {
         self.0.has_heard.get()
     }
 
-    /// Returns how long ago the cache was brought up to date, if that has happened in this process.
-    pub(crate) fn age(&self) -> Option<Duration> {
-        self.0.updated.get().map(|it| it.elapsed())
+    /// Returns when the cache was last brought up to date, if that has happened in this process.
+    pub(crate) fn updated(&self) -> Option<Instant> {
+        self.0.updated.get()
     }
 
     /// The control leader that has answered last.

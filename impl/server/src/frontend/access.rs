@@ -70,6 +70,15 @@ impl Server {
         result
     }
 
+    /// Holds a request back while this server finds out whether its region was evacuated in its absence.
+    pub(super) async fn confirm_open(&self) -> Result<(), ApiError> {
+        if !self.global.holds_clients() {
+            return Ok(());
+        }
+        Box::pin(self.global.await_switches()).await;
+        self.check_open()
+    }
+
     pub(super) fn check_serves_clients(&self) -> Result<(), ApiError> {
         if self.global.is_evacuated() {
             return Err(ApiError::new(

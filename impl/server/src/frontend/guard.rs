@@ -47,6 +47,7 @@ impl Server {
     ) -> Result<Output, ApiError> {
         context.caller.operation.set(call.operation());
         let answering = async {
+            self.confirm_open().await?;
             let body = backup_body(&call).await?;
             context.caller.authorize(&need::of_call(&call, &body)).await?;
             context.caller.note_call(&call, &body);

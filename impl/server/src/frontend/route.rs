@@ -36,6 +36,7 @@ impl Server {
         }
         let is_authorized = |request: &Request| {
             caller.session.is_none()
+                && !self.global.holds_clients()
                 && Need::of_item(request).is_some_and(|it| caller.passes_at_once(&it, now))
         };
         let request = match call {
@@ -79,11 +80,11 @@ impl Server {
             cache,
             // `begin` has asked these.
             access: _,
+            global: _,
             serves_clients: _,
             settings: _,
-            // These act on the log, and not on requests.
+            // This acts on the log, and not on requests.
             backups: _,
-            global: _,
             // These have no say in a request on one item.
             answers: _,
             health: _,

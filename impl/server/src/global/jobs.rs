@@ -119,8 +119,8 @@ impl Global {
         self.at_leader(job.group, |state| look(state.tables().global_share(&job.replica)?))
     }
 
-    /// Starts or wakes the jobs that a group needs.
-    pub(crate) fn wake(self: &Rc<Self>, group: GroupId) {
+    /// Returns the jobs that a group needs, whether or not they run, if this node leads it.
+    pub(super) fn needed_jobs(&self, group: GroupId) -> Vec<Job> {
         let jobs_of = |share: Share<'_>| {
             let replica = Replica { table: share.table.clone(), id: share.outbox.own };
             self.needed(share).into_iter().map(move |kind| Job {
@@ -129,9 +129,13 @@ impl Global {
                 kind,
             })
         };
-        let needed: Option<Vec<_>> = self
-            .at_leader(group, |it| Some(it.tables().global_shares().flat_map(jobs_of).collect()));
-        for job in needed.into_iter().flatten() {
+        self.at_leader(group, |it| Some(it.tables().global_shares().flat_map(jobs_of).collect()))
+            .unwrap_or_default()
+    }
+
+    /// Starts or wakes the jobs that a group needs.
+    pub(crate) fn wake(self: &Rc<Self>, group: GroupId) {
+        for job in self.needed_jobs(group) {
             let start = |job: &Job| {
                 let (woken, delivered, oldest_ms, error, peer_knows, relayed_after) =
                     Default::default();

@@ -2,7 +2,7 @@
 
 use super::Global;
 use super::jobs::{Job, Kind};
-use crate::clock::unix_ms;
+use crate::clock::{dispute, unix_ms};
 use crate::peer_service::PeerService;
 use crate::service::notices::Condition;
 use bytes::Bytes;
@@ -86,7 +86,9 @@ impl Global {
             lags.entry(name.clone()).or_default().endpoints.extend(region.urls.iter().cloned());
         }
         let jobs = self.jobs.borrow();
-        for (job, running) in &*jobs {
+        // A job may not have started yet, and none starts during a dispute about the time. Its writes are owed all the same.
+        let needed = self.service.node.groups().into_iter().flat_map(|it| self.needed_jobs(it));
+        for job in &needed.chain(jobs.keys().cloned()).collect::<BTreeSet<_>>() {
             let (Kind::SendLog(peer) | Kind::SendPasses(peer) | Kind::Exchange(peer)) = job.kind
             else {
                 continue;
@@ -97,20 +99,20 @@ impl Global {
             lag.tables.insert(job.replica.table.to_string());
             let of_settings =
                 || jobs.get(&Job { kind: Kind::Reconcile, ..job.clone() })?.error.borrow().clone();
-            lag.error =
-                lag.error.take().or_else(|| running.error.borrow().clone()).or_else(of_settings);
+            let running = jobs.get(job);
+            let of_job = || running?.error.borrow().clone();
+            let of_clocks = || dispute().map(str::to_owned);
+            lag.error = lag.error.take().or_else(of_job).or_else(of_settings).or_else(of_clocks);
             if job.kind == Kind::SendLog(peer) {
+                let delivered = running.map_or(0, |it| it.delivered.get());
                 let left = self.with_share(job, |it| {
-                    it.outbox.next.checked_sub(
-                        it.outbox.links.get(&peer)?.cursor.max(running.delivered.get()),
-                    )
+                    it.outbox.next.checked_sub(it.outbox.links.get(&peer)?.cursor.max(delivered))
                 });
                 lag.backlog_bytes += left.unwrap_or(0);
             }
             lag.seeding += u64::from(job.kind == Kind::SendPasses(peer));
-            lag.age_ms = lag
-                .age_ms
-                .max(running.oldest_ms.get().map_or(0, |it| unix_ms().saturating_sub(it)));
+            let oldest_ms = running.and_then(|it| it.oldest_ms.get());
+            lag.age_ms = lag.age_ms.max(oldest_ms.map_or(0, |it| unix_ms().saturating_sub(it)));
         }
         lags
     }

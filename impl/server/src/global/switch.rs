@@ -3,9 +3,28 @@
 use super::{Global, unavailable};
 use crate::control::PutError;
 use ringleader_api::ApiError;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 const CUT: &str = "region/cut";
 const EVACUATED: &str = "region/evacuated";
+
+/// The time within which every server that is in touch with the control plane learns of a switch. Routers, which ask least
+/// often, do so every two seconds.
+pub(crate) const SWITCH_DELAY_MAX: Duration = Duration::from_millis(2_500);
+
+/// How long a server that is out of touch holds its clients back. It then serves them, as it must if the control plane is down.
+const HOLD_MAX: Duration = Duration::from_secs(2);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The wait of a server that may have missed a switch.
+#[derive(Clone, Copy)]
+pub(super) struct Hold {
+    /// The last update of the registry before the wait. Each time out of touch has one wait.
+    after: Option<Instant>,
+    until: Instant,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Switch {
@@ -24,6 +43,29 @@ impl Global {
 
     pub(crate) fn is_evacuated(&self) -> bool {
         self.service.registry.version(EVACUATED) > 0
+    }
+
+    /// Whether clients have to wait, because this server has started or was paused, and so may have missed an evacuation.
+    /// The first call that finds this begins the wait.
+    pub(crate) fn holds_clients(&self) -> bool {
+        if self.links.regions.is_empty() {
+            return false;
+        }
+        let (after, now) = (self.service.registry.updated(), Instant::now());
+        if after.is_some_and(|it| now - it < SWITCH_DELAY_MAX) {
+            return false;
+        }
+        let begun = self.hold.get().filter(|it| it.after == after);
+        let hold = begun.unwrap_or(Hold { after, until: now + HOLD_MAX });
+        self.hold.set(Some(hold));
+        now < hold.until
+    }
+
+    /// Waits while the server [holds its clients back](Self::holds_clients).
+    pub(crate) async fn await_switches(&self) {
+        while self.holds_clients() {
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     pub(super) fn check_not_cut(&self) -> Result<(), ApiError> {

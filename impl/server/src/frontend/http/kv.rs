@@ -110,6 +110,7 @@ impl Front {
                 activity.set_busy(true);
                 let running = self.on_protocol_thread(client, async move |server, _| {
                     server.check_open()?;
+                    server.confirm_open().await?;
                     Ok(server.run_kv(call, &Caller::new(&server.access, from)).await)
                 });
                 let reply = running.await.unwrap_or_else(|it| refused(&it));
