@@ -165,6 +165,8 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
     progress("starting three nodes for Dynamo mode");
     let mut cluster = plan.start().await?;
     let history = plan.directory.join("history-strong.jsonl");
+    let settings = std::iter::once((&history, Question::Items.settings()));
+    crate::archive::write_settings(&plan.directory, settings)?;
     let histories =
         Histories::create(std::slice::from_ref(&history)).context("cannot write the history")?;
     let (mut random, apis) = (Random::new(plan.seed), cluster.apis());

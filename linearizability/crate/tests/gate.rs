@@ -433,3 +433,21 @@ fn merged_logs_keep_their_clients_apart_and_their_times() {
         "b: line 2: time 3 is before 6",
     );
 }
+
+#[test]
+fn the_data_of_the_nodes_in_a_run_of_the_harness_is_skipped() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
+    fs::create_dir(directory.path().join("data-0")).unwrap();
+    write("history.jsonl", &lines(&events("0 write 1 1 2|0 read 1 3 4")));
+    write("data-0/audit-00000001.jsonl", "{\"operation\":\"CreateTable\"}\n");
+    write("node-0.log", "");
+    assert_output(run(&["check"], directory.path()), 2, "audit-00000001.jsonl");
+
+    write("lincheck.json", r#"{"history.jsonl": {"model": "register", "level": "linearizable"}}"#);
+    assert_output(run(&["check"], directory.path()), 0, "(a node's data): data-0");
+
+    fs::create_dir(directory.path().join("data-1")).unwrap();
+    write("data-1/history.jsonl", &lines(&events("0 write 1 1 2|0 read 2 3 4")));
+    assert_output(run(&["check"], directory.path()), 1, "data-1");
+}

@@ -82,6 +82,8 @@ impl Inputs {
             for path in below.into_iter().rev() {
                 if best.is_some() && path.ends_with("independent") {
                     self.skip(path, "Jepsen's copy of the history, by key");
+                } else if !named.is_empty() && is_node_data(&path) {
+                    self.skip(path, "a node's data");
                 } else if path.is_symlink() {
                     queue.push_back(path);
                 } else {
@@ -119,6 +121,13 @@ impl Inputs {
 
 fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Whether a directory is the `data-N` that the harness keeps beside `node-N.log`. A node's own files, such as an audit
+/// log in JSON lines, can be named like histories.
+fn is_node_data(directory: &Path) -> bool {
+    let has_log = |node: &str| directory.with_file_name(format!("node-{node}.log")).is_file();
+    file_name(directory).strip_prefix("data-").is_some_and(has_log)
 }
 
 /// `best` is the best of Jepsen's copies of a history in the same directory.
