@@ -7,10 +7,11 @@ use serde_json::json;
 
 use super::{Plan, Workload, run};
 use crate::binaries::results_directory;
-use crate::command::{self, Failure, VOID};
+use crate::command::{self, Failure};
 use crate::nemesis::catalog;
+use crate::output;
 use crate::progress::Progress;
-use crate::verdict::{junit, overall, table};
+use crate::verdict::{Row, Verdict, junit, overall, table};
 
 /// The arguments of `jepsen kv`.
 #[derive(Debug, clap::Args)]
@@ -46,7 +47,7 @@ impl Arguments {
     ///
     /// # Errors
     ///
-    /// If an argument is unusable or the run cannot be set up.
+    /// If an argument is unusable. A run that cannot be set up is void.
     pub async fn run(self) -> Result<u8, Failure> {
         let faults = catalog::faults(&self.faults).map_err(Failure::unusable)?;
         let out = self.out.unwrap_or_else(|| results_directory("jepsen").join("kv"));
@@ -56,7 +57,10 @@ impl Arguments {
         plan.workloads.retain(|it| self.workload.is_empty() || self.workload.contains(it));
         (plan.faults, plan.outage) = (faults, Duration::from_secs(self.outage));
         let progress = Progress::start();
-        let rows = run(&plan, &|text| progress.say(text)).await.map_err(Failure::with(VOID))?;
+        let rows = run(&plan, &|text| progress.say(text)).await.unwrap_or_else(|error| {
+            output::tell(&format!("error: {error:#}"));
+            vec![Row::new("the run", Verdict::Void, format!("{error:#}"))]
+        });
         if let Some(file) = &self.junit {
             command::write_junit(file, &junit("jepsen kv", &rows))?;
         }

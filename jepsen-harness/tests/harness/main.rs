@@ -1,5 +1,6 @@
 //! The harness's integration tests, in one binary.
 
+mod aborted;
 mod arguments;
 mod cluster;
 mod exec;

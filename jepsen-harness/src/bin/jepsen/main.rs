@@ -122,7 +122,7 @@ struct RunArguments {
     serializable: bool,
     /// The faults to inject in turn, comma-separated; see `jepsen list`. `a+b` injects both at once;
     /// `none` for none, `all` for each alone [default: kill,pause,isolate,isolate-leader,kill-all; for exec,
-    /// those in the file, or those of these that apply].
+    /// those in the file, or those of these that apply; with --endpoint, partition-clients].
     #[arg(long)]
     faults: Option<String>,
     /// The duration of the load.
@@ -262,6 +262,7 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
     let mut runs = Vec::new();
     let mut rows: Vec<Row> = Vec::new();
     let mut summary = Summary::default();
+    let mut aborted: Option<String> = None;
     for seed in arguments.seed..=last_seed {
         let directory = match (&arguments.out, arguments.repeat) {
             (None, _) => archive().begin().map_err(|error| {
@@ -270,7 +271,19 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
             (Some(out), 1) => out.clone(),
             (Some(out), _) => out.join(format!("seed-{seed}")),
         };
-        let finished = system.run(&arguments, seed, &directory, &|text| progress.say(text)).await?;
+        let ended = system.run(&arguments, seed, &directory, &|text| progress.say(text)).await;
+        let finished = match ended {
+            Ok(finished) => finished,
+            // The reports are still written, and a violation in an earlier seed keeps its exit code.
+            Err(Failure { code: VOID, error }) => {
+                let cause = format!("{error:#}");
+                output::tell(&format!("error: {cause}"));
+                rows.push(Row::new(format!("seed {seed}: the run"), Verdict::Void, &cause));
+                aborted = Some(cause);
+                break;
+            }
+            Err(failure) => return Err(failure),
+        };
         let verdict = finished.outcome.verdict();
         progress.say(&format!("seed {seed}: {verdict}"));
         if arguments.out.is_none() && verdict == Verdict::Holds {
@@ -293,10 +306,11 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
         let held = count(Verdict::Holds.word());
         let document = json!({
             "version": 1, "verdict": verdict, "held": held, "summary": summary, "runs": runs,
+            "error": aborted,
         });
         command::print(&format!("{document}\n"), verdict.exit_code())?;
     } else if arguments.repeat > 1 {
-        let sum = format!("{} runs: {verdict}\n{}", arguments.repeat, summary.text());
+        let sum = format!("{} runs: {verdict}\n{}", runs.len(), summary.text());
         command::print(&sum, verdict.exit_code())?;
     } else if !summary.faults.is_empty() {
         command::print(&summary.text(), verdict.exit_code())?;

@@ -20,6 +20,8 @@ use jepsen_harness::workload::{EtcdReads, Kind, Load, Size, Target};
 use crate::{RunArguments, TargetName, words};
 
 const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
+/// The default faults for a server that the harness has not started.
+const EXTERNAL_FAULTS: &str = "partition-clients";
 
 /// A system with its workloads and faults.
 pub(crate) enum System {
@@ -45,7 +47,8 @@ impl System {
             prepare()?;
             return Ok(Self::Exec(Box::new(test)));
         }
-        let faults = arguments.faults.as_deref().unwrap_or(USUAL_FAULTS);
+        let usual = if arguments.endpoint.is_empty() { USUAL_FAULTS } else { EXTERNAL_FAULTS };
+        let faults = arguments.faults.as_deref().unwrap_or(usual);
         let faults = catalog::faults(faults).map_err(Failure::unusable)?;
         let workloads = parse_workloads(arguments.workload.as_deref().unwrap_or("item"))?;
         let target = target(arguments, &workloads, &faults)?;

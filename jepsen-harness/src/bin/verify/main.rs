@@ -160,8 +160,15 @@ async fn verify(arguments: Arguments) -> Result<u8, Failure> {
         }
         Some((name, file)) => {
             let model = command::program(MODEL)?;
-            mutated(&arguments, name, &file, &model, &out, progress, &mut findings).await?;
-            killed(name, &findings)
+            match mutated(&arguments, name, &file, &model, &out, progress, &mut findings).await {
+                Ok(()) => killed(name, &findings),
+                Err(Failure { code: VOID, error }) => {
+                    output::tell(&format!("error: {error:#}"));
+                    findings.void("the mutant", &error);
+                    VOID
+                }
+                Err(failure) => return Err(failure),
+            }
         }
     };
     let text = conclude(&arguments, &out, progress, &findings)?;
