@@ -135,12 +135,14 @@ async fn inject_and_heal(
 ) -> Result<(Effect, Option<usize>, u64)> {
     let mut held = Vec::new();
     let mut hit = Vec::new();
-    let mut until = Instant::now() + planned.hold;
+    let mut until = Instant::now();
     for nemesis in planned.fault.parts() {
         let victim = lifecycle::victim(nemesis, cluster, planned.node, &hit).await?;
         hit.extend(victim);
         progress(&format!("fault: {}", title(nemesis.name, victim)));
         histories.fault(nemesis.name, victim, Phase::Start);
+        // The time counts from here, because the search for a leader can take longer than the fault is to last.
+        until = Instant::now() + planned.hold;
         let began = lifecycle::begin(nemesis, cluster, victim).await?;
         if matches!(began, lifecycle::Held::Done(_)) && planned.fault.parts().len() == 1 {
             until = Instant::now();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use jepsen_harness::binaries::{SERVER, find};
 use jepsen_harness::cluster::Reads;
 use jepsen_harness::nemesis::catalog;
-use jepsen_harness::run::{Plan, run};
+use jepsen_harness::run::{Outcome, Plan, run};
 use jepsen_harness::verdict::{Verdict, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use tempfile::TempDir;
@@ -23,6 +23,10 @@ static NODE: LazyLock<PathBuf> = LazyLock::new(|| {
 
 /// Runs these faults, one per slot of 3.5 s, and demands that everything holds.
 async fn survives(names: &str, seed: u64) {
+    survives_with(names, seed, &|text| eprintln!("{text}")).await;
+}
+
+async fn survives_with(names: &str, seed: u64, progress: &dyn Fn(&str)) -> Outcome {
     let faults = catalog::faults(names).unwrap();
     let directory = TempDir::new().unwrap();
     let seconds = 4 * faults.len() as u64;
@@ -40,7 +44,7 @@ async fn survives(names: &str, seed: u64) {
         size: Size { keys: 8, operations_per_key: 200 },
         endpoints: Vec::new(),
     };
-    let outcome = run(&plan, &|text| eprintln!("{text}")).await.unwrap();
+    let outcome = run(&plan, progress).await.unwrap();
     assert_eq!(
         outcome.verdict(),
         Verdict::Holds,
@@ -49,6 +53,7 @@ async fn survives(names: &str, seed: u64) {
         table(&outcome.rows),
         outcome.counterexamples().into_iter().map(|one| one.1).collect::<String>(),
     );
+    outcome
 }
 
 #[tokio::test]
@@ -63,4 +68,18 @@ async fn all_three_killed_at_once_under_load_lose_nothing_acknowledged() {
 #[ignore = "slow"]
 async fn a_killed_node_comes_back_and_a_leader_that_is_cut_off_serves_nothing_stale() {
     survives("kill,isolate-leader", 1).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_fault_that_begins_late_is_still_held() {
+    // The delay stands for a long search for the leader.
+    let delay = |text: &str| {
+        if text.starts_with("fault: ") {
+            std::thread::sleep(Duration::from_secs(2));
+        }
+    };
+    let outcome = survives_with("isolate-leader", 1, &delay).await;
+    let held = Duration::from_nanos(outcome.faults[0].end_ns - outcome.faults[0].struck_ns);
+    assert!(held > Duration::from_millis(300), "{held:?}");
 }
