@@ -479,8 +479,8 @@ impl Account {
     }
 }
 
-/// With everything quiet the global index holds what the table holds: each key with the value that
-/// was read last, and no other. Says what does not fit after `time_limit`.
+/// Waits until the global index holds each key with the table's value, and says what still differs after `time_limit`.
+/// `last` has the values that were read last.
 pub(super) async fn index_differs(
     client: &mut Client,
     prefix: &str,
@@ -489,6 +489,7 @@ pub(super) async fn index_differs(
 ) -> Option<String> {
     let deadline = Instant::now() + time_limit;
     for (key, value) in last {
+        let mut value: Option<i64> = *value;
         let body = json!({
             "TableName": table(Kind::Index), "IndexName": "global",
             "KeyConditionExpression": "g = :g",
@@ -504,7 +505,7 @@ pub(super) async fn index_differs(
             let items = answer["Items"].as_array().map(Vec::as_slice);
             let same = match (items, value) {
                 (Some([]), None) => true,
-                (Some([Value::Object(item)]), Some(value)) => value_of(item) == Ok(*value),
+                (Some([Value::Object(item)]), Some(value)) => value_of(item) == Ok(value),
                 _ => false,
             };
             if same {
@@ -516,6 +517,17 @@ pub(super) async fn index_differs(
                 ));
             }
             tokio::time::sleep(PAUSE).await;
+            // A write whose client has timed out may have taken effect after the last read.
+            let read = json!({
+                "TableName": table(Kind::Index), "ConsistentRead": true,
+                "Key": {"k": {"S": format!("{prefix}{key}")}, "r": {"S": "r"}},
+            });
+            if let Outcome::Ok(answer) = client.call("GetItem", &read).await {
+                match answer["Item"].as_object().map(value_of).transpose() {
+                    Ok(current) => value = current,
+                    Err(complaint) => return Some(complaint),
+                }
+            }
         }
     }
     None
@@ -536,5 +548,37 @@ fn item_condition(condition: &Value) -> ItemCondition {
     } else {
         let value = json!({"N": condition["equals"].to_string()});
         ItemCondition::new("v = :old").value(":old", value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    /// Compares the index with a table whose last read returned 1, and which now has `current`.
+    async fn differs(indexed: &str, current: &str) -> bool {
+        let item = |value| json!({"v": {"N": value}});
+        let body = json!({"Items": [item(indexed)], "Item": item(current)}).to_string();
+        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = Client::new(listener.local_addr().unwrap(), Duration::from_secs(10));
+        tokio::spawn(async move {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, [0; 4096]);
+            while let Ok(length @ 1..) = stream.read(&mut request).await {
+                if request[..length].ends_with(b"}") {
+                    stream.write_all(response.as_bytes()).await.unwrap();
+                }
+            }
+        });
+        let last = [("k".to_owned(), Some(1))];
+        index_differs(&mut client, "", &last, Duration::from_secs(2)).await.is_some()
+    }
+
+    #[tokio::test]
+    async fn the_index_may_show_a_late_write_only_if_the_table_has_it() {
+        assert!(!differs("2", "2").await);
+        assert!(differs("2", "1").await);
     }
 }
