@@ -249,7 +249,7 @@ impl Workload {
         let read = if kind == Kind::Sessions {
             self.read_until_all_agree(&last, apis).await?
         } else {
-            self.read_these(last, apis).await?
+            self.read_these(last.clone(), apis).await?
         };
         if kind == Kind::Index {
             let mut client = self.shared.target.client(apis[0], self.shared.load.timeout);
@@ -258,6 +258,9 @@ impl Workload {
             {
                 bail!("{differs}, {} s after the heal", FOLLOW_MAX.as_secs());
             }
+            // The comparison accepts a value that the table took after the final read. Record the table again, so that
+            // the checker decides whether a write with an unknown outcome explains the value.
+            self.read_these(last, apis).await?;
         }
         Ok(count)
     }
@@ -493,3 +496,6 @@ impl Connection {
         completion
     }
 }
+
+#[cfg(test)]
+mod tests;

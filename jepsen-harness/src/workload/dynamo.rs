@@ -550,35 +550,3 @@ fn item_condition(condition: &Value) -> ItemCondition {
         ItemCondition::new("v = :old").value(":old", value)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
-
-    /// Compares the index with a table whose last read returned 1, and which now has `current`.
-    async fn differs(indexed: &str, current: &str) -> bool {
-        let item = |value| json!({"v": {"N": value}});
-        let body = json!({"Items": [item(indexed)], "Item": item(current)}).to_string();
-        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = Client::new(listener.local_addr().unwrap(), Duration::from_secs(10));
-        tokio::spawn(async move {
-            let (mut stream, mut request) = (listener.accept().await.unwrap().0, [0; 4096]);
-            while let Ok(length @ 1..) = stream.read(&mut request).await {
-                if request[..length].ends_with(b"}") {
-                    stream.write_all(response.as_bytes()).await.unwrap();
-                }
-            }
-        });
-        let last = [("k".to_owned(), Some(1))];
-        index_differs(&mut client, "", &last, Duration::from_secs(2)).await.is_some()
-    }
-
-    #[tokio::test]
-    async fn the_index_may_show_a_late_write_only_if_the_table_has_it() {
-        assert!(!differs("2", "2").await);
-        assert!(differs("2", "1").await);
-    }
-}
