@@ -147,6 +147,8 @@ impl Connections {
         parse: Parse<'_>,
         what: &dyn Fn() -> String,
     ) -> Option<Reply> {
+        // The request is signed already, and days may pass while the client connects.
+        let skipped_when_signed = self.world.skipped.get();
         let mut stream = self.connect(to).await?;
         let (world, name) = (&self.world, &self.name);
         world.record.step(to.0, || format!("{name} sends {}", shortened(&what())));
@@ -171,7 +173,8 @@ impl Connections {
         }
         let text = body.to_string();
         // A node that goes by another time refuses a signature for its date, and the client tries again.
-        let may_be_undated = world.has_clock_step.get() || world.has_jumped_since(invoked);
+        let may_be_undated =
+            world.has_clock_step.get() || world.skipped.get() != skipped_when_signed;
         let is_undated =
             || text.contains("Signature expired") || text.contains("Signature not yet");
         let status = if may_be_undated && status != 200 && is_undated() { 503 } else { status };
