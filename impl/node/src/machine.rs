@@ -1,5 +1,5 @@
 //! Any machine as a process: on the links, listener, log thread and clock of a node.
-//! `docs/guide/tutorial.md` has an example.
+//! `docs/guide/state-machines.md` has an example.
 //!
 //! The host owns the [`Process`] and calls [`Process::turn`] in a loop. Between turns it may look at
 //! the machine, make requests, and answer what the machine has asked.

@@ -1,5 +1,5 @@
 //! Any machine in the simulator: on its network, clocks and event queue, with the real interpreter,
-//! encoding and write-ahead log on a simulated disk. `docs/guide/tutorial.md` has an example.
+//! encoding and write-ahead log on a simulated disk. `docs/guide/state-machines.md` has an example.
 //!
 //! A [`Scenario`] says who there is, what clients ask and what must hold. [`run`] makes one run of a
 //! seed, [`explain`] makes a failing one short. `schedule` is what will happen, `node` a process with
