@@ -156,6 +156,9 @@ impl Restore<'_> {
             parts[1] = format!("{} items as of {time}, from {id}{earlier}", job["items"]);
         }
         parts.extend(["error", "note"].iter().filter_map(|it| job[it].as_str().map(str::to_owned)));
+        if job["state"] == "done" && job["earlier"] == true {
+            parts.push("later changes of the table are kept; --as restores a new copy".to_owned());
+        }
         self.cluster.output.line(&parts.join(": "));
         let mut row = json!({ "table": target, "kv": is_kv });
         for member in ["state", "source", "items", "earlier", "error", "note"] {
