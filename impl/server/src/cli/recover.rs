@@ -207,7 +207,8 @@ fn describe(plan: &Plan) -> String {
         let more = it.holds.get(NAMES_MAX).map(|_| format!("{} more", it.holds.len() - NAMES_MAX));
         let holds = match it.group {
             GroupId::CONTROL => "the control plane".to_owned(),
-            _ if it.holds.is_empty() => "definitions of tables".to_owned(),
+            group if it.holds.is_empty() && group.is_home() => "definitions of tables".to_owned(),
+            _ if it.holds.is_empty() => "no current table".to_owned(),
             _ => list(it.holds.iter().take(NAMES_MAX).chain(&more)),
         };
         let voters = format!("{} of {}", it.voters_left, it.voters);
@@ -303,6 +304,17 @@ fn consequences(plan: &Plan) -> Vec<String> {
 mod tests {
     use super::*;
     use clap::Parser;
+
+    #[test]
+    fn only_a_home_group_holds_definitions() {
+        for (group, holds) in [(0, "definitions of tables"), (1_000_000, "no current table")] {
+            let forced = serde_json::json!([{
+                "group": group, "node": 0, "last_entry": 1, "voters": 3, "voters_left": 1, "items": 0, "holds": [],
+            }]);
+            let forced_groups = serde_json::from_value(forced).unwrap();
+            assert!(describe(&Plan { forced_groups, ..Plan::default() }).contains(holds));
+        }
+    }
 
     #[test]
     fn the_restore_that_a_plan_suggests_is_a_whole_command() {

@@ -205,7 +205,9 @@ fn describe_range(info: &PartitionInfo, range: KeyRange) -> String {
 pub(super) fn lost_home(id: GroupId, group: &Group) -> String {
     let has_log = group.0.iter().any(|it| it.raft.is_log);
     let remark = if has_log { " (only a log replica is left, which holds no tables)" } else { "" };
-    format!("home group {id}, with its tables and indexes that have no partitions{remark}")
+    format!(
+        "home group {id}, with all its tables and indexes that have no surviving partition, which are not listed by name{remark}"
+    )
 }
 
 fn needs_consent(what: &str) -> String {

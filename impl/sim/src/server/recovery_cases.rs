@@ -352,7 +352,9 @@ fn two_of_five_nodes_rebuild_the_home_groups_and_the_control_group() {
         let kept = case.stored_on(&[3, 4]);
         assert!(!kept.is_empty());
         case.at = 3;
-        assert_says(&case.ask("&confirm").await, "no survivor holds home group 0");
+        let refusal = case.ask("&confirm").await;
+        assert_says(&refusal, "no survivor holds home group 0");
+        assert_says(&refusal, "all its tables and indexes that have no surviving partition");
         assert_eq!(case.recover("&create_empty").await["rebuilds_control"], true);
         case.check_writes(&kept).await;
         case.machines.iter().for_each(|it| it.stays_away.set(false));
