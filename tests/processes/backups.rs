@@ -149,7 +149,7 @@ fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
     new.call(0, "DeleteItem", &json!({"TableName": "orders", "Key": {"id": {"S": "a"}}}));
     new.route(0, "DELETE /kv/carts/ann").unwrap();
     restore(&new, "", 0, "begun by an earlier run");
-    restore(&new, "--kv --table carts", 0, "later changes of the table are kept");
+    restore(&new, "--kv --table carts", 0, "finished work is not repeated");
     assert_eq!(ids(&new, "orders", None), "misfit");
     assert!(new.text(0, "GET /kv/carts/ann").contains("no-such-key"));
     backup(&new, "status", 0, "restore");

@@ -157,7 +157,7 @@ impl Restore<'_> {
         }
         parts.extend(["error", "note"].iter().filter_map(|it| job[it].as_str().map(str::to_owned)));
         if job["state"] == "done" && job["earlier"] == true {
-            parts.push("later changes of the table are kept; --as restores a new copy".to_owned());
+            parts.push("finished work is not repeated; --as restores a new copy".to_owned());
         }
         self.cluster.output.line(&parts.join(": "));
         let mut row = json!({ "table": target, "kv": is_kv });
