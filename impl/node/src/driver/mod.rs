@@ -12,6 +12,7 @@
 
 mod crash_dump;
 mod fitness;
+mod fitting;
 mod flight_file;
 mod forwarding;
 mod hung_disk;
@@ -464,6 +465,9 @@ impl<S: ReplicatedState> Driver<S> {
             && system::loses(Hint::Commit)
         {
             *commit = LogIndex::ZERO;
+        }
+        if let (Packet::Raft(_, message), Some(disk)) = (&mut packet, &self.disk) {
+            fitting::fit_to_record(message, disk.log.queue().record_bytes_max());
         }
         if let Packet::Raft(
             envelope,

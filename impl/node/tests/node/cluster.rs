@@ -311,6 +311,24 @@ fn the_others_go_on_without_the_leader_and_it_catches_up() {
 }
 
 #[test]
+fn a_follower_catches_up_on_more_entries_than_a_segment_holds() {
+    on_one_thread(Clock::Real, async {
+        let group = Group::new(Duration::from_millis(100)).await;
+        let mut group = Group { segment_length: 256 << 10, ..group };
+        let nodes = [group.start(ReplicaId(0)).await, group.start(ReplicaId(1)).await];
+        let large = Command::from(vec![0; 16 << 10]);
+        for _ in 0..50 {
+            while !matches!(nodes[0].handle.write(large.clone()).await, Outcome::Done(_)) {}
+        }
+        let late = group.start(ReplicaId(2)).await;
+        while late.reader.read_eventual(length) < Some(50) {
+            assert!(!late.running.is_finished(), "the follower has stopped");
+            tokio::task::yield_now().await;
+        }
+    });
+}
+
+#[test]
 fn a_leader_that_hands_over_leaves_no_request_without_an_answer() {
     // No election timer fires meanwhile: what follows is the transfer's doing.
     on_one_thread(Clock::Real, async {

@@ -29,7 +29,8 @@ impl StateMachine for List {
 
     fn apply(&mut self, index: LogIndex, command: &Command) -> Self::Answer {
         self.applied = index;
-        self.values.push(number(command));
+        // Padding may follow the number.
+        self.values.push(u64::from_le_bytes(*command.as_bytes().first_chunk().unwrap()));
         Ok(append(self.values.len() as u64 - 1))
     }
 }
