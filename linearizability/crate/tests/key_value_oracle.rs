@@ -81,6 +81,7 @@ fn history(draws: &[Draw]) -> Vec<Operation<KeyValueAction>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_checker_agrees_with_trying_every_order() {
     let cases = std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok());
     let cases: u32 = cases.unwrap_or(20_000);

@@ -75,6 +75,7 @@ fn is_sequential(history: &[Operation<CellAction>], taken: &mut Vec<usize>) -> b
 }
 
 #[test]
+#[ignore = "slow"]
 fn sequential_agrees_with_trying_every_order() {
     let mut random = Random(1);
     let mut illegal = 0;

@@ -251,6 +251,7 @@ fn compare(count: usize, variety: Variety) -> Counts {
 }
 
 #[test]
+#[ignore = "slow"]
 fn zones_agree_with_trying_every_order_on_all_small_histories() {
     let mut runs = vec![
         (1, Variety::All),

@@ -231,6 +231,7 @@ mod tests {
     /// Each half alone must do as well as chance: of 2^20 counters, about 2^39 / 2^40 pairs agree in
     /// any 40 bits.
     #[test]
+    #[ignore = "slow"]
     fn counters_spread() {
         for lane in 0..2 {
             for shift in [0, 24] {

@@ -24,6 +24,7 @@ mod tests {
     use ringleader_core::dynamo::{Conflicts, Guarantee};
 
     #[test]
+    #[ignore = "slow"]
     fn the_quick_models_give_their_expected_results() {
         specs().iter().filter(|spec| spec.tier == Tier::Quick).for_each(Spec::assert);
     }

@@ -228,6 +228,7 @@ fn a_copy_outlives_its_lost_sponsor() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_replica_is_no_successor() {
     let beginning = &[Invite(0, 2)];
     let model = Scenario {

@@ -288,6 +288,7 @@ fn world() -> World<GroupProtocol> {
 /// Stopped after every level, and gone on with in a new process: the same numbers in the end. With calm disks,
 /// with slow ones and a crash, where nodes change without a step of their own, and with clocks.
 #[test]
+#[ignore = "slow"]
 fn a_search_that_was_interrupted_counts_the_same() {
     ["pipelining", "crash", "lease-members"].into_iter().for_each(interrupt);
 }

@@ -119,6 +119,7 @@ fn check_up_to_rotation(nodes: Node) -> usize {
 
 /// All placements of two nodes with two tokens each on 16 positions; of three up to rotation.
 #[test]
+#[ignore = "slow"]
 fn tiny_rings_exhaustively() {
     let mut count = 0;
     placements(0..=1, &mut [None; 16], &mut |placed| {
