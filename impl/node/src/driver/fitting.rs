@@ -1,7 +1,7 @@
 //! Shortens a peer's message whose entries would not fit in one record of this node's log.
 //!
 //! A replica stores the entries of a message as one record, and a leader sends up to 1 MiB of entries at once. That fits in
-//! the default segments, but not in the shorter ones with which a simulated node reaches the trimming of its log.
+//! the default segments, but not in the short segments that the simulator uses.
 
 use ringleader_core::group::Message;
 use ringleader_wire::Command;
