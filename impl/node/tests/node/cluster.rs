@@ -315,11 +315,17 @@ fn a_follower_catches_up_on_more_entries_than_a_segment_holds() {
     on_one_thread(Clock::Real, async {
         let group = Group::new(Duration::from_millis(100)).await;
         let mut group = Group { segment_length: 256 << 10, ..group };
+        group.listeners.remove(&ReplicaId(2));
         let nodes = [group.start(ReplicaId(0)).await, group.start(ReplicaId(1)).await];
         let large = Command::from(vec![0; 16 << 10]);
         for _ in 0..50 {
             while !matches!(nodes[0].handle.write(large.clone()).await, Outcome::Done(_)) {}
         }
+        // A restart drops the short appends that wait for the third node.
+        for node in nodes {
+            node.stop().await;
+        }
+        let _nodes = [group.start(ReplicaId(0)).await, group.start(ReplicaId(1)).await];
         let late = group.start(ReplicaId(2)).await;
         while late.reader.read_eventual(length) < Some(50) {
             assert!(!late.running.is_finished(), "the follower has stopped");
