@@ -102,6 +102,14 @@ pub(crate) const RELOCATION_BYTES_TINY: u64 = 64 << 10;
 /// A longer log is not relocated at first if its group has a leader, who will soon trim it.
 pub(crate) const RELOCATION_BYTES_CHEAP: u64 = 16 << 20;
 
+/// The unacknowledged bytes of entries that all groups together send to one node. A connection buffers 8 MiB and
+/// drops the rest, and forwarded requests need some of that buffer.
+pub(crate) const NODE_INFLIGHT_BYTES_MAX: usize = 6 << 20;
+
+/// An append of this length is too costly to repeat with every heartbeat. Each group may also have this much in flight
+/// when the other groups have used up [`NODE_INFLIGHT_BYTES_MAX`].
+pub(crate) const BULKY_APPEND_BYTES: usize = 64 << 10;
+
 /// Peers for which a host reads old entries at once. Each reader holds a segment in memory.
 pub(crate) const LOG_READERS_MAX: usize = 4;
 

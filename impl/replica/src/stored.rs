@@ -35,6 +35,8 @@ pub struct StoredRange {
     pub(crate) pulled_from: Option<LogEnd>,
     /// Where to find the entries.
     parts: Vec<Part>,
+    /// The bytes of entries after which the read stops.
+    room: usize,
 }
 
 /// Why stored entries could not be read.
@@ -63,16 +65,21 @@ impl StoredRange {
         commit: LogIndex,
     ) -> Self {
         let parts = positions.parts(prev.index, last.index);
-        Self { to, term, prev, last, commit, pulled_from: None, parts }
+        Self { to, term, prev, last, commit, pulled_from: None, parts, room: usize::MAX }
     }
 
-    /// The append with these entries, if they are exactly those that it is to carry: several if
-    /// they are too long for one.
-    fn messages(&self, entries: Vec<Entry<Command>>) -> Vec<Message<Command>> {
+    /// Limits the range to its first entry and the following ones that fit in `room` bytes with it.
+    pub(crate) fn cut_to(self, room: usize) -> Self {
+        Self { room, ..self }
+    }
+
+    /// The append with these entries, if they are all that it is to carry or has room for: several
+    /// if they are too long for one.
+    fn messages(&self, Taken { entries, room, .. }: Taken) -> Vec<Message<Command>> {
         let wanted = self.last.index.0 - self.prev.index.0;
         let complete = entries.len() as u64 == wanted
             && entries.last().is_some_and(|last| last.term == self.last.term);
-        let is_a_beginning = self.pulled_from.is_some() && !entries.is_empty();
+        let is_a_beginning = (self.pulled_from.is_some() || room.is_none()) && !entries.is_empty();
         if !complete && !is_a_beginning {
             return Vec::new();
         }
@@ -142,7 +149,7 @@ impl StoredReader {
     /// When the log cannot be read: the node has lost what it promised to keep.
     pub fn read(&mut self, range: &StoredRange) -> Result<Vec<Message<Command>>, StoredError> {
         // A candidate gets one message, and asks for the rest.
-        let room = Some(if range.pulled_from.is_some() { ENTRIES_LENGTH_MAX } else { usize::MAX });
+        let room = Some(if range.pulled_from.is_some() { ENTRIES_LENGTH_MAX } else { range.room });
         let mut taken = Taken { next: range.prev.index.next(), entries: Vec::new(), room };
         for part in &range.parts {
             if taken.room.is_none() {
@@ -154,7 +161,7 @@ impl StoredReader {
                 done => done?,
             }
         }
-        Ok(range.messages(taken.entries))
+        Ok(range.messages(taken))
     }
 
     fn read_part(&mut self, part: &Part, taken: &mut Taken) -> Result<(), StoredError> {
@@ -282,6 +289,12 @@ impl Stored {
     pub(crate) fn begin_after(&mut self, start: LogIndex) {
         self.window.clear();
         (self.end, self.bytes) = (start, 0);
+    }
+
+    /// An entry, if it is in memory.
+    pub(crate) fn entry(&self, index: LogIndex) -> Option<Entry<Command>> {
+        let later = usize::try_from(self.end.0.checked_sub(index.0)?).ok()?;
+        self.window.iter().nth_back(later).cloned()
     }
 
     /// The entries after `prev` up to `last`, if all are in memory.

@@ -1,6 +1,7 @@
 //! One replica of a host, with its timers, its peer list and its places in the host's queues.
 
 use super::action::HostAction;
+use super::flow::Windows;
 use crate::action::Role;
 use crate::limits::FIRST_CAMPAIGN_INTERVAL;
 use crate::relocation::Released;
@@ -30,6 +31,7 @@ pub(super) struct HostedReplica<S: ReplicatedState> {
     /// Its stream of the log, which is also the id of its view of the store.
     pub(super) stream: u64,
     pub(super) timers: Timers,
+    pub(super) windows: Windows,
     /// Its place in the timer queue.
     pub(super) queued_at: Option<Tick>,
     /// Whether it is in the queue of turns.
@@ -58,6 +60,7 @@ impl<S: ReplicatedState> HostedReplica<S> {
             record,
             stream,
             timers: Timers::new(seed.wrapping_add(stream)),
+            windows: Windows::default(),
             queued_at: None,
             is_ready: false,
             is_touched: false,

@@ -2,6 +2,7 @@
 //! reader, which keeps its position between them.
 
 use super::action::{HostAction, Task, Work};
+use super::flow::Sender;
 use super::{Host, Now};
 use crate::limits::{LOG_READER_IDLE, LOG_READERS_MAX, LOG_READS_MAX};
 use crate::state::{ReplicatedState, StateError};
@@ -67,6 +68,10 @@ impl LogReads {
         Some(task(key, range, reader))
     }
 
+    pub(super) fn is_busy(&self, stream: u64, to: ReplicaId) -> bool {
+        self.busy.contains_key(&(stream, to))
+    }
+
     pub(super) fn drop_idle(&mut self, now: Now) {
         self.idle.retain(|_, (_, until)| *until > now.timers);
     }
@@ -80,18 +85,25 @@ impl<S: ReplicatedState> Host<S> {
     pub(super) fn on_log_read(&mut self, now: Now, done: LogReadDone) -> Result<(), StateError> {
         let LogReadDone { key: key @ (stream, to), reader, messages } = done;
         let messages = messages.map_err(StateError::new)?;
+        let mut paced_group = None;
         if let Some(&group) = self.streams.get(&stream)
             && let Some(hosted) = self.replicas.get_mut(&group)
+            // A read that has found nothing is repeated at the next heartbeat, and not at once.
+            && !messages.is_empty()
         {
-            self.actions.extend(messages.into_iter().filter_map(|it| hosted.send(group, to, it)));
+            let mut sender = Sender::new(group, hosted, &mut self.flow);
+            self.actions.extend(messages.into_iter().filter_map(|it| sender.send_stored(to, it)));
+            paced_group = hosted.windows.get(to).and_then(|it| it.cursor()).and(Some(group));
         }
-        let reads = &mut self.log_reads;
-        if let Some(range) = reads.busy.get_mut(&key).and_then(VecDeque::pop_front) {
+        let reads = &mut self.flow.log_reads;
+        // The next read for a paced follower begins at its cursor, so the queued reads are of no use.
+        let queue = reads.busy.get_mut(&key).filter(|_| paced_group.is_none());
+        if let Some(range) = queue.and_then(VecDeque::pop_front) {
             self.actions.push(task(key, range, Some(reader)));
         } else {
             reads.busy.remove(&key);
             reads.idle.insert(key, (reader, Tick(now.timers.0 + LOG_READER_IDLE.0)));
         }
-        Ok(())
+        paced_group.map_or(Ok(()), |group| self.collect_from(now, group))
     }
 }

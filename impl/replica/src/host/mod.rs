@@ -33,12 +33,14 @@
 //! | `peers` | addresses and admission of packets |
 //! | `sleep` | beats between nodes; withholding the timers of idle groups |
 //! | `log_space` | trimming the shared log, and relocation |
+//! | `flow`, `window` | bounding the bytes in flight to followers |
 //! | `log_reads` | reading old entries for peers that lag |
 //! | `recorder` | the events of a full flight recording |
 //! | `recovery` | forcing a configuration after the loss of a majority |
 //! | `self_managed` | lasting learners, checkpoints on request, and states with their own disk threads |
 
 mod action;
+mod flow;
 mod hosted;
 mod lifecycle;
 mod log_reads;
@@ -49,6 +51,7 @@ mod recovery;
 mod self_managed;
 mod sleep;
 mod start;
+mod window;
 
 pub use action::{Done, HostAction, Task, TaskKind};
 #[doc(hidden)]
@@ -67,9 +70,9 @@ use crate::repair::{Donation, Offer};
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, StateError};
 use action::Finished;
+use flow::{FlowControl, Sender};
 use hosted::HostedReplica;
 use lifecycle::Lifecycle;
-use log_reads::LogReads;
 use log_space::LogSpace;
 use recorder::Recorder;
 use ringleader_core::group::Timer;
@@ -116,7 +119,7 @@ pub struct Host<S: ReplicatedState> {
     unflushed: BTreeSet<GroupId>,
     sleeping: Sleeping,
     log_space: LogSpace,
-    log_reads: LogReads,
+    flow: FlowControl,
     actions: Vec<HostAction>,
     /// Empty between calls, and kept for its allocation.
     scratch: Vec<Action>,
@@ -222,7 +225,7 @@ impl<S: ReplicatedState> Host<S> {
         self.collect(now)?;
         self.relocate_lagging(now)?;
         self.actions.extend(self.log_space.take_trim().map(|below| HostAction::TrimLog { below }));
-        self.log_reads.drop_idle(now);
+        self.flow.log_reads.drop_idle(now);
         if let Some(store) = &self.store {
             let jobs = std::iter::from_fn(|| store.take_job());
             self.actions.extend(jobs.map(|job| HostAction::Run(Task::of_job(job))));
@@ -237,7 +240,7 @@ impl<S: ReplicatedState> Host<S> {
     pub fn next_deadline(&self) -> Option<Tick> {
         let timer = self.timers.first().map(|&(at, _)| at);
         let at_once = (!self.ready.is_empty()).then_some(Tick(0));
-        [timer, at_once, self.beat_deadline(), self.log_reads.next_deadline()]
+        [timer, at_once, self.beat_deadline(), self.flow.log_reads.next_deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -417,10 +420,12 @@ impl<S: ReplicatedState> Host<S> {
             hosted.replica.relocate(released, &mut self.scratch);
         }
         let stream = hosted.stream;
+        let mut sender = Sender::new(group, hosted, &mut self.flow);
         for action in self.scratch.drain(..) {
+            let hosted = &mut *sender.hosted;
             let action = match action {
-                Action::Send { to, message } => hosted.send(group, to, message),
-                Action::SendStored(range) => self.log_reads.ask(stream, range),
+                Action::Send { to, message } => sender.send(to, message),
+                Action::SendStored(range) => sender.read(range),
                 Action::Log(record) => Some(HostAction::Log { stream, record }),
                 Action::Reply { id, outcome } => Some(HostAction::Reply { group, id, outcome }),
                 Action::Halted { invariant } => {
@@ -443,6 +448,7 @@ impl<S: ReplicatedState> Host<S> {
             };
             self.actions.extend(action);
         }
+        sender.pace(&mut self.actions);
         // A timer that is armed for later keeps its place in the queue, so most inputs cost no update.
         if let Some(at) = hosted.timers.next()
             && hosted.queued_at.is_none_or(|queued| at < queued)

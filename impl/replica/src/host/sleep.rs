@@ -163,6 +163,7 @@ impl<S: ReplicatedState> Host<S> {
             self.timers.remove(&(at, group));
         }
         hosted.replica.shrink();
+        hosted.windows.shrink();
         Ok(())
     }
 

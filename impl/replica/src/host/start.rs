@@ -1,8 +1,8 @@
 //! Starts a host: opens every replica's state, and folds all their logs in one pass.
 
+use super::flow::FlowControl;
 use super::hosted::HostedReplica;
 use super::lifecycle::{self, Lifecycle};
-use super::log_reads::LogReads;
 use super::log_space::LogSpace;
 use super::sleep::Sleeping;
 use super::{Host, Now};
@@ -130,7 +130,7 @@ impl<S: ReplicatedState> Host<S> {
             touched: Vec::new(),
             pending: BTreeSet::new(),
             unflushed: BTreeSet::new(),
-            log_reads: LogReads::default(),
+            flow: FlowControl::default(),
             actions: Vec::new(),
             scratch: Vec::new(),
             recorder: None,

@@ -90,6 +90,7 @@ mod settle;
 #[cfg(test)]
 mod stream_cases;
 mod supervisor;
+mod traffic;
 mod workload;
 mod world;
 

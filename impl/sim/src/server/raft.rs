@@ -2,6 +2,7 @@
 
 use super::machine::Machine;
 use super::record::Record;
+use super::traffic::Traffic;
 use crate::describe::describe_message;
 use crate::digest;
 use ringleader_core::group::{Entry, Group, Message, Payload, invariant};
@@ -14,7 +15,7 @@ use ringleader_state::{NodeState, codec};
 use ringleader_table::request::Operation;
 use ringleader_table::{backup, two_phase};
 use ringleader_wire::Command;
-use ringleader_wire::packet::Packet;
+use ringleader_wire::packet::{Envelope, Packet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tokio::sync::Notify;
@@ -70,6 +71,8 @@ struct Seen {
     replicas: BTreeMap<usize, Promises>,
     /// For each operation of background work, when it was last proposed and how often without a pause.
     background: BTreeMap<String, (u64, u32)>,
+    /// By the leader's term and the follower.
+    traffic: BTreeMap<(Term, PeerId), Traffic>,
 }
 
 /// What a replica has told others.
@@ -135,7 +138,10 @@ impl Raft {
         let checked =
             self.on_message((machine.number, node.id()), (group, to), message).and_then(|()| {
                 let seen = self.groups.entry(group).or_default();
-                let check = |raft: &Group<Command>| seen.check_replica(machine.number, raft);
+                let check = |raft: &Group<Command>| {
+                    seen.check_replica(machine.number, raft)?;
+                    seen.check_traffic(raft, envelope, message)
+                };
                 node.with_host(|host| host.replica(group).map(Replica::group).map(check))
                     .flatten()
                     .unwrap_or(Ok(()))
@@ -366,6 +372,23 @@ impl Seen {
         };
         self.latest_ms = self.latest_ms.max(unix_ms);
         (unix_ms < self.latest_ms).then_some(unix_ms)
+    }
+
+    fn check_traffic(
+        &mut self,
+        raft: &Group<Command>,
+        envelope: &Envelope,
+        message: &Message<Command>,
+    ) -> Checked {
+        if let Message::Rejected { term, .. } = message {
+            self.traffic.entry((*term, envelope.from)).or_default().rejections += 1;
+        } else if let Message::Append { term, prev, entries, .. } = message
+            && let Some(progress) = raft.progress(envelope.to.slot)
+        {
+            let traffic = self.traffic.entry((*term, envelope.to)).or_default();
+            traffic.on_append(progress.matched, prev.index, entries)?;
+        }
+        Ok(())
     }
 
     fn check_replica(&mut self, machine: usize, raft: &Group<Command>) -> Checked {

@@ -76,7 +76,7 @@ impl Setup {
     }
 
     /// Gives the log and the store room for the largest items.
-    pub(super) fn make_room(&mut self) {
+    pub(in crate::server) fn make_room(&mut self) {
         self.limits.extend([
             (Limit::Segment, 16 << 20),
             (Limit::Checkpoint, 4 << 20),

@@ -1,0 +1,186 @@
+//! Flow control: passes a leader's appends through its followers' [send windows](super::window), and sends the
+//! entries that a window has withheld once there is room.
+//!
+//! Withheld entries are not queued, but taken from the log again. Every append is still a slice of the leader's log with
+//! the leader's commit index, so Raft's safety does not depend on anything here.
+
+use super::action::HostAction;
+use super::hosted::HostedReplica;
+use super::log_reads::LogReads;
+use super::window::{NodeBytes, SendWindow, Span};
+use crate::limits::BULKY_APPEND_BYTES;
+use crate::replica::Replica;
+use crate::state::ReplicatedState;
+use crate::stored::StoredRange;
+use ringleader_core::group::{Entry, Flow, Group, Message, Progress};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
+use ringleader_wire::Command;
+use ringleader_wire::limits::ENTRIES_LENGTH_MAX;
+use ringleader_wire::record::{entry_length, length_of};
+use std::collections::BTreeMap;
+
+/// The send windows of one leader. A replica that does not lead has none.
+#[derive(Default)]
+pub(super) struct Windows {
+    term: Term,
+    followers: Vec<(ReplicaId, SendWindow)>,
+}
+
+impl Windows {
+    /// Brings the windows up to date, and drops those of followers that are no longer served from the log.
+    fn follow(&mut self, raft: &Group<Command>) {
+        if std::mem::replace(&mut self.term, raft.term()) != raft.term() {
+            self.followers.clear();
+        }
+        self.followers.retain_mut(|(to, window)| {
+            let Some(progress) = log_progress(raft, *to) else { return false };
+            window.follow(progress);
+            // A follower whose next entry was trimmed rejects the next heartbeat, and gets a snapshot.
+            window.cursor().is_none_or(|cursor| cursor >= raft.log().start().index)
+        });
+    }
+
+    /// Frees the memory of the windows that have nothing to remember.
+    pub(super) fn shrink(&mut self) {
+        self.followers.retain(|(_, window)| !window.is_idle());
+        self.followers.shrink_to_fit();
+    }
+
+    pub(super) fn get(&mut self, to: ReplicaId) -> Option<&mut SendWindow> {
+        self.followers.iter_mut().find(|(id, _)| *id == to).map(|(_, window)| window)
+    }
+}
+
+/// The progress of a follower, if this replica leads and sends that follower entries.
+fn log_progress(raft: &Group<Command>, to: ReplicaId) -> Option<Progress> {
+    raft.progress(to).filter(|it| matches!(it.flow, Flow::Stream | Flow::Probe))
+}
+
+/// What the replicas of a host share for sending.
+#[derive(Default)]
+pub(super) struct FlowControl {
+    pub(super) log_reads: LogReads,
+    nodes: BTreeMap<NodeId, NodeBytes>,
+}
+
+/// Sends the messages of one replica. The Raft machine takes no step while a sender exists.
+pub(super) struct Sender<'a, S: ReplicatedState> {
+    group: GroupId,
+    pub(super) hosted: &'a mut HostedReplica<S>,
+    shared: &'a mut FlowControl,
+}
+
+impl<'a, S: ReplicatedState> Sender<'a, S> {
+    pub(super) fn new(
+        group: GroupId,
+        hosted: &'a mut HostedReplica<S>,
+        shared: &'a mut FlowControl,
+    ) -> Self {
+        hosted.windows.follow(hosted.replica.group());
+        Self { group, hosted, shared }
+    }
+
+    /// Addresses a message, unless the receiver's window withholds it.
+    pub(super) fn send(&mut self, to: ReplicaId, message: Message<Command>) -> Option<HostAction> {
+        self.admits(to, &message, false).then(|| self.hosted.send(self.group, to, message))?
+    }
+
+    /// Addresses a message that was read from the disk, unless the receiver's window withholds it.
+    pub(super) fn send_stored(
+        &mut self,
+        to: ReplicaId,
+        message: Message<Command>,
+    ) -> Option<HostAction> {
+        self.admits(to, &message, true).then(|| self.hosted.send(self.group, to, message))?
+    }
+
+    /// Starts or queues a read that the Raft machine asks for, unless the receiver is paced.
+    pub(super) fn read(&mut self, range: StoredRange) -> Option<HostAction> {
+        if self.hosted.windows.get(range.to).is_some_and(SendWindow::withholds) {
+            return None;
+        }
+        self.shared.log_reads.ask(self.hosted.stream, range.cut_to(ENTRIES_LENGTH_MAX))
+    }
+
+    fn admits(&mut self, to: ReplicaId, message: &Message<Command>, is_stored: bool) -> bool {
+        let Message::Append { term, prev, entries, .. } = message else { return true };
+        let HostedReplica { replica, record, windows, .. } = &mut *self.hosted;
+        if entries.is_empty() {
+            return !windows.get(to).is_some_and(SendWindow::withholds);
+        }
+        let (raft, bytes) = (replica.group(), length_of(entries));
+        let Some(progress) = log_progress(raft, to).filter(|_| *term == raft.term()) else {
+            // No acknowledgement of this append would count any more.
+            return bytes < BULKY_APPEND_BYTES;
+        };
+        if windows.get(to).is_none()
+            && let Some(holder) = record.roster.in_slot(to)
+        {
+            let node_bytes = self.shared.nodes.entry(holder.node).or_default().clone();
+            windows.followers.push((to, SendWindow::new(node_bytes)));
+        }
+        let last = LogIndex(prev.index.0 + entries.len() as u64);
+        let span = Span { prev: prev.index, last, bytes, is_stored };
+        windows.get(to).is_some_and(|window| window.admits(progress, span))
+    }
+
+    /// Sends each paced follower the entries that it has room for, or else the heartbeat that it is owed.
+    pub(super) fn pace(&mut self, actions: &mut Vec<HostAction>) {
+        for place in 0..self.hosted.windows.followers.len() {
+            self.pace_one(place, actions);
+        }
+    }
+
+    /// Returns `None` if the follower is not paced, or its cursor has left the log.
+    fn pace_one(&mut self, place: usize, actions: &mut Vec<HostAction>) -> Option<()> {
+        loop {
+            let HostedReplica { replica, windows, stream, .. } = &mut *self.hosted;
+            let (raft, &mut (to, ref mut window)) =
+                (replica.group(), &mut windows.followers[place]);
+            let end_at = |index| Some(LogEnd { term: raft.log().term_at(index)?, index });
+            let (prev, progress) = (end_at(window.cursor()?)?, raft.progress(to)?);
+            let (term, commit, end) = (raft.term(), raft.commit(), raft.log().last());
+            let append = |entries| Message::Append { term, prev, entries, commit };
+            if let Some((last, room)) = window.due(progress, end) {
+                let entries = entries_in_memory(replica, prev.index, last, room);
+                if !entries.is_empty() {
+                    actions.push(self.send(to, append(entries))?);
+                    continue;
+                }
+                if !self.shared.log_reads.is_busy(*stream, to) {
+                    let ends = (prev, end_at(last.min(raft.log().released()))?);
+                    let range =
+                        StoredRange::new(&replica.layout.positions, (to, term), ends, commit);
+                    actions.extend(self.shared.log_reads.ask(*stream, range.cut_to(room)));
+                }
+            }
+            let owes_heartbeat = window.take_heartbeat();
+            window.end_pacing_at(progress, end);
+            if owes_heartbeat {
+                actions.extend(self.hosted.send(self.group, to, append(Vec::new())));
+            }
+            return Some(());
+        }
+    }
+}
+
+/// The first of the entries after `prev` up to `last`, as many as fit in `room` bytes and in one append. The result is
+/// empty only if the first entry must be read from the disk.
+fn entries_in_memory<S: ReplicatedState>(
+    replica: &Replica<S>,
+    prev: LogIndex,
+    last: LogIndex,
+    room: usize,
+) -> Vec<Entry<Command>> {
+    let find = |index| replica.group().log().entry(index).or_else(|| replica.stored.entry(index));
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    for entry in (prev.0 + 1..=last.0).map(LogIndex).map_while(find) {
+        bytes += entry_length(&entry);
+        if bytes > room.min(ENTRIES_LENGTH_MAX) && !entries.is_empty() {
+            break;
+        }
+        entries.push(entry);
+    }
+    entries
+}
