@@ -19,6 +19,9 @@ use crate::disk::{Disk, DiskFile};
 /// Segments that are kept open for readers. Each holds one descriptor, or two if it has been written.
 const OPEN_SEGMENTS_MAX: usize = 4;
 
+/// An iterator reads this much at a time, so that a reader that wants one record does not pay for a whole segment.
+const READ_AHEAD_BYTES: u64 = 1 << 20;
+
 /// The segments that were used last, by number, the most recent first.
 #[derive(Debug, Default)]
 struct OpenSegments(VecDeque<(u64, Arc<dyn DiskFile>)>);
@@ -205,7 +208,7 @@ impl WalReader {
     }
 }
 
-/// An iterator over committed records, reading the rest of a segment at a time.
+/// An iterator over committed records, which reads ahead.
 #[derive(Debug)]
 pub struct Records {
     reader: WalReader,
@@ -216,7 +219,7 @@ pub struct Records {
     failed: bool,
 }
 
-/// What is committed of the segment that the next record lies in, from that record or an earlier one on.
+/// Committed bytes of the segment that the next record lies in, from that record or an earlier one on.
 #[derive(Debug)]
 struct Loaded {
     number: u64,
@@ -225,18 +228,23 @@ struct Loaded {
 }
 
 impl Records {
-    /// Reads the committed bytes of a segment from an offset on, unless they are there.
-    fn load(&mut self, number: u64, offset: u64) -> Result<(), ReadError> {
-        if self.loaded.as_ref().is_none_or(|loaded| loaded.number != number) {
-            let shared = &self.reader.shared;
+    /// Returns the committed bytes of a segment from an offset on: at least `length` of them, if there are that many.
+    fn load(&mut self, number: u64, offset: u64, length: u64) -> Result<&[u8], ReadError> {
+        let shared = &self.reader.shared;
+        let committed = self.end.0 - files::segment_start(&shared.options, number).0;
+        let room = committed.min(shared.options.segment_length) - offset;
+        self.loaded.take_if(|it| it.number != number || it.from + (it.bytes.len() as u64) < offset);
+        let Loaded { from, bytes, .. } =
+            self.loaded.get_or_insert(Loaded { number, from: offset, bytes: Vec::new() });
+        let held = *from + bytes.len() as u64 - offset;
+        if held < length.min(room) {
+            bytes.drain(..in_memory(offset - std::mem::replace(from, offset)));
+            bytes.resize(in_memory(length.max(READ_AHEAD_BYTES).min(room)), 0);
+            let missing = &mut bytes[in_memory(held)..];
             let io = |source| ReadError::Io { file: files::segment_name(number), source };
-            let committed = self.end.0 - files::segment_start(&shared.options, number).0;
-            let end = committed.min(shared.options.segment_length);
-            let mut bytes = vec![0; in_memory(end - offset)];
-            shared.segment(number).and_then(|it| it.read_at(offset, &mut bytes)).map_err(io)?;
-            self.loaded = Some(Loaded { number, from: offset, bytes });
+            shared.segment(number).and_then(|it| it.read_at(offset + held, missing)).map_err(io)?;
         }
-        Ok(())
+        Ok(&bytes[in_memory(offset - *from)..])
     }
 
     fn advance(&mut self) -> Result<Option<Record>, ReadError> {
@@ -247,7 +255,9 @@ impl Records {
                 self.next = files::segment_first(&options, number);
                 continue;
             }
-            self.load(number, offset)?;
+            let header = self.load(number, offset, record::span(0))?.first_chunk();
+            let length = record::span(header.map_or(0, record::claimed_length));
+            self.load(number, offset, length)?;
             let Loaded { from, bytes, .. } = self.loaded.as_ref().expect("loaded above");
             match self.decoder.decode(self.next, &bytes[in_memory(offset - from)..]) {
                 Ok(view) => {
@@ -287,4 +297,32 @@ impl Iterator for Records {
 /// Lengths below 1 GiB (checked when a log is opened) fit in memory sizes.
 pub(super) fn in_memory(length: u64) -> usize {
     usize::try_from(length).expect("segment lengths are at most 1 GiB")
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+    use crate::disk::SimulatedDisk;
+    use crate::wal::Wal;
+
+    #[test]
+    fn records_cross_the_end_of_a_bounded_read() {
+        let ahead = in_memory(READ_AHEAD_BYTES);
+        // The first read ends in the second record's payload, in its header, before it, and in the first record.
+        for first in [200, 56, 40, 0].map(|less| ahead - less) {
+            let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
+            let mut wal =
+                Wal::create(&disk, Options { owner: 1, segment_length: 8 << 20 }).unwrap();
+            let payloads = [vec![1; first], vec![2; 500], vec![3; 3 * ahead], vec![4; 1]];
+            let positions = payloads.each_ref().map(|it| wal.append(9, it));
+            wal.commit().unwrap();
+            let mut records = wal.reader().records(positions[0]);
+            for payload in payloads {
+                assert!(records.next().unwrap().unwrap().payload == payload);
+                let needed = in_memory(record::span(payload.len()));
+                assert!(records.loaded.as_ref().unwrap().bytes.len() <= needed.max(ahead));
+            }
+            assert!(records.next().is_none());
+        }
+    }
 }

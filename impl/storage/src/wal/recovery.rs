@@ -39,7 +39,7 @@ pub struct Recovered {
 }
 
 impl Recovered {
-    /// All recovered records in order, read a segment at a time.
+    /// All recovered records in order.
     #[must_use]
     pub fn records(&self) -> Records {
         self.reader.records(self.start)
