@@ -28,7 +28,7 @@ pub const WINDOW_BYTES_MAX: usize = 32 << 20;
 pub const POSITION_STRIDE: u64 = 64;
 
 /// A reader of the log continues from its position if the next record is at most this far ahead.
-/// Seeking reads the rest of a 16 MiB segment.
+/// Seeking skips no more than this, because a replica records a position whenever the log has grown by as much.
 pub const SKIPPED_BYTES_MAX: u64 = 4 << 20;
 
 /// A checkpoint starts after this many bytes of commands. That bounds what a restart must apply
@@ -102,15 +102,18 @@ pub(crate) const RELOCATION_BYTES_TINY: u64 = 64 << 10;
 /// A longer log is not relocated at first if its group has a leader, who will soon trim it.
 pub(crate) const RELOCATION_BYTES_CHEAP: u64 = 16 << 20;
 
-/// The unacknowledged bytes of entries that all groups together send to one node. A connection buffers 8 MiB and
-/// drops the rest, and forwarded requests need some of that buffer.
-pub(crate) const NODE_INFLIGHT_BYTES_MAX: usize = 6 << 20;
+/// The unacknowledged bytes of entries at which a leader stops sending to a follower, and at which all groups together
+/// stop sending to a node. Each running read of the log adds one append, and a connection buffers 8 MiB.
+pub(crate) const INFLIGHT_BYTES_MAX: usize = 4 << 20;
 
-/// An append of this length is too costly to repeat with every heartbeat. Each group may also have this much in flight
-/// when the other groups have used up [`NODE_INFLIGHT_BYTES_MAX`].
+/// An append of this length is too costly to repeat with every heartbeat. A group with less than this in flight does
+/// not wait for the window of a node.
 pub(crate) const BULKY_APPEND_BYTES: usize = 64 << 10;
 
-/// Peers for which a host reads old entries at once. Each reader holds a segment in memory.
+/// A node whose window is full and that acknowledges nothing gets one further append this often.
+pub(crate) const FULL_WINDOW_PROBE_INTERVAL: Tick = Tick(500_000);
+
+/// Peers for which a host reads old entries at once. Each reader holds a record and up to 1 MiB of the log in memory.
 pub(crate) const LOG_READERS_MAX: usize = 4;
 
 /// Appends that wait to be read for one such peer: as many as may be in flight to it. The leader asks again

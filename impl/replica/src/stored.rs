@@ -35,8 +35,6 @@ pub struct StoredRange {
     pub(crate) pulled_from: Option<LogEnd>,
     /// Where to find the entries.
     parts: Vec<Part>,
-    /// The bytes of entries after which the read stops.
-    room: usize,
 }
 
 /// Why stored entries could not be read.
@@ -65,12 +63,7 @@ impl StoredRange {
         commit: LogIndex,
     ) -> Self {
         let parts = positions.parts(prev.index, last.index);
-        Self { to, term, prev, last, commit, pulled_from: None, parts, room: usize::MAX }
-    }
-
-    /// Limits the range to its first entry and the following ones that fit in `room` bytes with it.
-    pub(crate) fn cut_to(self, room: usize) -> Self {
-        Self { room, ..self }
+        Self { to, term, prev, last, commit, pulled_from: None, parts }
     }
 
     /// The append with these entries, if they are all that it is to carry or has room for: several
@@ -149,8 +142,18 @@ impl StoredReader {
     /// When the log cannot be read: the node has lost what it promised to keep.
     pub fn read(&mut self, range: &StoredRange) -> Result<Vec<Message<Command>>, StoredError> {
         // A candidate gets one message, and asks for the rest.
-        let room = Some(if range.pulled_from.is_some() { ENTRIES_LENGTH_MAX } else { range.room });
-        let mut taken = Taken { next: range.prev.index.next(), entries: Vec::new(), room };
+        let room = if range.pulled_from.is_some() { ENTRIES_LENGTH_MAX } else { usize::MAX };
+        self.read_up_to(range, room)
+    }
+
+    /// Reads the first entry of a range, and the following ones that fit in `room` bytes with it.
+    pub(crate) fn read_up_to(
+        &mut self,
+        range: &StoredRange,
+        room: usize,
+    ) -> Result<Vec<Message<Command>>, StoredError> {
+        let mut taken =
+            Taken { next: range.prev.index.next(), entries: Vec::new(), room: Some(room) };
         for part in &range.parts {
             if taken.room.is_none() {
                 break;

@@ -7,10 +7,13 @@
 use super::action::HostAction;
 use super::hosted::HostedReplica;
 use super::log_reads::LogReads;
-use super::window::{NodeBytes, SendWindow, Span};
+use super::node_window::NodeWindow;
+use super::window::{SendWindow, Span};
+use super::{Host, Now};
+use crate::action::Event;
 use crate::limits::BULKY_APPEND_BYTES;
 use crate::replica::Replica;
-use crate::state::ReplicatedState;
+use crate::state::{ReplicatedState, StateError};
 use crate::stored::StoredRange;
 use ringleader_core::group::{Entry, Flow, Group, Message, Progress};
 use ringleader_core::host::{GroupId, NodeId};
@@ -24,7 +27,13 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct Windows {
     term: Term,
-    followers: Vec<(ReplicaId, SendWindow)>,
+    followers: Vec<Follower>,
+}
+
+struct Follower {
+    slot: ReplicaId,
+    node: NodeId,
+    window: SendWindow,
 }
 
 impl Windows {
@@ -33,8 +42,8 @@ impl Windows {
         if std::mem::replace(&mut self.term, raft.term()) != raft.term() {
             self.followers.clear();
         }
-        self.followers.retain_mut(|(to, window)| {
-            let Some(progress) = log_progress(raft, *to) else { return false };
+        self.followers.retain_mut(|Follower { slot, window, .. }| {
+            let Some(progress) = log_progress(raft, *slot) else { return false };
             window.follow(progress);
             // A follower whose next entry was trimmed rejects the next heartbeat, and gets a snapshot.
             window.cursor().is_none_or(|cursor| cursor >= raft.log().start().index)
@@ -43,12 +52,16 @@ impl Windows {
 
     /// Frees the memory of the windows that have nothing to remember.
     pub(super) fn shrink(&mut self) {
-        self.followers.retain(|(_, window)| !window.is_idle());
+        self.followers.retain(|it| !it.window.is_idle());
         self.followers.shrink_to_fit();
     }
 
-    pub(super) fn get(&mut self, to: ReplicaId) -> Option<&mut SendWindow> {
-        self.followers.iter_mut().find(|(id, _)| *id == to).map(|(_, window)| window)
+    pub(super) fn is_paced(&self, slot: ReplicaId) -> bool {
+        self.followers.iter().any(|it| it.slot == slot && it.window.cursor().is_some())
+    }
+
+    fn get(&mut self, slot: ReplicaId) -> Option<&mut Follower> {
+        self.followers.iter_mut().find(|it| it.slot == slot)
     }
 }
 
@@ -61,7 +74,48 @@ fn log_progress(raft: &Group<Command>, to: ReplicaId) -> Option<Progress> {
 #[derive(Default)]
 pub(super) struct FlowControl {
     pub(super) log_reads: LogReads,
-    nodes: BTreeMap<NodeId, NodeBytes>,
+    nodes: BTreeMap<NodeId, NodeWindow>,
+}
+
+impl<S: ReplicatedState> Host<S> {
+    /// Gives a replica a message. An answer to an append also reaches the sender's windows.
+    pub(super) fn deliver(
+        &mut self,
+        now: Now,
+        group: GroupId,
+        from: ReplicaId,
+        message: Message<Command>,
+    ) -> Result<(), StateError> {
+        self.touch(group);
+        let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
+        let HostedReplica { replica, windows, .. } = &mut **hosted;
+        let is_current = message.term() == windows.term;
+        match (&message, windows.get(from).filter(|_| is_current)) {
+            (&Message::Appended { matched, .. }, Some(Follower { node, window, .. })) => {
+                window.on_appended(self.flow.nodes.entry(*node).or_default(), matched);
+            }
+            (&Message::Rejected { prev, .. }, Some(Follower { window, .. })) => {
+                let before = replica.group().progress(from);
+                replica.accept(now.clock, Event::Receive { from, message })?;
+                if let Some((before, after)) = before.zip(replica.group().progress(from)) {
+                    window.on_rejected(prev, before, after);
+                }
+                return Ok(());
+            }
+            _ => {}
+        }
+        replica.accept(now.clock, Event::Receive { from, message })
+    }
+
+    /// Lets the groups that wait for the window of a node send, one append at a time, while there is room.
+    pub(super) fn serve_waiting_groups(&mut self, now: Now) -> Result<(), StateError> {
+        while let Some(group) = self.flow.nodes.values_mut().find_map(|it| it.next_turn(now.timers))
+        {
+            self.collect_from(now, group)?;
+            self.flow.nodes.values_mut().for_each(NodeWindow::end_turn);
+        }
+        Ok(())
+    }
 }
 
 /// Sends the messages of one replica. The Raft machine takes no step while a sender exists.
@@ -97,17 +151,17 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
 
     /// Starts or queues a read that the Raft machine asks for, unless the receiver is paced.
     pub(super) fn read(&mut self, range: StoredRange) -> Option<HostAction> {
-        if self.hosted.windows.get(range.to).is_some_and(SendWindow::withholds) {
+        if self.hosted.windows.get(range.to).is_some_and(|it| it.window.withholds()) {
             return None;
         }
-        self.shared.log_reads.ask(self.hosted.stream, range.cut_to(ENTRIES_LENGTH_MAX))
+        self.shared.log_reads.ask(self.hosted.stream, range)
     }
 
     fn admits(&mut self, to: ReplicaId, message: &Message<Command>, is_stored: bool) -> bool {
         let Message::Append { term, prev, entries, .. } = message else { return true };
         let HostedReplica { replica, record, windows, .. } = &mut *self.hosted;
         if entries.is_empty() {
-            return !windows.get(to).is_some_and(SendWindow::withholds);
+            return !windows.get(to).is_some_and(|it| it.window.withholds());
         }
         let (raft, bytes) = (replica.group(), length_of(entries));
         let Some(progress) = log_progress(raft, to).filter(|_| *term == raft.term()) else {
@@ -117,12 +171,17 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
         if windows.get(to).is_none()
             && let Some(holder) = record.roster.in_slot(to)
         {
-            let node_bytes = self.shared.nodes.entry(holder.node).or_default().clone();
-            windows.followers.push((to, SendWindow::new(node_bytes)));
+            windows.followers.push(Follower {
+                slot: to,
+                node: holder.node,
+                window: SendWindow::default(),
+            });
         }
         let last = LogIndex(prev.index.0 + entries.len() as u64);
         let span = Span { prev: prev.index, last, bytes, is_stored };
-        windows.get(to).is_some_and(|window| window.admits(progress, span))
+        windows.get(to).is_some_and(|it| {
+            it.window.admits(self.shared.nodes.entry(it.node).or_default(), progress, span)
+        })
     }
 
     /// Sends each paced follower the entries that it has room for, or else the heartbeat that it is owed.
@@ -136,23 +195,29 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
     fn pace_one(&mut self, place: usize, actions: &mut Vec<HostAction>) -> Option<()> {
         loop {
             let HostedReplica { replica, windows, stream, .. } = &mut *self.hosted;
-            let (raft, &mut (to, ref mut window)) =
-                (replica.group(), &mut windows.followers[place]);
+            let Follower { slot: to, node, ref mut window } = windows.followers[place];
+            let raft = replica.group();
             let end_at = |index| Some(LogEnd { term: raft.log().term_at(index)?, index });
             let (prev, progress) = (end_at(window.cursor()?)?, raft.progress(to)?);
             let (term, commit, end) = (raft.term(), raft.commit(), raft.log().last());
             let append = |entries| Message::Append { term, prev, entries, commit };
-            if let Some((last, room)) = window.due(progress, end) {
-                let entries = entries_in_memory(replica, prev.index, last, room);
-                if !entries.is_empty() {
-                    actions.push(self.send(to, append(entries))?);
-                    continue;
-                }
-                if !self.shared.log_reads.is_busy(*stream, to) {
+            let FlowControl { log_reads, nodes } = &mut *self.shared;
+            let node = nodes.entry(node).or_default();
+            match window.due(progress, end).filter(|_| !log_reads.is_busy(*stream, to)) {
+                None => {}
+                Some(_) if !node.is_open() => node.wait(self.group),
+                Some(last) => {
+                    let entries = entries_in_memory(replica, prev.index, last);
+                    if !entries.is_empty() {
+                        actions.push(self.send(to, append(entries))?);
+                        continue;
+                    }
                     let ends = (prev, end_at(last.min(raft.log().released()))?);
                     let range =
                         StoredRange::new(&replica.layout.positions, (to, term), ends, commit);
-                    actions.extend(self.shared.log_reads.ask(*stream, range.cut_to(room)));
+                    // If all readers are busy, the next heartbeat tries again.
+                    actions.extend(log_reads.ask(*stream, range));
+                    node.use_turn();
                 }
             }
             let owes_heartbeat = window.take_heartbeat();
@@ -165,19 +230,18 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
     }
 }
 
-/// The first of the entries after `prev` up to `last`, as many as fit in `room` bytes and in one append. The result is
+/// The first of the entries after `prev` up to `last`, as many as fit in one append. The result is
 /// empty only if the first entry must be read from the disk.
 fn entries_in_memory<S: ReplicatedState>(
     replica: &Replica<S>,
     prev: LogIndex,
     last: LogIndex,
-    room: usize,
 ) -> Vec<Entry<Command>> {
     let find = |index| replica.group().log().entry(index).or_else(|| replica.stored.entry(index));
     let (mut entries, mut bytes) = (Vec::new(), 0);
     for entry in (prev.0 + 1..=last.0).map(LogIndex).map_while(find) {
         bytes += entry_length(&entry);
-        if bytes > room.min(ENTRIES_LENGTH_MAX) && !entries.is_empty() {
+        if bytes > ENTRIES_LENGTH_MAX && !entries.is_empty() {
             break;
         }
         entries.push(entry);

@@ -11,6 +11,7 @@ use ringleader_core::group::Message;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_storage::wal::WalReader;
 use ringleader_wire::Command;
+use ringleader_wire::limits::ENTRIES_LENGTH_MAX;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A stream, and the peer for which it is read.
@@ -33,7 +34,7 @@ impl LogRead {
     pub(super) fn run(self, log: &WalReader) -> LogReadDone {
         let Self { key, range, reader } = self;
         let mut reader = reader.unwrap_or_else(|| StoredReader::new(log.clone(), key.0));
-        LogReadDone { key, messages: reader.read(&range), reader }
+        LogReadDone { key, messages: reader.read_up_to(&range, ENTRIES_LENGTH_MAX), reader }
     }
 }
 
@@ -93,7 +94,7 @@ impl<S: ReplicatedState> Host<S> {
         {
             let mut sender = Sender::new(group, hosted, &mut self.flow);
             self.actions.extend(messages.into_iter().filter_map(|it| sender.send_stored(to, it)));
-            paced_group = hosted.windows.get(to).and_then(|it| it.cursor()).and(Some(group));
+            paced_group = hosted.windows.is_paced(to).then_some(group);
         }
         let reads = &mut self.flow.log_reads;
         // The next read for a paced follower begins at its cursor, so the queued reads are of no use.

@@ -33,7 +33,7 @@
 //! | `peers` | addresses and admission of packets |
 //! | `sleep` | beats between nodes; withholding the timers of idle groups |
 //! | `log_space` | trimming the shared log, and relocation |
-//! | `flow`, `window` | bounding the bytes in flight to followers |
+//! | `flow`, `window`, `node_window` | bounding the bytes in flight to followers |
 //! | `log_reads` | reading old entries for peers that lag |
 //! | `recorder` | the events of a full flight recording |
 //! | `recovery` | forcing a configuration after the loss of a majority |
@@ -45,6 +45,7 @@ mod hosted;
 mod lifecycle;
 mod log_reads;
 mod log_space;
+mod node_window;
 mod peers;
 mod recorder;
 mod recovery;
@@ -223,6 +224,7 @@ impl<S: ReplicatedState> Host<S> {
         actions: &mut Vec<HostAction>,
     ) -> Result<(), StateError> {
         self.collect(now)?;
+        self.serve_waiting_groups(now)?;
         self.relocate_lagging(now)?;
         self.actions.extend(self.log_space.take_trim().map(|below| HostAction::TrimLog { below }));
         self.flow.log_reads.drop_idle(now);

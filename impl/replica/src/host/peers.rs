@@ -1,14 +1,12 @@
 //! Receives packets from other hosts, and decides which of them reach a replica.
 
 use super::action::HostAction;
-use super::hosted::HostedReplica;
 use super::{Host, Now};
-use crate::action::Event;
 use crate::limits::{PEER_LIST_INTERVAL, UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_WHILE_FULL};
 use crate::state::{ReplicatedState, StateError};
 use ringleader_core::group::Message;
 use ringleader_core::host::{GroupId, NodeId};
-use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_core::ids::Tick;
 use ringleader_wire::Command;
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::full_recording;
@@ -77,28 +75,6 @@ impl<S: ReplicatedState> Host<S> {
             entries.clear();
         }
         self.deliver(now, group, from.slot, message)
-    }
-
-    /// Gives a replica a message. A rejection also concerns the send window of the follower that it comes from.
-    fn deliver(
-        &mut self,
-        now: Now,
-        group: GroupId,
-        from: ReplicaId,
-        message: Message<Command>,
-    ) -> Result<(), StateError> {
-        let Some(HostedReplica { replica, windows, .. }) = self.touch(group) else { return Ok(()) };
-        let Message::Rejected { prev, .. } = message else {
-            return replica.accept(now.clock, Event::Receive { from, message });
-        };
-        let before = replica.group().progress(from);
-        replica.accept(now.clock, Event::Receive { from, message })?;
-        if let Some((before, after)) = before.zip(replica.group().progress(from))
-            && let Some(window) = windows.get(from)
-        {
-            window.on_rejected(prev, before, after);
-        }
-        Ok(())
     }
 
     fn send_peer_list(&mut self, now: Now, to: NodeId, group: GroupId) {

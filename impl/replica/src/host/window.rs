@@ -1,23 +1,21 @@
 //! The send window of one follower, which bounds the bytes of entries in flight.
 //!
-//! The Raft machine counts entries, because it does not know their sizes. Its appends pass unchanged until the window
-//! is full, or until a follower needs bulky appends to catch up. From then on the follower is *paced*: the window keeps
-//! a cursor, and only the append that continues at the cursor may leave, when there is room for it. Pacing ends when
-//! the cursor reaches the end of the log.
+//! The Raft machine counts entries, because it does not know their sizes. Its appends pass unchanged until this window
+//! or [that of the node](super::node_window) is full, or until the follower needs bulky appends to catch up. From then
+//! on the follower is *paced*: the window keeps a cursor, and only the append that continues at the cursor may leave,
+//! when there is room for it. Pacing ends when the cursor reaches the end of the log.
 //!
 //! Invariants:
 //! * `WINDOW-1` no append in flight ends beyond the cursor. A heartbeat names the cursor, so its answer either
 //!   acknowledges everything in flight or reveals a loss.
+//! * `WINDOW-2` a paced probe carries entries only after the follower has accepted a heartbeat at the cursor. The
+//!   rejections of all earlier appends have arrived by then, so one loss causes one retransmission.
 
-use crate::limits::{BULKY_APPEND_BYTES, NODE_INFLIGHT_BYTES_MAX};
+use super::node_window::{NodeWindow, Offset};
+use crate::limits::{BULKY_APPEND_BYTES, INFLIGHT_BYTES_MAX};
 use ringleader_core::group::{Flow, Progress};
 use ringleader_core::ids::LogIndex;
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-
-/// The bytes in flight to one node. All groups share the count, because they share the connection.
-pub(super) type NodeBytes = Arc<AtomicUsize>;
 
 /// An append with entries, as the window sees it.
 #[derive(Clone, Copy, Debug)]
@@ -29,28 +27,31 @@ pub(super) struct Span {
     pub(super) is_stored: bool,
 }
 
-/// What a leader has in flight to one follower. Dropping the window frees its share of the node's limit.
-#[derive(Debug)]
-pub(super) struct SendWindow {
-    /// The last entry and the bytes of each unacknowledged append. The indexes strictly grow, so the Raft machine's
-    /// limit on entries in flight bounds the queue.
-    in_flight: VecDeque<(LogIndex, usize)>,
+/// An unacknowledged append.
+#[derive(Clone, Copy, Debug)]
+struct InFlight {
+    last: LogIndex,
     bytes: usize,
-    node_bytes: NodeBytes,
+    offset: Offset,
+}
+
+/// What a leader has in flight to one follower.
+#[derive(Debug, Default)]
+pub(super) struct SendWindow {
+    /// The last entries strictly grow, so the Raft machine's limit on entries in flight bounds the queue.
+    in_flight: VecDeque<InFlight>,
+    bytes: usize,
+    /// The end of the appends that were given up. They may fill the connection until the next acknowledgement.
+    abandoned: Offset,
     /// The last entry sent, while the follower is paced.
     cursor: Option<LogIndex>,
+    /// Whether the follower has acknowledged the cursor since the cursor was set or moved back.
+    is_confirmed: bool,
     /// Whether an append was withheld, and nothing has been sent since.
     owes_heartbeat: bool,
-    /// Whether a heartbeat has followed the last entries sent.
-    has_asked: bool,
 }
 
 impl SendWindow {
-    pub(super) fn new(node_bytes: NodeBytes) -> Self {
-        let (in_flight, bytes, cursor, owes_heartbeat, has_asked) = Default::default();
-        Self { in_flight, bytes, node_bytes, cursor, owes_heartbeat, has_asked }
-    }
-
     pub(super) fn cursor(&self) -> Option<LogIndex> {
         self.cursor
     }
@@ -59,71 +60,67 @@ impl SendWindow {
         self.in_flight.is_empty() && self.cursor.is_none()
     }
 
-    /// Frees what the follower has acknowledged, and keeps the cursor within what the Raft machine wants sent.
+    /// Keeps the cursor within what the Raft machine wants sent.
     pub(super) fn follow(&mut self, progress: Progress) {
-        while let Some(&(last, bytes)) = self.in_flight.front()
-            && last <= progress.matched
-        {
-            self.in_flight.pop_front();
-            self.free(bytes);
-        }
-        if let Some(cursor) = self.cursor {
-            let named = progress.next.previous();
-            self.pace_from(if progress.flow == Flow::Probe {
-                cursor.max(named)
-            } else {
-                cursor.clamp(progress.matched, named)
-            });
-        }
+        let Some(cursor) = self.cursor else { return };
+        let named = progress.next.previous();
+        let cursor = if progress.flow == Flow::Probe {
+            cursor.max(named)
+        } else {
+            cursor.clamp(progress.matched, named)
+        };
+        self.cursor = Some(cursor);
+        self.abandon_after(cursor);
     }
 
-    /// The bytes that may be sent now; the last append may exceed them. Each group has a little room whatever the
-    /// others send, so a group only ever waits for acknowledgements of its own.
-    fn room(&self) -> usize {
-        let shared = NODE_INFLIGHT_BYTES_MAX.saturating_sub(self.node_bytes.load(Relaxed));
-        shared.max(BULKY_APPEND_BYTES.saturating_sub(self.bytes))
-    }
-
-    /// The last entry and the bytes that a paced follower may be sent now, from a log that ends at `end`.
-    pub(super) fn due(&self, progress: Progress, end: LogIndex) -> Option<(LogIndex, usize)> {
-        let cursor = self.cursor?;
-        let last = if progress.flow == Flow::Probe {
+    /// The entry up to which a paced follower may be served now, from a log that ends at `end`.
+    pub(super) fn due(&self, progress: Progress, end: LogIndex) -> Option<LogIndex> {
+        let last = if progress.flow == Flow::Probe && self.is_confirmed {
             progress.next.min(end)
         } else {
             progress.next.previous()
         };
-        (cursor < last && self.room() > 0).then(|| (last, self.room()))
+        (self.cursor? < last && self.bytes < INFLIGHT_BYTES_MAX).then_some(last)
     }
 
     /// Returns whether an append may leave, and if so counts it as in flight.
-    pub(super) fn admits(&mut self, progress: Progress, span: Span) -> bool {
-        let is_probe = progress.flow == Flow::Probe;
-        // The Raft machine repeats a probe with every heartbeat, and its heartbeats overtake reads of the disk.
-        let may_be_repeated = is_probe || span.is_stored;
-        if self.cursor.is_none()
-            && (self.room() == 0 || may_be_repeated && span.bytes >= BULKY_APPEND_BYTES)
-        {
-            let sent = self.in_flight.back().map_or(span.prev, |&(last, _)| last.max(span.prev));
-            self.cursor = Some(if is_probe { progress.next.previous() } else { sent });
+    pub(super) fn admits(&mut self, node: &mut NodeWindow, progress: Progress, span: Span) -> bool {
+        // A read for a paced follower began in its group's turn.
+        let has_turn = node.is_open() || span.is_stored && self.cursor.is_some();
+        if self.cursor.is_none() && self.needs_pacing(node, progress, span) {
+            let sent = self.in_flight.back().map_or(span.prev, |it| it.last.max(span.prev));
+            let cursor = if progress.flow == Flow::Probe { progress.next.previous() } else { sent };
+            (self.cursor, self.is_confirmed) = (Some(cursor), false);
             self.follow(progress);
         }
         if let Some(cursor) = self.cursor {
-            if span.prev != cursor || self.due(progress, span.last).is_none() {
-                self.owes_heartbeat = true;
+            let may_leave =
+                has_turn && span.prev == cursor && self.due(progress, span.last).is_some();
+            self.owes_heartbeat = !may_leave;
+            if !may_leave {
                 return false;
             }
-            (self.cursor, self.owes_heartbeat, self.has_asked) = (Some(span.last), false, false);
+            self.cursor = Some(span.last);
         }
+        let Span { last, bytes, .. } = span;
+        let offset = node.on_sent(bytes);
+        self.bytes += bytes;
         match self.in_flight.back_mut() {
-            Some((last, bytes)) if *last >= span.last => {
+            Some(earlier) if earlier.last >= last => {
                 debug_assert_eq!(self.cursor, None, "WINDOW-1: entry {} is in flight", last.0);
-                *bytes += span.bytes;
+                earlier.bytes += bytes;
             }
-            _ => self.in_flight.push_back((span.last, span.bytes)),
+            _ => self.in_flight.push_back(InFlight { last, bytes, offset }),
         }
-        self.bytes += span.bytes;
-        self.node_bytes.fetch_add(span.bytes, Relaxed);
         true
+    }
+
+    fn needs_pacing(&self, node: &NodeWindow, progress: Progress, span: Span) -> bool {
+        // The Raft machine repeats a probe with every heartbeat, and its heartbeats overtake reads of the disk.
+        let may_be_repeated = progress.flow == Flow::Probe || span.is_stored;
+        may_be_repeated && span.bytes >= BULKY_APPEND_BYTES
+            || self.bytes >= INFLIGHT_BYTES_MAX
+            || !node.is_open() && self.bytes + span.bytes >= BULKY_APPEND_BYTES
     }
 
     /// Returns whether the follower is paced, in which case a heartbeat at the cursor replaces the caller's message.
@@ -134,9 +131,7 @@ impl SendWindow {
 
     /// Returns whether a heartbeat that names the cursor must be sent now.
     pub(super) fn take_heartbeat(&mut self) -> bool {
-        let is_owed = std::mem::take(&mut self.owes_heartbeat);
-        self.has_asked |= is_owed;
-        is_owed
+        std::mem::take(&mut self.owes_heartbeat)
     }
 
     /// Ends the pacing if everything up to `end`, the last entry of the log, was sent.
@@ -144,40 +139,39 @@ impl SendWindow {
         self.cursor.take_if(|cursor| progress.flow == Flow::Stream && *cursor == end);
     }
 
+    /// Frees the appends up to `matched`, which the follower has acknowledged.
+    pub(super) fn on_appended(&mut self, node: &mut NodeWindow, matched: LogIndex) {
+        while let Some(&InFlight { last, bytes, offset }) = self.in_flight.front()
+            && last <= matched
+        {
+            self.in_flight.pop_front();
+            self.bytes -= bytes;
+            node.on_acknowledged(offset);
+        }
+        node.on_acknowledged(self.abandoned);
+        self.is_confirmed |= self.cursor == Some(matched);
+    }
+
     /// Goes back after the follower has rejected an append that followed `prev`. `before` and `after` are the
     /// follower's progress around the Raft machine's step. A stale rejection changes nothing.
     pub(super) fn on_rejected(&mut self, prev: LogIndex, before: Progress, after: Progress) {
         // The Raft machine ignores this rejection, because it believes that its heartbeats repeat the probe.
-        let lacks_probe = self.has_asked && self.cursor == Some(prev);
+        let lacks_probe = self.cursor == Some(prev);
         if after.flow == Flow::Probe && (after != before || lacks_probe) {
-            self.forget_after(after.next.previous());
+            self.abandon_after(after.next.previous());
             self.cursor = self.cursor.and(Some(after.next.previous()));
+            self.is_confirmed = false;
         }
     }
 
-    fn pace_from(&mut self, cursor: LogIndex) {
-        self.cursor = Some(cursor);
-        self.forget_after(cursor);
-    }
-
-    fn forget_after(&mut self, kept: LogIndex) {
-        while let Some(&(last, bytes)) = self.in_flight.back()
+    fn abandon_after(&mut self, kept: LogIndex) {
+        while let Some(&InFlight { last, bytes, offset }) = self.in_flight.back()
             && last > kept
         {
             self.in_flight.pop_back();
-            self.free(bytes);
+            self.bytes -= bytes;
+            self.abandoned = self.abandoned.max(offset);
         }
-    }
-
-    fn free(&mut self, bytes: usize) {
-        self.bytes -= bytes;
-        self.node_bytes.fetch_sub(bytes, Relaxed);
-    }
-}
-
-impl Drop for SendWindow {
-    fn drop(&mut self) {
-        self.free(self.bytes);
     }
 }
 
@@ -194,7 +188,7 @@ mod tests {
 
     /// Offers each of the entries in an append of its own, and returns those that may leave.
     fn offer(
-        window: &mut SendWindow,
+        (window, node): (&mut SendWindow, &mut NodeWindow),
         progress: Progress,
         entries: impl IntoIterator<Item = u64>,
         bytes: usize,
@@ -202,61 +196,66 @@ mod tests {
         let span =
             |it| Span { prev: LogIndex(it - 1), last: LogIndex(it), bytes, is_stored: false };
         window.follow(progress);
-        entries.into_iter().filter(|&it| window.admits(progress, span(it))).collect()
+        entries.into_iter().filter(|&it| window.admits(node, progress, span(it))).collect()
     }
 
     #[test]
     fn a_full_window_continues_where_it_stopped() {
-        let window = &mut SendWindow::new(NodeBytes::default());
+        let (window, node) = &mut Default::default();
         let stream = |matched| progress(Flow::Stream, matched, 21);
-        assert_eq!(offer(window, stream(0), 1..=20, MIB), [1, 2, 3, 4, 5, 6]);
+        assert_eq!(offer((window, node), stream(0), 1..=20, MIB), [1, 2, 3, 4]);
         assert_eq!(window.due(stream(0), END), None);
-        assert_eq!(offer(window, stream(2), [9, 6, 7, 8, 9], MIB), [7, 8]);
+        window.on_appended(node, LogIndex(2));
+        assert_eq!(offer((window, node), stream(2), [7, 4, 5, 6, 7], MIB), [5, 6]);
         window.end_pacing_at(stream(2), END);
-        assert_eq!(window.cursor(), Some(LogIndex(8)));
-        assert_eq!(offer(window, stream(8), 9..=20, 100).len(), 12);
-        window.end_pacing_at(stream(8), END);
+        assert_eq!(window.cursor(), Some(LogIndex(6)));
+        window.on_appended(node, LogIndex(6));
+        assert_eq!(offer((window, node), stream(6), 7..=20, 100).len(), 14);
+        window.end_pacing_at(stream(6), END);
         assert_eq!(window.cursor(), None);
     }
 
     #[test]
-    fn groups_share_the_limit_of_a_node_and_none_starves() {
-        let node = NodeBytes::default();
-        let [mut first, mut second] = [0; 2].map(|_| SendWindow::new(node.clone()));
+    fn only_small_appends_pass_while_another_group_fills_the_window_of_the_node() {
+        let (first, second, node) = &mut Default::default();
         let stream = progress(Flow::Stream, 0, 21);
-        assert_eq!(offer(&mut first, stream, 1..=20, MIB).len(), 6);
-        assert_eq!(offer(&mut second, stream, 1..=20, MIB), [1]);
-        drop(first);
-        assert_eq!(second.due(stream, END), Some((END, 5 * MIB)));
+        offer((first, node), stream, 1..=20, MIB);
+        assert_eq!(offer((second, node), stream, [1, 2], 100), [1, 2]);
+        assert!(offer((second, node), stream, [3], MIB).is_empty());
+        second.on_appended(node, LogIndex(1));
+        assert_eq!(offer((second, node), stream, [3], MIB), [3]);
     }
 
     #[test]
-    fn a_bulky_probe_is_repeated_only_when_a_heartbeat_finds_it_lost() {
-        let window = &mut SendWindow::new(NodeBytes::default());
+    fn a_bulky_probe_is_sent_once_for_each_loss() {
+        let (window, node) = &mut Default::default();
         let probe = progress(Flow::Probe, 4, 5);
-        assert_eq!(offer(window, probe, [5, 5], 100), [5, 5]);
-        assert_eq!(offer(window, probe, [5, 6, 5], MIB), [5]);
-        window.on_rejected(LogIndex(5), probe, probe);
-        assert_eq!(window.due(probe, END), None, "the rejection is older than the probe");
-        assert!(window.take_heartbeat());
-        window.on_rejected(LogIndex(5), probe, probe);
-        assert_eq!(offer(window, probe, [5, 5], MIB), [5]);
+        assert_eq!(offer((window, node), probe, [5, 5], 100), [5, 5]);
+        for _ in 0..2 {
+            assert!(offer((window, node), probe, [5], MIB).is_empty());
+            assert!(window.take_heartbeat());
+            window.on_appended(node, LogIndex(4));
+            assert_eq!(offer((window, node), probe, [5, 6, 5], MIB), [5]);
+            window.on_rejected(LogIndex(5), probe, probe);
+        }
     }
 
     #[test]
-    fn a_rejection_frees_what_was_lost_and_no_more() {
-        let window = &mut SendWindow::new(NodeBytes::default());
-        let (stream, probe) = (progress(Flow::Stream, 0, 21), progress(Flow::Probe, 0, 3));
-        offer(window, stream, 1..=20, MIB);
-        window.on_rejected(LogIndex(4), stream, probe);
-        assert_eq!(window.due(probe, END), Some((LogIndex(3), 4 * MIB)));
+    fn rejected_appends_fill_the_window_of_the_node_until_the_next_acknowledgement() {
+        let (window, node) = &mut Default::default();
+        let (stream, probe) = (progress(Flow::Stream, 0, 21), progress(Flow::Probe, 0, 1));
+        offer((window, node), stream, 1..=20, MIB);
+        window.on_rejected(LogIndex(1), stream, probe);
+        assert!(!node.is_open());
+        window.on_appended(node, LogIndex(0));
+        assert_eq!(offer((window, node), probe, 1..=20, MIB), [1]);
     }
 
     #[test]
     fn a_heartbeat_does_not_overtake_bulky_reads_of_the_disk() {
-        let mut window = SendWindow::new(NodeBytes::default());
+        let mut window = SendWindow::default();
         let span = Span { prev: LogIndex(0), last: LogIndex(2), bytes: MIB, is_stored: true };
-        assert!(window.admits(progress(Flow::Stream, 0, 21), span));
+        assert!(window.admits(&mut NodeWindow::default(), progress(Flow::Stream, 0, 21), span));
         assert!(window.withholds() && window.take_heartbeat());
         assert_eq!(window.cursor(), Some(LogIndex(2)));
     }
