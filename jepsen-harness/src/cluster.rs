@@ -408,6 +408,11 @@ impl Cluster {
         self.nodes.iter_mut().chain(&mut self.routers).filter_map(Node::deserted).collect()
     }
 
+    /// The nodes on which a replica has halted. Such a node keeps running, and a restart hides the halt.
+    pub(crate) fn halts(&self) -> impl Iterator<Item = String> {
+        self.nodes.iter().filter_map(Node::first_halt)
+    }
+
     /// The former name of [`Self::unexpected_exits`].
     #[deprecated(note = "renamed to `unexpected_exits`")]
     pub fn deserters(&mut self) -> Vec<String> {

@@ -444,6 +444,7 @@ async fn heal(
 pub(crate) async fn nodes_row(mut cluster: Cluster, surprises: &[String]) -> Option<Row> {
     const PART: &str = "nodes behave";
     let mut anomalies = cluster.unexpected_exits();
+    anomalies.extend(cluster.halts());
     anomalies.extend_from_slice(surprises);
     if let Err(error) = cluster.stop().await {
         anomalies.push(format!("{error:#}"));

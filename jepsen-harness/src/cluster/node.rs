@@ -438,6 +438,14 @@ impl Node {
         }
     }
 
+    /// Describes the first replica that has halted on this node, according to the node's log.
+    pub(super) fn first_halt(&self) -> Option<String> {
+        let log = fs::read(&self.log).ok()?;
+        let log = String::from_utf8_lossy(&log);
+        let (_, cause) = log.lines().find_map(|it| it.split_once("this replica has stopped: "))?;
+        Some(format!("a replica of node {} halted: {cause}", self.id))
+    }
+
     /// The last line of its log.
     fn last_words(&self) -> String {
         let log = fs::read(&self.log).unwrap_or_default();

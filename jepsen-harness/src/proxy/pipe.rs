@@ -5,6 +5,7 @@
 //! fifth to eighth its payload's length. Everything else passes as it comes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -18,6 +19,12 @@ const MAGIC: &[u8] = b"RL";
 const GREETING: u8 = 1;
 /// One replica to another, and one host to another.
 const MESSAGES: [u8; 2] = [2, 9];
+/// Names the group of the frames that follow it. Losing it, or moving a message past it, would deliver messages to
+/// another group, which no network does. So each queued frame remembers its group, and the pipe names it on delivery.
+const GROUP: u8 = 5;
+/// The frame that names group 0, with its checksum. A connection begins in that group without naming it.
+const FIRST_GROUP: [u8; 16] =
+    [b'R', b'L', 2, GROUP, 4, 0, 0, 0, 0xb0, 0x66, 0x2e, 0x25, 0, 0, 0, 0];
 /// No frame is longer; what claims to be is not one of ours.
 const FRAME_LENGTH_MAX: usize = 16 << 20;
 
@@ -34,6 +41,9 @@ pub(super) struct Fates {
     pub(super) slowed: u64,
 }
 
+/// An encoded frame that names a group.
+type GroupFrame = Arc<[u8]>;
+
 /// What is under way in one direction.
 pub(super) struct Pipe {
     random: Random,
@@ -42,7 +52,11 @@ pub(super) struct Pipe {
     /// Whether the first bytes were those of a frame; unknown before there are two.
     framed: Option<bool>,
     /// By when it is due and in which order it came.
-    queue: BTreeMap<(Instant, u64), Vec<u8>>,
+    queue: BTreeMap<(Instant, u64), (GroupFrame, Vec<u8>)>,
+    /// The group that the sender has named last.
+    sender_group: GroupFrame,
+    /// The group that was last named to the receiver.
+    receiver_group: GroupFrame,
     queued_bytes: usize,
     arrived: u64,
     /// Nothing that keeps its order is due before what came before it.
@@ -62,6 +76,8 @@ impl Pipe {
             partial: Vec::new(),
             framed: None,
             queue: BTreeMap::new(),
+            sender_group: FIRST_GROUP.into(),
+            receiver_group: FIRST_GROUP.into(),
             queued_bytes: 0,
             arrived: 0,
             last_due: None,
@@ -90,9 +106,14 @@ impl Pipe {
             if first.key().0 > now {
                 break;
             }
-            bytes.extend_from_slice(&first.remove());
+            let (group, frame) = first.remove();
+            if group != self.receiver_group {
+                bytes.extend_from_slice(&group);
+                self.receiver_group = group;
+            }
+            bytes.extend_from_slice(&frame);
+            self.queued_bytes -= frame.len();
         }
-        self.queued_bytes -= bytes.len();
         bytes
     }
 
@@ -146,6 +167,10 @@ impl Pipe {
         fates: &mut Fates,
     ) -> Result<(), Broken> {
         let kind = if self.framed == Some(true) { frame.get(3).copied() } else { None };
+        if kind == Some(GROUP) {
+            self.sender_group = frame.into();
+            return Ok(());
+        }
         if kind != Some(GREETING) && self.happens(condition.lost) {
             fates.lost += 1;
             return if kind.is_some() { Ok(()) } else { Err(Broken) };
@@ -179,7 +204,7 @@ impl Pipe {
 
     fn enqueue(&mut self, due: Instant, frame: Vec<u8>) {
         self.queued_bytes += frame.len();
-        self.queue.insert((due, self.arrived), frame);
+        self.queue.insert((due, self.arrived), (Arc::clone(&self.sender_group), frame));
         self.arrived += 1;
     }
 
@@ -214,6 +239,10 @@ mod tests {
         bytes.extend([0; 4]);
         bytes.extend(payload);
         bytes
+    }
+
+    fn group_frame(group: u32) -> GroupFrame {
+        if group == 0 { FIRST_GROUP.into() } else { frame(GROUP, &group.to_le_bytes()).into() }
     }
 
     fn pipe() -> Pipe {
@@ -274,6 +303,30 @@ mod tests {
         let order = numbers(&arrived);
         assert!(!order.is_sorted() && fates.swapped > 5, "{order:?}");
         assert_eq!(order.len(), 40);
+    }
+
+    #[test]
+    fn a_message_stays_in_its_group_under_every_fault() {
+        let mut bytes = frame(MESSAGES[0], &[0]);
+        for group in (1..90).map(|it| it % 3) {
+            bytes.extend(group_frame(group.into()).iter());
+            bytes.extend(frame(MESSAGES[0], &[group]));
+        }
+        assert_eq!(sent(&bytes, Condition::WHOLE).0, bytes);
+
+        let faulty = Condition { lost: 300, doubled: 1_000, swapped: 500, ..Condition::WHOLE };
+        let (arrived, fates) = sent(&bytes, faulty);
+        let (mut rest, mut named, mut count) = (&arrived[..], group_frame(0), 0);
+        while let Some(length) = frame_length(rest) {
+            let frame = rest.split_off(..length).unwrap();
+            if frame[3] == GROUP {
+                named = frame.into();
+            } else {
+                assert_eq!(named, group_frame(frame[HEADER_LENGTH].into()));
+                count += 1;
+            }
+        }
+        assert_eq!(count, 2 * (90 - fates.lost));
     }
 
     #[test]

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::fs::OpenOptions;
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -53,6 +55,7 @@ async fn nodes_that_never_replicate_produce_an_invalid_history() {
     assert_eq!(verdict_of("operations"), Verdict::Holds);
     assert_eq!(verdict_of("faults had an effect"), Verdict::Holds);
     assert_eq!(verdict_of("final reads after the heal"), Verdict::Holds);
+    assert!(outcome.rows.iter().all(|row| !row.detail.contains("halted")));
     assert!(outcome.counterexamples()[0].1.contains("process"));
     assert_eq!(outcome.faults.len(), 1);
     assert!(outcome.counts.acknowledged >= 100, "{:?}", outcome.counts);
@@ -61,4 +64,23 @@ async fn nodes_that_never_replicate_produce_an_invalid_history() {
         let log = std::fs::read_to_string(directory.path().join(format!("node-{node}.log")));
         assert_eq!(log.unwrap().matches("starts").count(), 2);
     }
+}
+
+#[tokio::test]
+async fn a_halted_replica_is_a_violation_even_after_a_restart() {
+    let directory = TempDir::new().unwrap();
+    let log = directory.path().join("node-1.log");
+    let log_a_halt = move |_: &str| {
+        if let Ok(mut log) = OpenOptions::new().append(true).open(&log) {
+            log.write_all(b"ERROR this replica has stopped: an invariant is broken group=2\n")
+                .unwrap();
+        }
+    };
+    let outcome =
+        run(&plan(directory.path().to_owned(), "kill-all", 4), &log_a_halt).await.unwrap();
+
+    let row = outcome.rows.iter().find(|row| row.part == "nodes behave").unwrap();
+    assert_eq!(row.verdict, Verdict::Violated);
+    let expected = "a replica of node 1 halted: an invariant is broken group=2";
+    assert!(row.detail.starts_with(expected), "{}", row.detail);
 }

@@ -532,6 +532,7 @@ impl<S: ReplicatedState> Driver<S> {
     }
 
     fn on_halted(&self, group: GroupId, invariant: &'static str) {
+        // The fault harness looks for this message.
         tracing::error!(
             group = group.0,
             invariant,
