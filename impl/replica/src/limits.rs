@@ -107,7 +107,7 @@ pub(crate) const RELOCATION_BYTES_CHEAP: u64 = 16 << 20;
 pub(crate) const INFLIGHT_BYTES_MAX: usize = 4 << 20;
 
 /// An append of this length is too costly to repeat with every heartbeat. A group with less than this in flight does
-/// not wait for the window of a node.
+/// not wait for the window of a node, unless its follower is already paced.
 pub(crate) const BULKY_APPEND_BYTES: usize = 64 << 10;
 
 /// A node whose window is full and that acknowledges nothing gets one further append this often.

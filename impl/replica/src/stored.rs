@@ -66,8 +66,8 @@ impl StoredRange {
         Self { to, term, prev, last, commit, pulled_from: None, parts }
     }
 
-    /// The append with these entries, if they are all that it is to carry or has room for: several
-    /// if they are too long for one.
+    /// Builds the messages that carry the entries that were read. There is no append if entries of the range are
+    /// missing, unless the read stopped at its limit on bytes.
     fn messages(&self, Taken { entries, room, .. }: Taken) -> Vec<Message<Command>> {
         let wanted = self.last.index.0 - self.prev.index.0;
         let complete = entries.len() as u64 == wanted

@@ -1,8 +1,8 @@
 //! Flow control: passes a leader's appends through its followers' [send windows](super::window), and sends the
 //! entries that a window has withheld once there is room.
 //!
-//! Withheld entries are not queued, but taken from the log again. Every append is still a slice of the leader's log with
-//! the leader's commit index, so Raft's safety does not depend on anything here.
+//! Withheld entries are not queued, but taken from the log again. Raft's safety requires that every append built here is a
+//! slice of the leader's log with the leader's commit index. The simulator runs this code, but no model does.
 
 use super::action::HostAction;
 use super::hosted::HostedReplica;
@@ -78,7 +78,7 @@ pub(super) struct FlowControl {
 }
 
 impl<S: ReplicatedState> Host<S> {
-    /// Gives a replica a message. An answer to an append also reaches the sender's windows.
+    /// Gives a replica a message. An answer to an append also updates the windows of that follower and its node.
     pub(super) fn deliver(
         &mut self,
         now: Now,
@@ -191,7 +191,7 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
         }
     }
 
-    /// Returns `None` if the follower is not paced, or its cursor has left the log.
+    /// Sends one follower what is due. Returns `None` if the follower is not paced, or its cursor has left the log.
     fn pace_one(&mut self, place: usize, actions: &mut Vec<HostAction>) -> Option<()> {
         loop {
             let HostedReplica { replica, windows, stream, .. } = &mut *self.hosted;

@@ -116,8 +116,8 @@ pub(super) fn claims(at: Lsn, bytes: &[u8]) -> bool {
     bytes.first_chunk::<HEADER>().is_some_and(|header| u64_at(header, 8) == at.0)
 }
 
-/// Reads the record that starts at position `at`; `bytes` reach to the end of the segment, or of what is
-/// committed of it.
+/// Reads the record that starts at position `at`; `bytes` cover the length that its header claims, or else reach to
+/// the end of the segment or of its committed part.
 pub(super) fn decode(at: Lsn, bytes: &[u8]) -> Result<View<'_>, Bad> {
     let Some(header) = bytes.first_chunk::<HEADER>() else {
         return Err(if bytes.iter().all(|byte| *byte == 0) {
