@@ -3,7 +3,8 @@
 //! Only one node is damaged at a time, so the others still hold whatever it loses.
 
 use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::Read;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -36,12 +37,43 @@ pub(super) struct Damaged {
 /// The damage to one file.
 struct Change {
     path: PathBuf,
+    /// The damaged file, kept open because its path can come to name another file. A start removes the tables that the
+    /// killed process had not finished, and gives their numbers to new tables.
+    file: File,
     /// Where it was damaged.
     offset: usize,
     /// What was there.
     bytes: Vec<u8>,
     /// The length of the file, if that changed.
     length: Option<u64>,
+}
+
+impl Change {
+    /// Whether the node has deleted the damaged file.
+    fn is_removed(&self) -> bool {
+        self.file.metadata().is_ok_and(|it| it.nlink() == 0)
+    }
+
+    /// Whether a node's message names the damaged table, and not a later table with the same number.
+    fn is_named_in(&self, message: &str) -> bool {
+        let name = self.path.file_name().unwrap_or_default();
+        !self.is_removed() && message.contains(&format!("{LSM_TABLES}/{}`", name.display()))
+    }
+
+    /// Restores what the file held before the damage.
+    fn undo(&self) -> Result<()> {
+        if let Some(length) = self.length {
+            self.file.set_len(length)?;
+        }
+        self.write(&self.bytes)
+    }
+
+    /// Overwrites the damaged place, and syncs the file.
+    fn write(&self, bytes: &[u8]) -> Result<()> {
+        let written = self.file.write_all_at(bytes, self.offset as u64);
+        let synced = written.and_then(|()| self.file.sync_all());
+        synced.with_context(|| format!("cannot write {}", self.path.display()))
+    }
 }
 
 /// Kills the node and damages its disk.
@@ -78,17 +110,17 @@ fn change(damage: Damage, path: PathBuf) -> Result<Change> {
         }
     };
     let bytes = content[offset..offset + count].to_vec();
-    let mut length = None;
+    let length = (damage == Damage::CutLog).then_some(content.len() as u64);
+    let file = File::options().write(true).open(&path);
+    let file = file.with_context(|| format!("cannot damage {}", path.display()))?;
+    let change = Change { path, file, offset, bytes, length };
     match damage {
-        Damage::FlipTree if is_btree => write(&path, offset, &flipped(&bytes))?,
-        Damage::FlipLog | Damage::FlipTree => write(&path, offset, &[bytes[0] ^ 4])?,
-        Damage::TearLog => write(&path, offset, &vec![0; count])?,
-        Damage::CutLog => {
-            length = Some(content.len() as u64);
-            File::options().write(true).open(&path)?.set_len(offset as u64)?;
-        }
+        Damage::FlipTree if is_btree => change.write(&flipped(&change.bytes))?,
+        Damage::FlipLog | Damage::FlipTree => change.write(&[change.bytes[0] ^ 4])?,
+        Damage::TearLog => change.write(&vec![0; count])?,
+        Damage::CutLog => change.file.set_len(offset as u64)?,
     }
-    Ok(Change { path, offset, bytes, length })
+    Ok(change)
 }
 
 /// Starts the node on what it has, mends the disk where the node refuses, and starts it again.
@@ -101,7 +133,7 @@ pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effec
         // A start reads only a small part of each table.
         if node.storage_failed(SCRUB_MAX).await?.is_some() {
             refused = node.start_or_refuse().await?;
-        } else if changes.iter().all(|it| !it.path.exists()) {
+        } else if changes.iter().all(Change::is_removed) {
             return Ok(Effect::None(
                 "compaction replaced the tables without reading the damage".into(),
             ));
@@ -114,23 +146,10 @@ pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effec
             Ok(Effect::of(true, text))
         }
         (_, Some(words)) => {
-            let is_named = |it: &Change| {
-                it.path.file_name().is_some_and(|name| {
-                    words.contains(&format!("{LSM_TABLES}/{}`", name.display()))
-                })
-            };
-            if is_table && !changes.iter().any(is_named) {
+            if is_table && !changes.iter().any(|it| it.is_named_in(&words)) {
                 bail!("node {victim} named no damaged table: {words}");
             }
-            // A start removes the tables that the killed process had not finished.
-            for Change { path, offset, bytes, length } in
-                changes.iter().filter(|it| it.path.exists())
-            {
-                if let Some(length) = length {
-                    File::options().write(true).open(path)?.set_len(*length)?;
-                }
-                write(path, *offset, bytes)?;
-            }
+            changes.iter().try_for_each(Change::undo)?;
             cluster.start_stopped().await?;
             // The node's own words: what is wrong and where.
             let words = words.split("ringleader: ").last().unwrap_or_default();
@@ -201,11 +220,44 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     Ok(content)
 }
 
-fn write(path: &Path, offset: usize, bytes: &[u8]) -> Result<()> {
-    let written = File::options().write(true).open(path).and_then(|mut file| {
-        file.seek(SeekFrom::Start(offset as u64))?;
-        file.write_all(bytes)?;
-        file.sync_all()
-    });
-    written.with_context(|| format!("cannot damage {}", path.display()))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REFUSAL: &str = "its file `store.lsm/tables/31` fails its checksum";
+
+    #[test]
+    fn each_kind_of_damage_is_undone() {
+        let directory = tempfile::tempdir().unwrap();
+        let content = vec![7; 4 * BLOCK_LENGTH];
+        for (damage, name) in [
+            (Damage::FlipTree, "31"),
+            (Damage::FlipTree, "store.btree"),
+            (Damage::FlipLog, "1.wal"),
+            (Damage::CutLog, "1.wal"),
+            (Damage::TearLog, "1.wal"),
+        ] {
+            let path = directory.path().join(name);
+            fs::write(&path, &content).unwrap();
+            let change = change(damage, path.clone()).unwrap();
+            assert_ne!(fs::read(&path).unwrap(), content, "{damage:?}");
+            change.undo().unwrap();
+            assert_eq!(fs::read(&path).unwrap(), content, "{damage:?}");
+        }
+    }
+
+    #[test]
+    fn a_new_table_with_the_number_of_a_damaged_one_is_left_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("31");
+        fs::write(&path, [7; 1_000]).unwrap();
+        let change = change(Damage::FlipTree, path.clone()).unwrap();
+        assert!(!change.is_removed() && change.is_named_in(REFUSAL));
+
+        fs::remove_file(&path).unwrap();
+        fs::write(&path, [9; 100]).unwrap();
+        assert!(change.is_removed() && !change.is_named_in(REFUSAL));
+        change.undo().unwrap();
+        assert_eq!(fs::read(&path).unwrap(), [9; 100]);
+    }
 }
