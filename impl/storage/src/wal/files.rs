@@ -194,12 +194,16 @@ fn zeros() -> &'static [u8] {
 
 /// Makes a segment: full length of zeros and its header, durable before it gets its name, and its
 /// name durable before anyone relies on it. So a segment with its final name is always complete,
-/// and a full disk shows here and not under a commit. The zeros go past the page cache, in steps, so
-/// that a commit beside it waits for one step at most.
+/// and a full disk shows here and not under a commit.
+///
+/// The zeros go past the page cache, in steps, so that a concurrent commit waits for one step at most.
+/// Each step costs a sync. Once `is_awaited` says that the log is waiting for this segment, there are no
+/// concurrent commits, so the remaining zeros share the header's sync.
 pub(super) fn prepare_segment(
     disk: &Arc<dyn Disk>,
     options: &Options,
     number: u64,
+    is_awaited: &dyn Fn() -> bool,
 ) -> Result<Arc<dyn DiskFile>, (&'static str, io::Error)> {
     let unfinished = unfinished_name(number);
     let file = disk.create(&unfinished).map_err(|error| ("create", error))?;
@@ -208,7 +212,12 @@ pub(super) fn prepare_segment(
     while offset < options.segment_length {
         let count = ZEROS_LENGTH.min(options.segment_length - offset);
         let zeros = &zeros()[..in_memory(count)];
-        file.write_durable(offset, zeros).map_err(|error| ("prepare", error))?;
+        let written = if is_awaited() {
+            file.write_at(offset, zeros)
+        } else {
+            file.write_durable(offset, zeros)
+        };
+        written.map_err(|error| ("prepare", error))?;
         offset += count;
     }
     finish_segment(disk, options, number, &file)
@@ -282,7 +291,7 @@ pub(super) fn create_log(disk: &Arc<dyn Disk>, options: &Options) -> Result<(), 
             disk.remove(name).map_err(|error| failed("remove", name, error))?;
         }
     }
-    prepare_segment(disk, options, 0)
+    prepare_segment(disk, options, 0, &|| false)
         .map_err(|(action, error)| failed(action, &segment_name(0), error))?;
     let identity =
         disk.create(IDENTITY_NAME).map_err(|error| failed("create", IDENTITY_NAME, error))?;

@@ -18,7 +18,8 @@
 //!   torn write, and is cut;
 //! * `WAL-6` after one failed write or sync, nothing more is reported durable;
 //! * `WAL-7` a trimmed log starts at a segment boundary at or before the requested position, even after a
-//!   crash during trimming. Trimmed records never come back.
+//!   crash during trimming. Trimmed records never come back;
+//! * `WAL-8` a commit that needs the next segment waits for only a few syncs, however long that segment is.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -55,6 +56,7 @@ mod conversion;
 mod encrypted;
 mod error;
 mod files;
+mod preparation;
 mod reader;
 mod record;
 mod recovery;

@@ -1,20 +1,19 @@
 //! Appending and committing.
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::blocks::Blocks;
 use super::encrypted::encrypt_group;
 use super::error::{OpenError, WriteError};
+use super::preparation::{Preparation, Prepared, prepare};
 use super::reader::{Shared, WalReader, in_memory};
 use super::record::{self, Kind, View};
 use super::recovery::{self, Recovered};
 use super::trimmer::WalTrimmer;
 use super::{BLOCK_LENGTH, Lsn, Options, PAYLOAD_LENGTH_MAX, files};
-use crate::disk::{Disk, DiskFile, is_out_of_space};
+use crate::disk::{Disk, DiskFile};
 
 /// How often a commit that waits for room tries again.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,7 +34,7 @@ pub struct Wal {
     /// An empty buffer of an earlier group, kept for the next.
     spare: Blocks,
     /// The thread that prepares the next segment, once `prepare_ahead` was called.
-    ahead: Option<JoinHandle<Prepared>>,
+    ahead: Option<Preparation>,
     /// Whether `prepare_ahead` was called.
     prepares_ahead: bool,
     /// While this is set, a commit that needs a new segment waits for room.
@@ -43,8 +42,6 @@ pub struct Wal {
     /// Set by the first failed write, for ever.
     stopped: bool,
 }
-
-type Prepared = Result<Arc<dyn DiskFile>, WriteError>;
 
 /// Records that are written with one sync.
 #[derive(Debug)]
@@ -188,13 +185,12 @@ impl Wal {
         Ok(self.position)
     }
 
-    /// From now on, prepares the next segment on a background thread, so that no commit waits for it. If
+    /// From now on, prepares the next segment on a background thread, so that a commit seldom waits for it. If
     /// that fails, the commit that needs the segment reports the error, or tries again if the disk was full.
     pub fn prepare_ahead(&mut self) {
         self.prepares_ahead = true;
         if self.ahead.is_none() && !self.stopped {
-            let (shared, number) = (Arc::clone(&self.shared), self.number + 1);
-            self.ahead = Some(std::thread::spawn(move || prepare(&shared, number)));
+            self.ahead = Some(Preparation::start(Arc::clone(&self.shared), self.number + 1));
         }
     }
 
@@ -210,8 +206,10 @@ impl Wal {
     pub fn prepare_for(&mut self, lengths: impl Iterator<Item = usize>) -> bool {
         let (_, offset) = files::locate(&self.shared.options, self.position);
         let end = offset + lengths.map(record::span).sum::<u64>() + BLOCK_LENGTH;
-        let is_full =
-            || matches!(prepare(&self.shared, self.number + 1), Err(WriteError::DiskFull { .. }));
+        let is_full = || {
+            let prepared = prepare(&self.shared, self.number + 1, &|| false);
+            matches!(prepared, Err(WriteError::DiskFull { .. }))
+        };
         self.stopped || !is_full() || end < self.shared.options.segment_length
     }
 
@@ -329,13 +327,13 @@ impl Wal {
 
     fn next_segment(&mut self, number: u64) -> Prepared {
         let ahead = self.ahead.take();
-        match ahead.map(|thread| thread.join().expect("preparing a segment does not panic")) {
+        match ahead.map(|it| it.finish().expect("preparing a segment does not panic")) {
             // That may have been long ago.
             Some(Err(WriteError::DiskFull { .. })) | None => {}
             Some(prepared) => return prepared,
         }
         loop {
-            match prepare(&self.shared, number) {
+            match prepare(&self.shared, number, &|| true) {
                 Err(WriteError::DiskFull { .. }) if self.waits_for_room.load(Ordering::Relaxed) => {
                     std::thread::sleep(ROOM_INTERVAL);
                 }
@@ -348,37 +346,11 @@ impl Wal {
 impl Drop for Wal {
     /// Waits for the background thread, so that the directory does not change after the log is closed.
     fn drop(&mut self) {
-        if let Some(thread) = self.ahead.take() {
+        if let Some(preparation) = self.ahead.take() {
             // Its segment is not needed now, whatever failed. The next open checks it.
-            drop(thread.join());
+            drop(preparation.finish());
         }
     }
-}
-
-fn prepare(shared: &Shared, number: u64) -> Prepared {
-    let options = &shared.options;
-    let file = files::segment_name(number);
-    let failed = |action, source| WriteError::Io { action, file: file.clone(), source };
-    // A crash between preparing a segment and sealing the one before leaves it, empty.
-    match shared.disk.open(&file) {
-        Ok(segment) => return Ok(segment),
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(source) => return Err(failed("open", source)),
-    }
-    let spare = shared.spares.lock().expect("nothing panics under this lock").take();
-    if let Some(old) = spare {
-        return files::recycle_segment(&shared.disk, options, old, number)
-            .map_err(|(action, source)| failed(action, source));
-    }
-    files::prepare_segment(&shared.disk, options, number).map_err(|(action, source)| {
-        if is_out_of_space(&source) {
-            // The next attempt needs the name, and others need the room. Opening the log removes it too.
-            let _ = shared.disk.remove(&files::unfinished_name(number));
-            WriteError::DiskFull { file: file.clone(), length: options.segment_length }
-        } else {
-            failed(action, source)
-        }
-    })
 }
 
 enum Found {

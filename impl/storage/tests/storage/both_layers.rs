@@ -33,7 +33,7 @@ const TREE: TreeOptions = TreeOptions {
 };
 
 /// Operations that the script asks of the disk. Pinned so that a matrix that shrinks is noticed.
-const POINTS: u64 = 379;
+const POINTS: u64 = 376;
 
 /// Disks that each matrix recovers, at least. The exact number differs between debug and release builds.
 const DISKS_MIN: usize = 1_500;

@@ -152,7 +152,7 @@ fn after_every_crash_the_log_is_a_prefix_with_all_that_was_acknowledged() {
         }
     }
     // Pinned so that a matrix that shrinks is noticed.
-    assert_eq!(images, 700, "images checked");
+    assert_eq!(images, 716, "images checked");
 }
 
 #[test]

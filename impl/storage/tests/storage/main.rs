@@ -7,6 +7,7 @@ mod directory;
 mod encryption;
 mod engines;
 mod log_damage;
+mod new_segments;
 mod snapshots;
 mod store_damage;
 mod store_deleted;

@@ -127,7 +127,7 @@ fn after_every_crash_the_log_begins_where_it_may() {
         check(&disk.cached_image(), &run, &format!("process crash {point}"));
     }
     // Pinned so that a matrix that shrinks is noticed.
-    assert_eq!(images, 238, "images checked");
+    assert_eq!(images, 244, "images checked");
 }
 
 #[test]
