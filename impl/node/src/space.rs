@@ -205,6 +205,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
             tracing::warn!(
                 free_bytes,
                 reserve_bytes,
+                pending_bytes = promised,
                 "the disk is full: writes that add data are refused"
             );
         } else if was_full && !is_full {

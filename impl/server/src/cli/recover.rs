@@ -187,7 +187,7 @@ fn describe(plan: &Plan) -> String {
     let mut lines = vec![
         format!("Lost nodes, which will be fenced: {}", list(&plan.lost)),
         format!("Surviving nodes: {}", list(&plan.survivors)),
-        format!("Groups that still have their majority: {}", plan.intact_groups),
+        format!("Number of groups that still have their majority: {}", plan.intact_groups),
     ];
     lines.extend(
         plan.resumes

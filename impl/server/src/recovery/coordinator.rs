@@ -214,8 +214,11 @@ impl Coordinator<'_> {
         self.publish(survey).await?;
         self.take(steps).await?;
         self.spread_peer_lists(survey, &waiting).await;
-        Err(format!("waiting for the leaders of {} groups, such as group {first}", waiting.len())
-            .into())
+        Err(match waiting.len() {
+            1 => format!("waiting for the leader of group {first}"),
+            count => format!("waiting for the leaders of {count} groups, such as group {first}"),
+        }
+        .into())
     }
 
     /// Gives the survivors of these groups the latest peer list that any of them has. A replica cannot reach a voter that

@@ -114,7 +114,7 @@ struct RunArguments {
     #[arg(long, value_name = "NAME=VALUE")]
     env: Vec<String>,
     /// The address of an external server; may be repeated. An external server supports only
-    /// client-side network faults: partition-clients.
+    /// client-side network faults: cut-clients.
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Vec<String>,
     /// For etcd: use serializable reads, which any member answers locally and which may be stale.
@@ -122,7 +122,7 @@ struct RunArguments {
     serializable: bool,
     /// The faults to inject in turn, comma-separated; see `jepsen list`. `a+b` injects both at once;
     /// `none` for none, `all` for each alone [default: kill,pause,isolate,isolate-leader,kill-all; for exec,
-    /// those in the file, or those of these that apply; with --endpoint, partition-clients].
+    /// those in the file, or those of these that apply; with --endpoint, cut-clients].
     #[arg(long)]
     faults: Option<String>,
     /// The duration of the load.

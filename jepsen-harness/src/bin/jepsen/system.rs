@@ -21,7 +21,7 @@ use crate::{RunArguments, TargetName, words};
 
 const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
 /// The default faults for a server that the harness has not started.
-const EXTERNAL_FAULTS: &str = "partition-clients";
+const EXTERNAL_FAULTS: &str = "cut-clients";
 
 /// A system with its workloads and faults.
 pub(crate) enum System {
@@ -232,7 +232,7 @@ fn target(
     if let (false, Some(fault)) = (arguments.endpoint.is_empty(), inside) {
         return Err(Failure::unusable(format!(
             "the fault {fault} cannot be injected into an external server; \
-             use --faults partition-clients or --faults none"
+             use --faults cut-clients or --faults none"
         )));
     }
     let strange = faults.iter().find(|fault| !fault.fits_etcd());
