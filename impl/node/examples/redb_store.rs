@@ -3,7 +3,7 @@
 //! It reads lines: `KEY=VALUE` stores a value and prints the old one, `KEY=` deletes it, and `KEY` reads it.
 
 use redb::{Database, Durability, ReadableDatabase, Table, TableDefinition};
-use ringleader_node::embed::{BoxError, Config, DiskStateMachine, Member, Records};
+use ringleader_node::embed::{BoxError, Config, DiskStateMachine, Error, Member, Records};
 use std::path::Path;
 
 const ITEMS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("items");
@@ -24,6 +24,9 @@ fn split(pair: &[u8]) -> Option<(&[u8], &[u8])> {
 
 impl Store {
     pub(crate) fn open(directory: &Path) -> Result<Self, BoxError> {
+        if !directory.try_exists()? {
+            return Err(Error::NotInitialized(directory.to_owned()).into());
+        }
         let file = directory.join("items.redb");
         let opened = Database::builder().set_cache_size(32 << 20).create(&file);
         let mut store = Self(opened.map_err(|error| format!("{}: {error}", file.display()))?);

@@ -28,7 +28,7 @@ pub struct Arguments {
     /// The random seed of the workloads and the fault schedule.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The directory for histories and logs [default: target/jepsen/kv in a checkout].
+    /// The directory for histories and logs [default: target/jepsen/kv with `cargo jepsen`, otherwise ./jepsen/kv].
     #[arg(long)]
     out: Option<PathBuf>,
     /// The server binary to test [default: the `ringleader` built or installed with this program].

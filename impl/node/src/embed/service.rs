@@ -217,10 +217,15 @@ pub(super) fn result_of(answer: &Command) -> Result<Vec<u8>, Error> {
     }
 }
 
+/// The error of a call whose last attempt was refused.
 pub(super) fn refused(why: RefusedBecause) -> Error {
-    if why == RefusedBecause::Stopping {
-        Error::Stopped
-    } else {
-        Error::Unavailable(why.to_string())
+    match why {
+        RefusedBecause::Stopping => Error::Stopped,
+        // The usual messages of these two state the time limit of one attempt, but a call makes several.
+        RefusedBecause::NoLeader => Error::Unavailable("no leader was reached in time".to_owned()),
+        RefusedBecause::TimedOut => {
+            Error::Unavailable("the read was not answered in time".to_owned())
+        }
+        _ => Error::Unavailable(why.to_string()),
     }
 }

@@ -134,7 +134,7 @@ struct RunArguments {
     /// The number of runs, with consecutive seeds.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     repeat: u64,
-    /// The directory for the history, logs and report [default: target/jepsen/run-N in a checkout,
+    /// The directory for the history, logs and report [default: target/jepsen/run-N with `cargo jepsen`,
     /// otherwise ./jepsen/run-N].
     #[arg(long)]
     out: Option<PathBuf>,

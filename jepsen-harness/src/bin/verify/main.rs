@@ -61,7 +61,8 @@ struct Arguments {
     /// The random seed of the workloads and the fault schedule.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The directory for histories, logs and the report [default: target/verify in a checkout, otherwise ./verify].
+    /// The directory for histories, logs and the report [default: target/verify with `cargo verify`,
+    /// otherwise ./verify].
     #[arg(long)]
     out: Option<PathBuf>,
     /// The server binary to test [default: the `ringleader` built or installed with this program].

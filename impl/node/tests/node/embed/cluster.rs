@@ -130,7 +130,8 @@ fn without_a_majority_calls_fail_and_say_whether_they_may_apply() {
     let config = |id| site.config(id).timeout(Duration::ZERO);
     // Only member 0 campaigns, and it goes on leading for a while after it is alone.
     let zero = first_start(config(0).election_timeout(Duration::from_secs(2)));
-    assert!(matches!(zero.apply("a").wait(), Err(Error::Unavailable(_))));
+    let no_leader = Error::Unavailable("no leader was reached in time".to_owned());
+    assert_eq!(zero.apply("a").wait(), Err(no_leader));
     assert_eq!(zero.query_stale("").wait().unwrap(), b"0");
     let one = first_start(config(1).election_timeout(Duration::from_mins(1)));
     until(|| zero.query("").wait().is_ok());

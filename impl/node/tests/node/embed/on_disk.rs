@@ -18,6 +18,13 @@ fn open(config: Config, path: &Path) -> Result<Member, Error> {
 }
 
 #[test]
+fn the_example_explains_a_missing_directory() {
+    let site = Site::new(1);
+    let error = Store::open(&site.path(0)).err().unwrap();
+    assert_eq!(error.downcast_ref(), Some(&Error::NotInitialized(site.path(0))));
+}
+
+#[test]
 fn members_restart_from_their_own_state_and_a_new_one_gets_a_snapshot() {
     let site = Site::new(1);
     site.config(0).init().unwrap();
