@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ringleader_storage::disk::{Disk, DiskFaults, DiskSetting, FaultyDisk, SimulatedDisk};
 use ringleader_storage::wal::{Options, Wal};
@@ -59,7 +59,9 @@ fn closing_the_log_waits_for_few_syncs_of_the_next_segment() {
 fn a_segment_that_nobody_waits_for_is_written_in_steps() {
     let (disk, faults, mut wal) = log_with_delay(Duration::from_micros(1));
     wal.prepare_ahead();
+    let deadline = Instant::now() + Duration::from_mins(1);
     while !disk.list().unwrap().iter().any(|name| name == "000000000001.wal") {
+        assert!(Instant::now() < deadline, "the next segment was not prepared");
         thread::sleep(Duration::from_millis(5));
     }
     assert!(faults.toll().slowed >= STEPS);
