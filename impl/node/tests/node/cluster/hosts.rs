@@ -14,7 +14,7 @@ use ringleader_node::{
 };
 use ringleader_replica::Refusal;
 use ringleader_replica::host::{Opener, States};
-use ringleader_storage::disk::{Disk, SimulatedDisk};
+use ringleader_storage::disk::{Disk, DiskFaults, DiskSetting, FaultyDisk, SimulatedDisk};
 use ringleader_storage::store::{Store, StoreOptions};
 use ringleader_storage::wal::{self, Lsn, Wal};
 use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
@@ -71,14 +71,16 @@ struct Hosts {
     nodes: BTreeMap<u64, Node<Counter>>,
     running: BTreeMap<u64, JoinHandle<Result<(), NodeError>>>,
     stuck: Stuck,
+    /// The faults of each node's store, for the nodes that are to have any.
+    store_faults: BTreeMap<u64, DiskFaults>,
 }
 
 impl Hosts {
     async fn of_three() -> Self {
         let mut group = Group::new(Duration::from_millis(300)).await;
         group.trim = Trim::BelowEveryCheckpoint;
-        let (places, nodes, running, stuck) = Default::default();
-        let mut hosts = Self { group, places, nodes, running, stuck };
+        let (places, nodes, running, stuck, store_faults) = Default::default();
+        let mut hosts = Self { group, places, nodes, running, stuck, store_faults };
         for id in 0..3 {
             hosts.start(id, cluster_with_id(1)).await;
         }
@@ -94,8 +96,11 @@ impl Hosts {
                 .unwrap(),
         };
         let ([log, tree], address) = self.places.entry(id).or_insert_with(|| {
-            let disks = [(); 2].map(|()| Arc::new(SimulatedDisk::new()) as Arc<dyn Disk>);
-            (disks, listener.local_addr().unwrap().to_string())
+            let [log, mut tree] = [(); 2].map(|()| Arc::new(SimulatedDisk::new()) as Arc<dyn Disk>);
+            if let Some(faults) = self.store_faults.get(&id) {
+                tree = Arc::new(FaultyDisk::new(tree, faults.clone()).unwrap());
+            }
+            ([log, tree], listener.local_addr().unwrap().to_string())
         });
         let log_options = wal::Options { segment_length: 1 << 16, ..wal::Options::new(id) };
         let (wal, recovered) = Wal::open_or_create(log, log_options).unwrap();
@@ -225,21 +230,27 @@ fn drop_state(_: &Counter) {}
 fn a_replica_that_is_assigned_during_a_flush_waits_for_the_next_one() {
     on_one_thread(Clock::Real, async {
         let mut hosts = Hosts::of_three().await;
+        let faults = hosts.store_faults.entry(JOINED).or_default().clone();
         let joined = hosts.join(JOINED, cluster_with_id(1)).await;
+        // Slow syncs keep each flush running until the next assignment has arrived, even on a busy machine.
+        let sync_delay = Duration::from_millis(200);
+        faults.set(DiskSetting { sync_delay, ..DiskSetting::default() });
         let peers = PeerList::new(2, [founders(), vec![member(3, JOINED)]].concat());
         let mut assignments = Vec::new();
-        for number in 0..200 {
+        for number in 0..4 {
+            let earlier_syncs = faults.toll().slowed;
             let (node, peers) = (joined.clone(), peers.clone());
             assignments.push(tokio::task::spawn_local(async move {
                 let earlier_changes = node.store().unwrap().version();
                 node.assign(GroupId(CHILD.0 + number), peers, true).await.unwrap();
                 assert!(node.store().unwrap().durable_version() > earlier_changes);
             }));
-            tokio::task::yield_now().await;
+            until(|| faults.toll().slowed > earlier_syncs).await;
         }
         for assignment in assignments {
             assignment.await.unwrap();
         }
+        faults.set(DiskSetting::default());
     });
 }
 
