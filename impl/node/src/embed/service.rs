@@ -218,6 +218,7 @@ pub(super) fn result_of(answer: &Command) -> Result<Vec<u8>, Error> {
 }
 
 /// The error of a call whose last attempt was refused.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other messages also suit a whole call")]
 pub(super) fn refused(why: RefusedBecause) -> Error {
     match why {
         RefusedBecause::Stopping => Error::Stopped,
