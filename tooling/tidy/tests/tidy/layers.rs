@@ -49,6 +49,18 @@ const TABLE: Layers = Layers {
     ],
 };
 
+/// The simulations stand above the parts that they share. Only `hosts` builds on another simulation.
+const SIMULATOR: Layers = Layers {
+    folder: "impl/sim/src/",
+    rows: &[
+        &["hosts"],
+        &["admission", "dynamo", "embed", "legacy", "machine", "server"],
+        &["network"],
+        &["conditions"],
+        &["clock", "describe", "digest", "fault", "queue", "random", "shrinking", "violation"],
+    ],
+};
+
 /// Only its `system` module matters here.
 const NODE: Layers = Layers { folder: "impl/node/src/", rows: &[] };
 
@@ -116,7 +128,8 @@ impl Layers {
             let code = file.text.split("#[cfg(test)]\nmod tests {").next()?.lines();
             let code = code.filter(|line| !line.trim_start().starts_with("//"));
             let code = code.collect::<Vec<_>>().join("\n");
-            let is_exempt = matches!(path[..], ["lib" | "main"]) || path.contains(&"tests");
+            let is_exempt =
+                matches!(path[..], ["lib" | "main"] | ["bin", ..]) || path.contains(&"tests");
             (!is_exempt).then_some(Module { file: &file.path, path, code })
         })
     }
@@ -198,6 +211,11 @@ fn the_modules_of_the_server_import_only_from_lower_layers() {
 #[test]
 fn the_modules_of_the_tables_import_only_from_lower_layers() {
     assert_layered(&TABLE);
+}
+
+#[test]
+fn the_modules_of_the_simulator_import_only_from_lower_layers() {
+    assert_layered(&SIMULATOR);
 }
 
 #[test]
