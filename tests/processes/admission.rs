@@ -60,3 +60,23 @@ fn a_table_switches_to_on_demand_mode_four_times_a_day() {
     }
     assert!(switch().unwrap_err().contains("LimitExceededException"));
 }
+
+#[test]
+fn advise_names_the_command_that_switches_admission_control_on() {
+    let cluster = Cluster::new(1, "");
+    let node = cluster.start(0, &["--bootstrap"]);
+    cluster.create_table("orders");
+    let succeeds = |command: &str| {
+        eventually(|| {
+            let (code, said) =
+                cluster.run(&format!("{command} --endpoint {}", cluster.endpoint(0)));
+            (code == 0).then_some(()).ok_or(said)
+        });
+    };
+    let remedy = "settings --set admission=global";
+    cluster.expect(&format!("advise --endpoint {}", cluster.endpoint(0)), 2, remedy);
+    succeeds(remedy);
+    node.stop();
+    let _node = cluster.start(0, &[]);
+    succeeds("advise");
+}

@@ -162,8 +162,8 @@ pub(crate) fn read(operation: &'static str, body: &[u8]) -> Result<Call, ApiErro
         | "RestoreTableFromBackup"
         | "RestoreTableToPointInTime" => Err(crate::call::unsupported(operation)),
         "UpdateContributorInsights" if enables => Err(ApiError::validation(
-            "Contributor Insights needs admission control: set admission = \"global\" on every \
-             node, or start `ringleader dev --admission global`",
+            "Contributor Insights needs admission control: run `ringleader settings --set \
+             admission=global` and restart the nodes, or start `ringleader dev --admission global`",
         )),
         "DescribeContinuousBackups" | "UpdateContinuousBackups" => Ok(NO_BACKUPS.to_owned()),
         "DescribeContributorInsights" | "UpdateContributorInsights" => {

@@ -164,7 +164,9 @@ pub enum Rejection {
     #[error("the two nodes do not have the same peer secret")]
     Secret,
     /// The greeting is meant for another replica, or comes from one that the acceptor does not list.
-    #[error("the replica ids do not match the `replicas` of the two configurations")]
+    #[error(
+        "the two nodes expect other ids of each other: one has replaced an earlier node, or their `replicas` differ"
+    )]
     Misdirected,
     /// The two belong to different clusters.
     #[error("the two nodes belong to different clusters: check the addresses in `replicas`")]

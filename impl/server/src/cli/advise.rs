@@ -98,7 +98,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let report = fetch(arguments)?;
     if report.mode == "off" {
         return Err(Failure::Configuration(format!(
-            "{} measures no usage because admission control is off; start it with --admission global",
+            "{} measures no usage because admission control is off; run `ringleader settings --set \
+             admission=global` and restart the nodes, or start `ringleader dev --admission global`",
             arguments.endpoint
         )));
     }
