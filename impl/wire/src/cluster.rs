@@ -165,7 +165,7 @@ pub enum Rejection {
     Secret,
     /// The greeting is meant for another replica, or comes from one that the acceptor does not list.
     #[error(
-        "the two nodes expect other ids of each other: one has replaced an earlier node, or their `replicas` differ"
+        "the two nodes disagree about each other's ids: one has replaced an earlier node, or their `replicas` differ"
     )]
     Misdirected,
     /// The two belong to different clusters.

@@ -49,12 +49,12 @@ const TABLE: Layers = Layers {
     ],
 };
 
-/// The simulations stand above the parts that they share. Only `hosts` builds on another simulation.
+/// The simulations stand above the parts that they share. `legacy` is in the top layer, so none can import it.
 const SIMULATOR: Layers = Layers {
     folder: "impl/sim/src/",
     rows: &[
-        &["hosts"],
-        &["admission", "dynamo", "embed", "legacy", "machine", "server"],
+        &["hosts", "legacy"],
+        &["admission", "dynamo", "embed", "machine", "server"],
         &["network"],
         &["conditions"],
         &["clock", "describe", "digest", "fault", "queue", "random", "shrinking", "violation"],
