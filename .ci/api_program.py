@@ -5,7 +5,8 @@ signature, reads every field, constructs every struct and variant that users cou
 every exhaustive enum, implements every trait, and requires every trait implementation, including Send,
 Sync and Unpin. It compiles against a later version only if that version keeps all of these.
 
-It does not check behaviour, the values of constants, UnwindSafe, or the auto traits of opaque types.
+It does not check behaviour, the values of constants, UnwindSafe, or the auto traits of opaque types. It leaves
+out a signature that mentions a private or `#[doc(hidden)]` type, because such a type has no stable path.
 """
 
 from __future__ import annotations
@@ -41,9 +42,8 @@ PUBLIC_PATHS = [
     (r"^clap_complete::.*::", "clap_complete::"),
 ]
 
-
-class UnnameableError(Exception):
-    """A signature mentions a type that has no public path."""
+# Stands for a type without a documented path. The uses that contain it are left out.
+UNNAMEABLE = "Unnameable__"
 
 
 @dataclass(frozen=True)
@@ -59,11 +59,13 @@ class Syntax:
     elided: str = "'_"
 
     def name(self, item_id: int) -> str:
+        if str(item_id) not in self.crate["paths"]:
+            return UNNAMEABLE
         parts = self.crate["paths"][str(item_id)]["path"]
         if tuple(parts) in self.public:
             return self.public[tuple(parts)]
         if parts[0] in self.ours:
-            raise UnnameableError("::".join(parts))
+            return UNNAMEABLE
         path = "::".join(parts)
         for pattern, replacement in PUBLIC_PATHS:
             path = re.sub(pattern, replacement, path)
@@ -270,7 +272,8 @@ class Uses:
             )
             for block in map(self.item, inner["impls"]):
                 yield from self.implementation(block["inner"]["impl"], generics)
-        elif kind != "module":
+        # The import shows that a module or a macro exists. Only the examples call macros.
+        elif kind not in ("module", "macro"):
             raise ValueError(f"{path}: unknown kind of item: {kind}")
 
     def call(self, syntax: Syntax, outer: Generics, path: str, function: Json) -> str:
@@ -358,9 +361,8 @@ class Uses:
         if trait and trait["path"].split("::")[-1] in UNCHECKED_TRAITS:
             return
         named = replace(self.syntax, elided="'elided")
-        try:
-            owner = named.type(block["for"])
-        except UnnameableError:
+        owner = named.type(block["for"])
+        if UNNAMEABLE in owner:
             # No program can rely on what a private type implements.
             return
         syntax = replace(self.syntax, names={"Self": owner})
@@ -521,4 +523,4 @@ class Api:
             for path, item in paths:
                 lines.append(f"use {path};")
                 lines += uses.of(item, path) if item else []
-        return (f"const _: () = {{ {line} }};" for line in dict.fromkeys(lines))
+        return (f"const _: () = {{ {line} }};" for line in dict.fromkeys(lines) if UNNAMEABLE not in line)

@@ -49,8 +49,9 @@ def dependencies(release: Path, source: str) -> Iterator[str]:
         for kind in ("dependencies", "dev-dependencies")
     ]
     for name, entry in read_manifest(release)["workspace"]["dependencies"].items():
-        if name not in released and re.search(rf"\b{name.replace('-', '_')}::", source):
-            table = entry if isinstance(entry, dict) else {"version": entry}
+        table = entry if isinstance(entry, dict) else {"version": entry}
+        is_ours = table.get("package", name) in released
+        if not is_ours and re.search(rf"\b{name.replace('-', '_')}::", source):
             added = (it.get(name, {}).get("features", []) for it in sections)
             table["features"] = sorted(set(table.get("features", [])).union(*added))
             yield f"{name} = {inline_table(table)}"

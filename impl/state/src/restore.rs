@@ -34,7 +34,13 @@ pub(crate) fn apply<E: Engine>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringleader_item::TableId;
+    use ringleader_core::keyspace::{Descriptor, Epoch};
+    use ringleader_item::TableOptions;
+    use ringleader_item::{
+        BillingMode, KeyAttribute, KeyKind, KeySchema, TableDefinition, TableDescription, TableId,
+        TableName,
+    };
+    use ringleader_table::partition::{Schema, Source};
 
     #[test]
     fn entries_keep_their_stored_form() {
@@ -47,5 +53,31 @@ mod tests {
             let stored = [&[0x85, variant, 0, 0, 0][..], &fields, &1_u64.to_le_bytes()].concat();
             assert_eq!(entry(&change, 1).unwrap().as_bytes(), stored);
         }
+    }
+
+    /// Each line of the fixture is one entry, in hexadecimal.
+    #[test]
+    fn entries_about_schemas_and_partitions_keep_their_stored_form() {
+        let partition = KeyAttribute { name: "id".into(), kind: KeyKind::S };
+        let (name, keys) = (TableName::new("songs").unwrap(), KeySchema { partition, sort: None });
+        let definition = TableDefinition::new(name, keys, BillingMode::PayPerRequest);
+        let table = TableDescription {
+            definition,
+            id: TableId(7),
+            created_unix_ms: 5,
+            expiry_attribute: None,
+        };
+        let schema = Box::new(Schema::new(table, TableOptions::default()));
+        let source = || Source::table(TableId(7));
+        let changes = [
+            Restore::Define(schema.clone()),
+            Restore::Own(source(), Descriptor::WHOLE, schema, 9),
+            Restore::RaiseEpochs(source(), Epoch(3)),
+        ];
+        let written = changes.map(|change| {
+            let entry = entry(&change, 1).unwrap();
+            entry.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+        });
+        assert_eq!(written.join("\n"), include_str!("restore-v1.hex").trim_end());
     }
 }

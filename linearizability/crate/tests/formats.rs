@@ -176,6 +176,17 @@ fn formats_are_told_apart_by_content() {
     assert_eq!(Format::detect(&[0xFF, 0xFE, 0]), None);
 }
 
+/// Release 28a16aad converted the JSON lines into the binary file.
+#[test]
+fn a_binary_history_of_version_1_is_read() {
+    let expected = all_entries(include_bytes!("data/released/every-kind-of-value.jsonl")).unwrap();
+    assert_eq!(expected.len(), 12);
+    assert_eq!(
+        all_entries(include_bytes!("data/released/every-kind-of-value-v1.lch")).unwrap(),
+        expected
+    );
+}
+
 #[test]
 fn conversion_keeps_every_entry() {
     for file in corpus() {

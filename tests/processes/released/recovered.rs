@@ -1,5 +1,5 @@
-//! The data directories of the release 9a444629 and of feature level 6: two regions, of which one has users and an archive, and has been
-//! recovered. `make_release_fixture.py` describes them.
+//! The data directories of the releases 9a444629 and 28a16aad, and of feature levels 6 and 7: two regions, of which one has users
+//! and an archive, and has been recovered. `make_release_fixture.py` describes them.
 
 use super::{Read, covers, set_clocks, unpack};
 use crate::cluster::{Cluster, Node, eventually};
@@ -77,6 +77,11 @@ fn they_do_so_at_feature_level_7() {
 #[test]
 fn they_do_so_with_all_of_feature_level_7() {
     opens_and_goes_on("v7-final");
+}
+
+#[test]
+fn they_do_so_as_release_28a16aad_wrote_them() {
+    opens_and_goes_on("28a16aad");
 }
 
 fn opens_and_goes_on(release: &str) {

@@ -263,3 +263,16 @@ async fn attempt(config: &Config, client: &Node<NodeState>) -> Result<Joined, Fa
         )),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_of_version_1_is_read() {
+        let joined: Joined = toml::from_str(include_str!("../config/joined-v1.toml")).unwrap();
+        assert_eq!((joined.node, joined.groups), (64, 1));
+        assert_eq!(joined.cluster, "5a2464e597624697244421b63d8199c6");
+        assert_eq!(joined.peers, [(0, "127.0.0.1:27411".to_owned())]);
+    }
+}

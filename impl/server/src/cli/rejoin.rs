@@ -226,3 +226,18 @@ impl Forgotten {
         store::aside::keep(data_dir, epoch::ask(client, NodeId(node)).await)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_of_version_1_is_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let stored = "node = 2\nseeds = [\"db-0:7000\"]\nhas_joined = false\nis_empty = true\n";
+        std::fs::write(directory.path().join("forgotten.toml"), stored).unwrap();
+        let note = Forgotten::read(directory.path()).unwrap().unwrap();
+        assert_eq!((note.node, note.has_joined, note.is_empty), (2, false, true));
+        assert_eq!(note.seeds, ["db-0:7000"]);
+    }
+}

@@ -129,3 +129,18 @@ fn inherited(data_dir: &Path) -> Option<String> {
 fn read_table(path: &Path) -> Option<toml::Table> {
     files().read_text(path).ok()?.parse().ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_inherits_the_settings_that_version_1_has_stored() {
+        let directory = tempfile::tempdir().unwrap();
+        let stored = include_str!("joined-v1.toml").replace("heal_after = 300", "heal_after = 301");
+        std::fs::write(directory.path().join("joined.toml"), stored).unwrap();
+        let addresses = "api_address = '127.0.0.1:27412'\npeer_address = '127.0.0.1:27413'";
+        let settings = Figment::from(Toml::string(addresses)).merge(("data_dir", directory.path()));
+        assert_eq!(Config::extract(settings, false).unwrap().heal_after, 301);
+    }
+}

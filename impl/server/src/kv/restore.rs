@@ -155,3 +155,18 @@ impl Kv {
             .map_err(|_| no_control_plane())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_of_version_1_is_read() {
+        let stored =
+            r#"{"7":{"backup":"1-a","files":2,"items":30,"overfull":1,"named_keys":["cart"]}}"#;
+        let all: BTreeMap<u64, Progress> = serde_json::from_str(stored).unwrap();
+        let Progress { backup, files, items, overfull, named_keys } = &all[&7];
+        assert_eq!((backup.as_str(), *files, *items, *overfull), ("1-a", 2, 30, 1));
+        assert_eq!(named_keys, &["cart"]);
+    }
+}

@@ -36,3 +36,15 @@ pub(crate) fn release(data_dir: &Path) -> Result<(), Failure> {
     let removed = files().remove_file(&path).and_then(|()| files().sync_directory(data_dir));
     removed.map_err(|it| Directory(data_dir).failed("remove joining.txt:", it))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_of_version_1_is_read() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("joining.txt"), "18446744073709551615").unwrap();
+        assert_eq!(reserved(directory.path()), Some(u64::MAX));
+    }
+}

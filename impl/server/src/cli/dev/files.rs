@@ -158,3 +158,16 @@ pub(super) fn replace_settings(configs: &[Config]) -> Result<(), Failure> {
 pub(super) fn config_path(data: &Path, id: u8) -> PathBuf {
     data.join(format!("node-{id}.toml"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_of_version_1_is_read() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("cluster.toml"), "nodes = 3\n").unwrap();
+        assert!(matches!(known_cluster(directory.path(), 3), Ok(true)));
+        assert!(known_cluster(directory.path(), 1).is_err());
+    }
+}
