@@ -1,11 +1,11 @@
 //! Causal consistency agrees with its definition on small random histories.
 
-use lincheck::ResourceLimits;
 use lincheck::explain::CellFormatter;
-use lincheck::format::{Vocabulary, json_lines, read_with};
+use lincheck::format::{Document, Vocabulary, json_lines, read_with};
 use lincheck::judge::Finding;
 use lincheck::levels::causal::{self, Causality};
 use lincheck::levels::session::{self, Guarantee};
+use lincheck::{CellAction, ResourceLimits, Token};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
@@ -80,6 +80,28 @@ fn lines(deeds: &[Deed]) -> String {
     deeds.iter().enumerate().map(pair).collect()
 }
 
+/// Replaces each read of absence by a read of an initial value, and expects the same verdicts.
+fn assert_an_initial_value_acts_like_absence(
+    document: &Document<CellAction>,
+    causal: [bool; 2],
+    has_guarantees: bool,
+) {
+    let (mut document, initial) = (document.clone(), Some(Token::from(-1)));
+    for it in document.operations.iter_mut().filter(|it| it.action.saw() == Some(None)) {
+        it.action = CellAction::get(it.action.key, initial);
+    }
+    let formatter = CellFormatter { vocabulary: Vocabulary::Register, names: &document.names };
+    let limits = &ResourceLimits::ENDLESS;
+    let found = [
+        causal::judge_from(&document, initial, Causality::Causal, &formatter, limits),
+        causal::judge_from(&document, initial, Causality::Convergent, &formatter, limits),
+        session::judge_from(&document, initial, &Guarantee::ALL, &formatter, limits),
+    ];
+    let expected =
+        [causal[0], causal[1], has_guarantees].map(|it| if it { "legal" } else { "illegal" });
+    assert_eq!(found.map(|it| it.finding.name()), expected, "{:?}", document.operations);
+}
+
 #[test]
 fn both_levels_agree_with_their_definitions() {
     let (mut runner, mut counts) = (TestRunner::deterministic(), [0; 3]);
@@ -98,6 +120,7 @@ fn both_levels_agree_with_their_definitions() {
         let has_guarantees =
             session::check(&document.operations, &Guarantee::ALL) == session::Verdict::Legal;
         assert!(has_guarantees || !found[1], "{deeds:?}");
+        assert_an_initial_value_acts_like_absence(&document, found, has_guarantees);
         counts[usize::from(found[0]) + usize::from(found[1])] += 1;
     }
     assert!(counts.iter().all(|&it| it >= 20), "neither, only causal, both: {counts:?}");

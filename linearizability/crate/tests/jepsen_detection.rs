@@ -104,9 +104,10 @@ fn independent_keys_survive_bare_reads_and_errors_in_the_place_of_values() {
             assert_output(run_on(&["check"], history), code, says);
         }
     }
-    // Nothing shows a key here, so the register holds pairs.
+    // Nothing shows a key here, so the register may hold pairs.
     let history = edn(&format!("{writes}|0 invoke read nil|0 ok read [1 2]"));
-    assert_output(run_on(&["check"], history), 1, "read -> [1,2]");
+    assert_output(run_on(&["check"], &history), 3, "with --pairs values the history is illegal");
+    assert_output(run_on(&["check", "--pairs", "values"], &history), 1, "read -> [1,2]");
 }
 
 #[test]

@@ -3,6 +3,10 @@
 use std::fmt::Write as _;
 use std::process::Command;
 
+use serde_json::{Value, json};
+
+use crate::jepsen_files::run_on;
+
 /// Checks operations that follow one another. Each is a process, a name, a key, a value and a result, where `?` is an
 /// unknown outcome. Returns the exit code and all output.
 fn check(options: &[&str], operations: &[&str]) -> (i32, String) {
@@ -32,7 +36,7 @@ fn check(options: &[&str], operations: &[&str]) -> (i32, String) {
 }
 
 #[track_caller]
-fn assert_check(options: &[&str], operations: &[&str], code: i32, says: &str) {
+pub(crate) fn assert_check(options: &[&str], operations: &[&str], code: i32, says: &str) {
     let (found, said) = check(options, operations);
     assert!(found == code && said.contains(says), "{options:?}, exit code {found}:\n{said}");
 }
@@ -66,6 +70,43 @@ fn a_program_describes_a_stack() {
     );
     assert_check(&[STACK, ["--initial", "[7]"]].concat(), &["1 pop s null 7"], 0, "legal");
     assert_check(&STACK, &["0 push s 1 ?"], 3, "no operation succeeded");
+}
+
+/// The requests that a program gets for one operation of these two events.
+fn requests(options: &[&str], invoke: &str, ok: &str) -> (i32, String) {
+    let program = r#"while read -r it; do echo "$it" >&2; echo [1]; done"#;
+    let history = format!(
+        "{{\"process\":3,\"type\":\"invoke\",\"f\":\"put_if\",\"key\":\"k\",\"time\":10,{invoke}}}\n\
+         {{\"process\":3,\"type\":\"ok\",\"time\":20,{ok}}}\n"
+    );
+    run_on(&[&["check", "--model-program", program], options].concat(), history)
+}
+
+#[test]
+fn a_program_gets_every_field_of_both_events() {
+    let request = |options| {
+        let (code, said) =
+            requests(options, r#""value":1,"if":{"absent":true}"#, r#""failed":true,"old":7"#);
+        assert_eq!(code, 0, "{said}");
+        serde_json::from_str::<Value>(said.lines().last().unwrap()).unwrap()
+    };
+    let mut expected = json!({
+        "state": null, "f": "put_if", "value": 1, "result": null, "failed": true, "process": 3, "key": "k",
+        "time": 10, "if": {"absent": true}, "old": 7, "completion": {"failed": true, "old": 7, "time": 20},
+    });
+    assert_eq!(request(&[]), expected);
+    expected.as_object_mut().unwrap().retain(|name, _| name != "time" && name != "process");
+    expected["completion"].as_object_mut().unwrap().remove("time");
+    assert_eq!(request(&["--omit-fields", "process,time"]), expected);
+}
+
+#[test]
+fn a_field_with_the_name_of_a_part_of_the_request_is_not_lost() {
+    let (code, said) = requests(&[], r#""state":"open""#, r#""value":1"#);
+    assert!(code == 2 && said.contains("line 1") && said.contains("--omit-fields state"), "{said}");
+    let (code, said) = requests(&["--omit-fields", "state"], r#""state":"open""#, r#""result":5"#);
+    assert!(code == 0 && said.contains(r#""result":null"#), "{said}");
+    assert!(said.contains(r#""completion":{"result":5,"#), "{said}");
 }
 
 #[test]

@@ -80,6 +80,7 @@ impl Keys {
         let invoked = self.invoked.remove(&process);
         if let Some(Datum::Vector(pair)) = &mut record.value
             && pair.len() == 2
+            && record.key.is_none()
         {
             if has_no_result && invoked.is_some_and(|key| key != pair[0]) {
                 // Some clients put the error in the place of the value.

@@ -5,7 +5,8 @@
 //!   original.
 //! - `:fail` means that the operation had no effect. It is never an observation.
 //! - With `jepsen.independent`, every value is a pair `[key value]`. Whether a history is of that
-//!   kind is decided once, by the first invocation or result of a read that tells.
+//!   kind is decided once, by the first invocation or result of a read that tells. That is a guess;
+//!   [`Format::read_unsplit`](super::Format::read_unsplit) and [`split_keys`] let the caller decide.
 //! - Transactions may leave out `:f`, `:process` and `:type`, as Elle's examples do.
 //! - The nemesis is not a client. Its operations become faults.
 //!
@@ -47,6 +48,24 @@ pub fn is_transaction(value: &Datum) -> bool {
     value.members().is_some_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
 }
 
+/// Reads a history whose values are known to be `[key value]`, and moves each key into the event's `key`.
+///
+/// # Errors
+/// Names the first line that is wrong, or that `each` refuses.
+pub fn split_keys(
+    source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
+    each: Each<'_>,
+) -> Result<(), FormatError> {
+    let mut events = Events { independent: Some(true), ..Events::new(each) };
+    // An entry may wait for its key, so the line that `each` refuses need not be the current one.
+    let mut refused = None;
+    let read = source(&mut |line, entry| {
+        events.split(line, entry).map_err(|error| refused.insert(error).problem.clone())
+    });
+    read.map_err(|error| refused.unwrap_or(error))?;
+    events.finish()
+}
+
 /// Turns the fields of Jepsen's events into entries.
 pub(super) struct Events<'a> {
     each: Each<'a>,
@@ -81,6 +100,11 @@ impl<'a> Events<'a> {
             faults: Vec::new(),
             has_killed: false,
         }
+    }
+
+    /// As [`new`](Self::new), but no value is taken for a key and a value.
+    pub(super) fn unsplit(each: Each<'a>) -> Self {
+        Self { independent: Some(false), ..Self::new(each) }
     }
 
     /// Takes the next event. Events that share a line are numbered as if each had its own.

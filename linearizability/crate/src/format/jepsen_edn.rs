@@ -22,8 +22,11 @@ pub fn read(
     text: &str,
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
 ) -> Result<(), FormatError> {
+    read_into(text, Events::new(each))
+}
+
+pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), FormatError> {
     let mut parser = Parser::new(text);
-    let mut events = Events::new(each);
     parser.skip_space();
     let in_vector = parser.take('[') || parser.take('(');
     loop {

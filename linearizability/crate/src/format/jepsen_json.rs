@@ -17,11 +17,18 @@ use super::{FormatError, json_layout};
 /// # Errors
 /// Names the first line that is wrong, or that `each` refuses.
 pub fn read(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
-    read_text(&super::encoding::strict(bytes)?, each)
+    read_into(&super::encoding::strict(bytes)?, Events::new(each))
 }
 
-pub(super) fn read_text(text: &str, each: Each<'_>) -> Result<(), FormatError> {
-    let mut events = Events::new(each);
+/// Like [`read`], but takes no value for an independent key and a value.
+///
+/// # Errors
+/// Names the first line that is wrong, or that `each` refuses.
+pub fn read_unsplit(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
+    read_into(&super::encoding::strict(bytes)?, Events::unsplit(each))
+}
+
+pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), FormatError> {
     json_layout::objects(text, |line, fields| events.push(line, fields))?;
     events.finish()
 }

@@ -31,6 +31,10 @@ pub fn read(
     text: &str,
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
 ) -> Result<(), FormatError> {
+    read_into(text, Events::new(each))
+}
+
+pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), FormatError> {
     let is_log = text.lines().find_map(|line| {
         logged_event(line).map(|_| true).or_else(|| is_bare_event(line).then_some(false))
     });
@@ -39,7 +43,6 @@ pub fn read(
                      logged none (use history.edn from the same directory)";
         return Err(Problem::Syntax(cause.to_owned()).at(1));
     };
-    let mut events = Events::new(each);
     // Whether the line may be a heading, or part of the error of the event above.
     let mut may_be_text = true;
     for (line, content) in (1..).zip(text.lines()) {

@@ -42,6 +42,7 @@ use crate::history::{EventError, Operation};
 use crate::search::Shortage;
 use crate::token::Names;
 use dialect::Each;
+use jepsen::Events;
 
 /// A history as read from a file.
 #[derive(Clone, Debug)]
@@ -116,14 +117,36 @@ impl Format {
     /// # Errors
     /// Names the first line that is wrong, or that `each` refuses.
     pub fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
+        self.read_by(bytes, each, Events::new)
+    }
+
+    /// Like [`read`](Self::read), but does not guess that the values of a Jepsen history are `[key value]`.
+    /// If they are, pass this to [`jepsen::split_keys`].
+    ///
+    /// # Errors
+    /// Names the first line that is wrong, or that `each` refuses.
+    pub fn read_unsplit(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
+        self.read_by(bytes, each, Events::unsplit)
+    }
+
+    fn read_by<'a>(
+        self,
+        bytes: &[u8],
+        each: Each<'a>,
+        events: fn(Each<'a>) -> Events<'a>,
+    ) -> Result<(), FormatError> {
         match self {
             Self::Binary => binary::read(bytes, each),
             Self::JsonLines => match encoding::strict(bytes)? {
-                text if text.trim_start().starts_with('[') => jepsen_json::read_text(&text, each),
+                text if text.trim_start().starts_with('[') => {
+                    jepsen_json::read_into(&text, events(each))
+                }
                 text => json_lines::read(&text, each),
             },
-            Self::JepsenLog => jepsen_log::read(&encoding::of_log(bytes), each),
-            Self::JepsenEdn | Self::Porcupine => jepsen_edn::read(&encoding::lossy(bytes), each),
+            Self::JepsenLog => jepsen_log::read_into(&encoding::of_log(bytes), events(each)),
+            Self::JepsenEdn | Self::Porcupine => {
+                jepsen_edn::read_into(&encoding::lossy(bytes), events(each))
+            }
         }
     }
 }

@@ -22,14 +22,14 @@ use std::time::Instant;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::session::illegal;
+use super::session::{ambiguity, illegal};
 use crate::checker::Cost;
 use crate::explain::{CellFormatter, ModelFormatter};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::limits::ResourceLimits;
-use crate::models::cell::CellAction;
+use crate::models::cell::{CellAction, CellValue};
 use crate::search::Shortage;
 use crate::token::Token;
 use graph::{Graph, Reason, Step};
@@ -59,7 +59,7 @@ type History = [Operation<CellAction>];
 
 /// Why a history does not pass. Operations are given by their positions.
 enum Flaw {
-    /// Two writes of one value.
+    /// Two writes of one value. A write of the initial value is given twice.
     Ambiguous(usize, usize),
     /// A read of what no operation had begun to write.
     Invented(usize),
@@ -79,7 +79,7 @@ struct Place {
     session: usize,
     /// Its position in the session, counted from 1.
     rank: usize,
-    /// For a read that counts, the position of its write, or `None` if it saw the initial absence.
+    /// For a read that counts, the position of its write, or `None` if it saw the initial value.
     source: Option<Source>,
 }
 
@@ -99,7 +99,7 @@ struct Sessions {
 }
 
 /// For each operation, what it read, if that says anything.
-fn sources(history: &History) -> Result<Vec<Option<Source>>, Flaw> {
+fn sources(history: &History, initial: CellValue) -> Result<Vec<Option<Source>>, Flaw> {
     let (mut writers, mut deleted) = (FxHashMap::default(), FxHashSet::default());
     for (at, Operation { action, .. }) in history.iter().enumerate() {
         match action.wrote().map(|value| value.map(|it| writers.entry((action.key, it)))) {
@@ -112,18 +112,23 @@ fn sources(history: &History) -> Result<Vec<Option<Source>>, Flaw> {
     let source = |(at, it): (usize, &Operation<CellAction>)| match it.action.saw().zip(it.returned)
     {
         None => Ok(None),
-        Some((None, _)) => Ok((!deleted.contains(&it.action.key)).then_some(Source::Initial)),
-        Some((Some(value), returned)) => match writers.get(&(it.action.key, value)) {
-            Some(&write) if history[write].invoked <= returned => Ok(Some(Source::Write(write))),
-            _ => Err(Flaw::Invented(at)),
-        },
+        Some((None, _)) if deleted.contains(&it.action.key) => Ok(None),
+        Some((seen, returned)) => {
+            let write = seen.and_then(|value| writers.get(&(it.action.key, value))).copied();
+            match (write.filter(|&write| history[write].invoked <= returned), seen == initial) {
+                (Some(write), true) => Err(Flaw::Ambiguous(write, write)),
+                (Some(write), false) => Ok(Some(Source::Write(write))),
+                (None, true) => Ok(Some(Source::Initial)),
+                (None, false) => Err(Flaw::Invented(at)),
+            }
+        }
     };
     history.iter().enumerate().map(source).collect()
 }
 
 impl Sessions {
-    fn of(history: &History) -> Result<Self, Flaw> {
-        let sources = sources(history)?;
+    fn of(history: &History, initial: CellValue) -> Result<Self, Flaw> {
+        let sources = sources(history, initial)?;
         let was_read: FxHashSet<usize> =
             sources.iter().filter_map(|it| it.and_then(Source::write)).collect();
         let mut order: Vec<usize> = (0..history.len()).collect();
@@ -227,8 +232,13 @@ impl Source {
     }
 }
 
-fn check(history: &History, level: Causality, limits: &ResourceLimits) -> Result<(), Flaw> {
-    let sessions = Sessions::of(history)?;
+fn check(
+    history: &History,
+    initial: CellValue,
+    level: Causality,
+    limits: &ResourceLimits,
+) -> Result<(), Flaw> {
+    let sessions = Sessions::of(history, initial)?;
     let conflicts = sessions.conflicts(history, limits)?;
     if level == Causality::Causal {
         return Ok(());
@@ -254,8 +264,20 @@ pub fn judge(
     formatter: &CellFormatter<'_>,
     limits: &ResourceLimits,
 ) -> Judgement {
+    judge_from(document, None, level, formatter, limits)
+}
+
+/// Like [`judge`], for cells that start with the value `initial`.
+#[must_use]
+pub fn judge_from(
+    document: &Document<CellAction>,
+    initial: CellValue,
+    level: Causality,
+    formatter: &CellFormatter<'_>,
+    limits: &ResourceLimits,
+) -> Judgement {
     let (history, start) = (&document.operations, Instant::now());
-    let verdict = check(history, level, limits);
+    let verdict = check(history, initial, level, limits);
     let elapsed = start.elapsed();
     let name = |at: usize| {
         let it = &history[at];
@@ -289,13 +311,7 @@ pub fn judge(
     let finding = match verdict {
         Ok(()) => Finding::Legal(Vec::new()),
         Err(Flaw::GivenUp(shortage)) => return Judgement::given_up(history, elapsed, shortage),
-        Err(Flaw::Ambiguous(first, second)) => Finding::Undecided {
-            reason: format!(
-                "{} and {} write the same value; this level needs distinct values",
-                name(first),
-                name(second)
-            ),
-        },
+        Err(Flaw::Ambiguous(first, second)) => ambiguity(first, second, name),
         Err(Flaw::Invented(at)) => {
             let summary = format!("{} saw what nobody had begun to write", name(at));
             illegal(document, formatter, vec![at], format!("{summary}.\n"), summary)

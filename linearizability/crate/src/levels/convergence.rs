@@ -39,7 +39,7 @@ use crate::format::Document;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::limits::ResourceLimits;
-use crate::models::cell::{CellAction, CellCall};
+use crate::models::cell::{CellAction, CellCall, CellValue};
 use crate::models::set::{SetAction, SetCall};
 use crate::search::Shortage;
 use crate::shrink::Counterexample;
@@ -142,7 +142,7 @@ struct OneKey {
     puts: siblings::Puts,
     /// All that wrote.
     writes: Vec<usize>,
-    /// When the first write of each value was invoked.
+    /// When the first write of each value was invoked. The initial value has the time 0.
     begun: BTreeMap<Token, u64>,
     reads: Vec<Read>,
 }
@@ -171,10 +171,21 @@ pub fn check_within<A: Converge>(
     history: &[Operation<A>],
     limits: &ResourceLimits,
 ) -> Result<Verdict, Shortage> {
+    check_from(history, None, limits)
+}
+
+fn check_from<A: Converge>(
+    history: &[Operation<A>],
+    initial: Option<Token>,
+    limits: &ResourceLimits,
+) -> Result<Verdict, Shortage> {
     let mut keys: BTreeMap<Token, OneKey> = BTreeMap::new();
     for (at, operation) in history.iter().enumerate() {
         limits.look_at(at)?;
-        let key = keys.entry(operation.action.key()).or_default();
+        let key = keys.entry(operation.action.key()).or_insert_with(|| OneKey {
+            begun: initial.map(|value| (value, 0)).into_iter().collect(),
+            ..OneKey::default()
+        });
         key.add(at, operation);
     }
     let mut missing = None;
@@ -312,9 +323,53 @@ pub fn judge<A: Converge>(
     say: &impl Fn(&Operation<A>) -> String,
     limits: &ResourceLimits,
 ) -> Judgement {
+    judge_with(document, None, say, limits)
+}
+
+/// Like [`judge`], for cells that start with the value `initial`.
+#[must_use]
+pub fn judge_from(
+    document: &Document<CellAction>,
+    initial: CellValue,
+    say: &impl Fn(&Operation<CellAction>) -> String,
+    limits: &ResourceLimits,
+) -> Judgement {
+    let judgement = judge_with(document, initial, say, limits);
+    let history = &document.operations;
+    let Some((value, read)) = initial.and_then(|it| Some((it, unexplained_absence(history)?)))
+    else {
+        return judgement;
+    };
+    let prose = format!(
+        "{} found nothing, but the key starts as {} and nobody had begun to delete it.",
+        describe(&history[read], say),
+        document.names.show(value)
+    );
+    Judgement { finding: evidence(document, say, vec![read], prose), ..judgement }
+}
+
+/// The first read that found its key absent before any delete of that key had begun.
+fn unexplained_absence(history: &[Operation<CellAction>]) -> Option<usize> {
+    let mut deleted: BTreeMap<Token, u64> = BTreeMap::new();
+    for delete in history.iter().filter(|it| it.action.wrote() == Some(None)) {
+        let begun = deleted.entry(delete.action.key).or_insert(u64::MAX);
+        *begun = delete.invoked.min(*begun);
+    }
+    history.iter().position(|read| {
+        let is_early = |returned| deleted.get(&read.action.key).is_none_or(|&at| at > returned);
+        read.action.call == CellCall::Get { seen: None } && read.returned.is_some_and(is_early)
+    })
+}
+
+fn judge_with<A: Converge>(
+    document: &Document<A>,
+    initial: Option<Token>,
+    say: &impl Fn(&Operation<A>) -> String,
+    limits: &ResourceLimits,
+) -> Judgement {
     let history = &document.operations;
     let start = Instant::now();
-    let verdict = match check_within(history, limits) {
+    let verdict = match check_from(history, initial, limits) {
         Ok(verdict) => verdict,
         Err(shortage) => return Judgement::given_up(history, start.elapsed(), shortage),
     };
@@ -335,6 +390,10 @@ pub fn judge<A: Converge>(
     Judgement { finding, operations: history.len(), unknown, elapsed, cost: Cost::default() }
 }
 
+fn describe<A>(operation: &Operation<A>, say: &impl Fn(&Operation<A>) -> String) -> String {
+    format!("{} by process {} (line {})", say(operation), operation.process, operation.index)
+}
+
 fn illegal<A: Converge>(
     document: &Document<A>,
     say: &impl Fn(&Operation<A>) -> String,
@@ -342,10 +401,7 @@ fn illegal<A: Converge>(
 ) -> Finding {
     let history = &document.operations;
     let names: &Names = &document.names;
-    let name = |at: usize| {
-        let operation = &history[at];
-        format!("{} by process {} (line {})", say(operation), operation.process, operation.index)
-    };
+    let name = |at: usize| describe(&history[at], say);
     let (positions, prose) = match *violation {
         Violation::Disagreement(one, other) => (
             vec![one, other],
@@ -368,6 +424,17 @@ fn illegal<A: Converge>(
             format!("{} was replaced by {}, but {} sees it.", name(write), name(by), name(read)),
         ),
     };
+    evidence(document, say, positions, prose)
+}
+
+/// The finding that lists and draws the operations at these positions. The last one fails.
+fn evidence<A: Converge>(
+    document: &Document<A>,
+    say: &impl Fn(&Operation<A>) -> String,
+    positions: Vec<usize>,
+    prose: String,
+) -> Finding {
+    let (history, names) = (&document.operations, &document.names);
     let part: Vec<(u64, u64, Option<u64>, String, usize)> = positions
         .iter()
         .map(|at| &history[*at])

@@ -84,7 +84,8 @@ pub enum Verdict {
     Invented(usize),
     /// What was asked goes round in a circle.
     Cycle(Vec<Demand>),
-    /// Two writes of one value, by position: the order of versions is ambiguous.
+    /// Two writes of one value, by position: the order of versions is ambiguous. If a write of the
+    /// initial value may have been read, both positions are that write's.
     Ambiguous(usize, usize),
 }
 
@@ -117,13 +118,15 @@ struct Edge {
 /// Judges one key.
 struct OneKey<'a> {
     history: &'a [Operation<CellAction>],
-    /// The version of each value; 0 is absence.
+    /// The version of each written value; 0 is the initial one.
     versions: HashMap<Token, usize>,
     /// What each version is called; nothing for other nodes.
     values: Vec<Option<CellValue>>,
     edges: Vec<Edge>,
-    /// Whether absence is the version before all, and nothing else.
-    absence_is_first: bool,
+    /// The value of the version before all others.
+    initial: CellValue,
+    /// Whether the key is ever deleted. A read of absence then names no version.
+    is_deleted: bool,
 }
 
 /// Decides whether a history has the guarantees.
@@ -144,6 +147,15 @@ pub fn check_within(
     guarantees: &[Guarantee],
     limits: &ResourceLimits,
 ) -> Result<Verdict, Shortage> {
+    check_from(history, None, guarantees, limits)
+}
+
+fn check_from(
+    history: &[Operation<CellAction>],
+    initial: CellValue,
+    guarantees: &[Guarantee],
+    limits: &ResourceLimits,
+) -> Result<Verdict, Shortage> {
     let mut keys: BTreeMap<Token, Vec<usize>> = BTreeMap::new();
     for (at, operation) in history.iter().enumerate() {
         limits.look_at(at)?;
@@ -151,7 +163,7 @@ pub fn check_within(
     }
     let mut ambiguous = None;
     for positions in keys.values() {
-        match OneKey::check(history, positions, guarantees, limits)? {
+        match OneKey::check(history, positions, initial, guarantees, limits)? {
             Verdict::Legal => {}
             Verdict::Ambiguous(first, second) => {
                 ambiguous = ambiguous.or(Some(Verdict::Ambiguous(first, second)));
@@ -166,16 +178,18 @@ impl<'a> OneKey<'a> {
     fn check(
         history: &'a [Operation<CellAction>],
         positions: &[usize],
+        initial: CellValue,
         guarantees: &[Guarantee],
         limits: &ResourceLimits,
     ) -> Result<Verdict, Shortage> {
-        let deleted = positions.iter().any(|at| history[*at].action.wrote() == Some(None));
+        let is_deleted = positions.iter().any(|at| history[*at].action.wrote() == Some(None));
         let mut key = OneKey {
             history,
             versions: HashMap::new(),
-            values: vec![Some(None)],
+            values: vec![Some(initial)],
             edges: Vec::new(),
-            absence_is_first: !deleted,
+            initial,
+            is_deleted,
         };
         let mut writers: Vec<usize> = vec![usize::MAX];
         for (step, at) in positions.iter().enumerate() {
@@ -191,6 +205,16 @@ impl<'a> OneKey<'a> {
         if let Some(invented) = positions.iter().find(|at| key.is_invented(**at, &writers)) {
             return Ok(Verdict::Invented(*invented));
         }
+        if let Some(&version) = initial.and_then(|value| key.versions.get(&value)) {
+            let write = writers[version];
+            let may_read_it = |at: &usize| {
+                let read = &history[*at];
+                read.action.saw() == Some(initial) && read.returned >= Some(history[write].invoked)
+            };
+            if positions.iter().any(may_read_it) {
+                return Ok(Verdict::Ambiguous(write, write));
+            }
+        }
         let mut sessions: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for at in positions.iter().filter(|at| history[**at].is_known()) {
             sessions.entry(history[*at].process).or_default().push(*at);
@@ -200,10 +224,8 @@ impl<'a> OneKey<'a> {
             session.sort_by_key(|at| history[*at].invoked);
             key.demand(session, guarantees);
         }
-        if key.absence_is_first {
-            for version in 1..writers.len() {
-                key.edge(0, version, Guarantee::MonotonicWrites, None);
-            }
+        for version in 1..writers.len() {
+            key.edge(0, version, Guarantee::MonotonicWrites, None);
         }
         limits.look()?;
         Ok(key.cycle().map_or(Verdict::Legal, Verdict::Cycle))
@@ -212,8 +234,9 @@ impl<'a> OneKey<'a> {
     /// The version that an operation saw, if that says anything.
     fn seen(&self, at: usize) -> Option<usize> {
         match self.history[at].action.saw()? {
-            None => self.absence_is_first.then_some(0),
-            Some(value) => self.versions.get(&value).copied(),
+            None if self.is_deleted => None,
+            value if value == self.initial => Some(0),
+            value => self.versions.get(&value?).copied(),
         }
     }
 
@@ -223,10 +246,13 @@ impl<'a> OneKey<'a> {
 
     fn is_invented(&self, at: usize, writers: &[usize]) -> bool {
         let operation = &self.history[at];
-        let (Some(Some(value)), Some(returned)) = (operation.action.saw(), operation.returned)
-        else {
+        let (Some(seen), Some(returned)) = (operation.action.saw(), operation.returned) else {
             return false;
         };
+        if seen == self.initial {
+            return false;
+        }
+        let Some(value) = seen else { return !self.is_deleted };
         match self.versions.get(&value) {
             None => true,
             Some(version) => self.history[writers[*version]].invoked > returned,
@@ -413,7 +439,7 @@ impl<'a> OneKey<'a> {
             earlier = earlier.or(self.values[edge.from]);
             let Some(later) = self.values[edge.to] else { continue };
             if edge.operation.is_none() {
-                (first, earlier) = (None, None); // absence precedes every version without any guarantee
+                (first, earlier) = (None, None); // The initial version is first without any guarantee.
             } else if let Some(second) = edge.operation {
                 let first = first.take().unwrap_or(second);
                 let earlier = earlier.take().unwrap_or(later);
@@ -433,9 +459,21 @@ pub fn judge(
     formatter: &CellFormatter<'_>,
     limits: &ResourceLimits,
 ) -> Judgement {
+    judge_from(document, None, guarantees, formatter, limits)
+}
+
+/// Like [`judge`], for cells that start with the value `initial`.
+#[must_use]
+pub fn judge_from(
+    document: &Document<CellAction>,
+    initial: CellValue,
+    guarantees: &[Guarantee],
+    formatter: &CellFormatter<'_>,
+    limits: &ResourceLimits,
+) -> Judgement {
     let history = &document.operations;
     let start = Instant::now();
-    let verdict = match check_within(history, guarantees, limits) {
+    let verdict = match check_from(history, initial, guarantees, limits) {
         Ok(verdict) => verdict,
         Err(shortage) => return Judgement::given_up(history, start.elapsed(), shortage),
     };
@@ -447,13 +485,7 @@ pub fn judge(
     };
     let finding = match verdict {
         Verdict::Legal => Finding::Legal(Vec::new()),
-        Verdict::Ambiguous(first, second) => Finding::Undecided {
-            reason: format!(
-                "{} and {} write the same value; this level needs distinct values",
-                name(first),
-                name(second)
-            ),
-        },
+        Verdict::Ambiguous(first, second) => ambiguity(first, second, name),
         Verdict::Invented(at) => {
             let summary = format!("{} saw what nobody had begun to write", name(at));
             illegal(document, formatter, vec![at], summary.clone() + ".\n", summary)
@@ -494,6 +526,16 @@ pub fn judge(
     };
     let unknown = history.iter().filter(|operation| !operation.is_known()).count();
     Judgement { finding, operations: history.len(), unknown, elapsed, cost: Cost::default() }
+}
+
+/// The finding for two writes of one value, or for one write of the initial value.
+pub(super) fn ambiguity(first: usize, second: usize, name: impl Fn(usize) -> String) -> Finding {
+    let cause = if first == second {
+        format!("{} writes the initial value, which is also read", name(first))
+    } else {
+        format!("{} and {} write the same value", name(first), name(second))
+    };
+    Finding::Undecided { reason: format!("{cause}; this level needs distinct values") }
 }
 
 pub(super) fn illegal(

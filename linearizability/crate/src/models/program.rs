@@ -4,9 +4,11 @@
 //! states in which the object may be afterwards. The array is empty if the operation's result contradicts the state.
 //!
 //! ```text
-//! {"state":[1,2],"f":"pop","value":null,"result":2}
+//! {"state":[1,2],"f":"pop","value":null,"result":2,"process":0,"time":30,"completion":{"time":40}}
 //! [[1]]
 //! ```
+//!
+//! A request has every field of the invocation, and `completion` has the other fields of the `ok` event.
 //!
 //! The program must be a function of its request: every reply is remembered, and no request is sent twice.
 
@@ -24,8 +26,8 @@ use rustc_hash::FxHashMap;
 use crate::explain::ModelFormatter;
 use crate::format::datum::Datum;
 use crate::format::dialect::key_or_only;
-use crate::format::record::Record;
-use crate::format::{Dialect, Problem};
+use crate::format::record::{Kind, Record};
+use crate::format::{Dialect, Problem, jepsen};
 use crate::history::Operation;
 use crate::models::nondeterministic::{AnyOf, Choices};
 use crate::replay::Perform;
@@ -35,6 +37,13 @@ use crate::token::{Names, Token};
 const REPLY_TIME: Duration = Duration::from_secs(10);
 /// How many characters of a line an error quotes.
 const QUOTED_MAX: usize = 200;
+/// The fields that a request has of its own. An invocation cannot have a field of such a name.
+const RESERVED: [&str; 5] = ["state", "result", "failed", "unknown", "completion"];
+/// The fields that only tell `lincheck` how to read the file.
+const INTERNAL: [&str; 3] = ["conventions", "ordered_by", "recorded_time"];
+
+/// The fields of an event besides `type`, `f` and `value`, by name, with their values as JSON.
+type Fields = BTreeMap<String, String>;
 
 /// A running program. It is the [`Dialect`] of its histories, and [`AnyOf`] makes it their model.
 #[derive(Clone)]
@@ -51,6 +60,8 @@ struct Link {
     /// The replies so far, by state and by the operation's part of the request.
     known: FxHashMap<(usize, Arc<str>), Vec<usize>>,
     names: BTreeSet<&'static str>,
+    /// The fields that are left out of the requests.
+    omitted: BTreeSet<String>,
     failure: Option<String>,
 }
 
@@ -124,11 +135,42 @@ impl Program {
             BufReader::new(output).lines().map_while(Result::ok).try_for_each(|it| send.send(it))
         });
         let requests = Some(requests);
-        let (states, numbers, known, names) = Default::default();
-        let mut link =
-            Link { child, requests, replies, states, numbers, known, names, failure: None };
+        let (states, numbers, known, names, omitted) = Default::default();
+        let mut link = Link {
+            child,
+            requests,
+            replies,
+            states,
+            numbers,
+            known,
+            names,
+            omitted,
+            failure: None,
+        };
         link.number(initial);
         Ok(Self(Arc::new(Mutex::new(link))))
+    }
+
+    /// Leaves these fields of the events out of the requests. If the program does not need `process` or `time`, more
+    /// operations are alike without them, and more replies can be reused.
+    #[must_use]
+    pub fn omitting(self, fields: impl IntoIterator<Item = String>) -> Self {
+        self.link().omitted.extend(fields);
+        self
+    }
+
+    /// The fields of an event that the program gets besides `f` and `value`.
+    fn fields_of(&self, record: &Record) -> Fields {
+        let mut fields: Fields =
+            record.more.iter().map(|(name, value)| (name.clone(), value.to_json())).collect();
+        fields.insert("time".to_owned(), jepsen::recorded_time(record).to_string());
+        if record.kind == Kind::Invoke {
+            fields.insert("process".to_owned(), record.process.to_string());
+            fields.extend(record.key.as_ref().map(|key| ("key".to_owned(), key.to_json())));
+        }
+        let omitted = &self.link().omitted;
+        fields.retain(|name, _| !INTERNAL.contains(&name.as_str()) && !omitted.contains(name));
+        fields
     }
 
     /// Why the program is of no use, if it has crashed, hung or printed nonsense. Every later step is then taken for
@@ -161,6 +203,8 @@ pub struct ProgramAction {
     key: Token,
     f: &'static str,
     value: Arc<str>,
+    /// The other fields of the invocation.
+    fields: Arc<Fields>,
     /// The operation's part of a request: the fields after the state.
     call: Arc<str>,
     /// What was returned, as JSON. It is `None` if the outcome is unknown.
@@ -168,17 +212,30 @@ pub struct ProgramAction {
     program: Program,
 }
 
+/// Writes fields as members of a JSON object.
+fn members<'a>(fields: impl IntoIterator<Item = (&'a String, &'a String)>) -> Vec<String> {
+    let member =
+        |(name, value): (&String, _)| format!("{}:{value}", serde_json::Value::from(name.as_str()));
+    fields.into_iter().map(member).collect()
+}
+
 impl ProgramAction {
-    fn with_outcome(self, result: Option<String>, is_refused: bool) -> Self {
+    fn with_outcome(self, result: Option<String>, is_refused: bool, completion: &Fields) -> Self {
         let outcome = match &result {
             Some(result) if is_refused => format!("\"result\":{result},\"failed\":true"),
             Some(result) => format!("\"result\":{result}"),
             None => "\"unknown\":true".to_owned(),
         };
-        let call =
-            format!("\"f\":{},\"value\":{},{outcome}", serde_json::Value::from(self.f), self.value);
+        let f = serde_json::Value::from(self.f);
+        let mut call = vec![format!("\"f\":{f},\"value\":{},{outcome}", self.value)];
+        let is_new =
+            |name: &String| !self.fields.contains_key(name) && !RESERVED.contains(&name.as_str());
+        call.extend(members(self.fields.iter().chain(completion.iter().filter(|it| is_new(it.0)))));
+        if result.is_some() {
+            call.push(format!("\"completion\":{{{}}}", members(completion).join(",")));
+        }
         let shown = if is_refused { Some("failed".to_owned()) } else { result };
-        Self { call: call.into(), result: shown.map(Arc::from), ..self }
+        Self { call: call.join(",").into(), result: shown.map(Arc::from), ..self }
     }
 }
 
@@ -263,14 +320,28 @@ impl Dialect for Program {
 
     fn invoked(&self, record: &Record, names: &mut Names) -> Result<ProgramAction, Problem> {
         let name = record.f.as_deref().ok_or_else(|| record.wrong("f", self.expected()))?;
+        let fields = Arc::new(self.fields_of(record));
+        if let Some(field) = RESERVED.into_iter().find(|it| fields.contains_key(*it)) {
+            return Err(Problem::Syntax(format!(
+                "the invocation has a field {field:?}, which means something else in a request to the model \
+                 program; rename it, or give --omit-fields {field}"
+            )));
+        }
         let known = &mut self.link().names;
         // A dialect's names are static, so each distinct one is leaked once.
         let f = known.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
         known.insert(f);
         let (key, value) = (key_or_only(record, names)?, value_of(record).into());
-        let action =
-            ProgramAction { key, f, value, call: "".into(), result: None, program: self.clone() };
-        Ok(action.with_outcome(None, false))
+        let action = ProgramAction {
+            key,
+            f,
+            value,
+            fields,
+            call: "".into(),
+            result: None,
+            program: self.clone(),
+        };
+        Ok(action.with_outcome(None, false, &Fields::new()))
     }
 
     fn returned(
@@ -281,7 +352,7 @@ impl Dialect for Program {
         _: &mut Names,
     ) -> Result<ProgramAction, Problem> {
         let is_refused = record.field("failed") == Some(&Datum::Bool(true));
-        Ok(asked.clone().with_outcome(Some(value_of(record)), is_refused))
+        Ok(asked.clone().with_outcome(Some(value_of(record)), is_refused, &self.fields_of(record)))
     }
 }
 

@@ -3,6 +3,7 @@
 use rustc_hash::FxHashMap;
 
 use super::{Findings, Key, Placed, Role, is_before};
+use crate::token::Token;
 
 /// With more separate ranges of possible sums, the check gives up.
 const RANGES_MAX: usize = 1 << 16;
@@ -27,7 +28,12 @@ impl Sums {
     }
 }
 
+fn initial_value(findings: &Findings<'_>) -> i128 {
+    if let Some(Token::Number(value)) = findings.initial { value.into() } else { 0 }
+}
+
 pub(super) fn bounds(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let initial = initial_value(findings);
     let adds = key.attempted(Role::Write).map(|(_, it)| it).filter(|it| !it.action.failed);
     let invoked = Sums::of(adds.clone().map(|it| (it.invoked, it.action.integer())));
     let returned =
@@ -42,16 +48,19 @@ pub(super) fn bounds(key: &Key<'_>, findings: &mut Findings<'_>) {
             surely = (surely.0 + amount.max(0), surely.1 + amount.min(0));
         }
         let perhaps = invoked.until(|time| Some(time) <= read.1.returned);
-        let (least, most, seen) =
-            (surely.0 + perhaps.1, perhaps.0 + surely.1, read.1.action.integer());
+        let (least, most, seen) = (
+            initial + surely.0 + perhaps.1,
+            initial + perhaps.0 + surely.1,
+            read.1.action.integer(),
+        );
         if !(least..=most).contains(&seen) {
             findings.violation("out-of-bounds", &[read], |_| {
                 format!("Line {} read {seen}, but the adds that had returned or begun by then allow only {least} to {most}", read.1.index)
             });
-            findings.note(
-                "the counter is assumed to start at 0 and to be read without delay; see --initial \
-                 with --level linearizable, and --level final-read",
-            );
+            findings.note(&format!(
+                "the counter is assumed to start at {initial} and to be read without delay; see \
+                 --initial, and --level final-read"
+            ));
         }
     }
 }
@@ -72,7 +81,9 @@ pub(super) fn final_reads(key: &Key<'_>, findings: &mut Findings<'_>) {
         return findings.undecided("no final read of the counter succeeded");
     }
     let sure: i128 = adds.clone().filter(|it| it.is_known()).map(|it| it.action.integer()).sum();
-    let mut ranges = vec![(sure, sure)];
+    let initial = initial_value(findings);
+    let on_top = if initial == 0 { String::new() } else { format!(" on top of {initial}") };
+    let mut ranges = vec![(initial + sure, initial + sure)];
     for amount in adds.filter(|it| !it.is_known()).map(|it| it.action.integer()) {
         let shifted: Vec<_> =
             ranges.iter().map(|(low, high)| (low + amount, high + amount)).collect();
@@ -91,7 +102,7 @@ pub(super) fn final_reads(key: &Key<'_>, findings: &mut Findings<'_>) {
         let seen = read.1.action.integer();
         if !ranges.iter().any(|(low, high)| (low..=high).contains(&&seen)) {
             findings.violation("wrong-final-value", &[read], |_| {
-                format!("The final read of line {} has {seen}, but the acknowledged adds sum to {sure}, and no choice among those of unknown outcome makes up the difference", read.1.index)
+                format!("The final read of line {} has {seen}, but the acknowledged adds sum to {sure}{on_top}, and no choice among those of unknown outcome makes up the difference", read.1.index)
             });
         }
     }

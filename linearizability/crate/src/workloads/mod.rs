@@ -85,6 +85,8 @@ fn is_before(first: &Operation<Call>, second: &Operation<Call>) -> bool {
 /// What the checks of all keys have found.
 struct Findings<'a> {
     names: &'a Names,
+    /// The value with which every counter or register starts.
+    initial: Option<Token>,
     /// The first violation of each kind: the operations, the failing one last, and a sentence.
     first: Vec<(&'static str, Vec<usize>, String)>,
     counts: BTreeMap<&'static str, usize>,
@@ -149,6 +151,22 @@ pub fn judge_with_accounts(
     workload: Workload,
     accounts: Option<&BTreeSet<Token>>,
 ) -> Report {
+    judge_all(document, workload, accounts, None)
+}
+
+/// As [`judge`], for counters or for the registers of [`Workload::LongFork`] that start with the value `initial`.
+/// The other workloads have no initial value, and a counter's must be a number. Any other is ignored.
+#[must_use]
+pub fn judge_from(document: &Document<Call>, initial: Option<Token>, workload: Workload) -> Report {
+    judge_all(document, workload, None, initial)
+}
+
+fn judge_all(
+    document: &Document<Call>,
+    workload: Workload,
+    accounts: Option<&BTreeSet<Token>>,
+    initial: Option<Token>,
+) -> Report {
     let start = Instant::now();
     let history = &document.operations;
     let mut keys: BTreeMap<Token, Key<'_>> = BTreeMap::new();
@@ -157,6 +175,7 @@ pub fn judge_with_accounts(
     }
     let mut findings = Findings {
         names: &document.names,
+        initial,
         first: Vec::new(),
         counts: BTreeMap::new(),
         undecided: None,

@@ -7,14 +7,15 @@ use crate::token::Token;
 
 /// Each key is written once, so a read that has `x` and lacks `y` shows that `x` was written first.
 pub(super) fn long_fork(key: &Key<'_>, findings: &mut Findings<'_>) {
-    let mut written = FxHashSet::default();
+    let (mut written, initial) = (FxHashSet::default(), findings.initial);
     let writes = key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);
     let values: FxHashSet<_> = writes.clone().flat_map(|(_, it)| it.action.pairs()).collect();
     for read in key.acknowledged(Role::Read) {
-        let mut pairs = read.1.action.pairs().iter().filter(|it| !values.contains(it));
-        if let Some((key, value)) = pairs.find_map(|(key, value)| Some((*key, (*value)?))) {
+        let mut pairs = read.1.action.pairs().iter();
+        if let Some(&(key, value)) = pairs.find(|it| it.1 != initial && !values.contains(it)) {
             findings.violation("unexpected", &[read], |names| {
-                let (line, key, value) = (read.1.index, names.show(key), names.show(value));
+                let (line, key) = (read.1.index, names.show(key));
+                let value = value.map_or("nil".to_owned(), |value| names.show(value).to_string());
                 format!("Line {line} read {value} from {key}, which was never written")
             });
         }
@@ -23,10 +24,18 @@ pub(super) fn long_fork(key: &Key<'_>, findings: &mut Findings<'_>) {
         return findings
             .undecided("a key is written twice; such a history needs --model rw-register");
     }
+    if initial.is_some() && values.iter().any(|(_, value)| *value == initial) {
+        return findings.undecided("the initial value is written; long-fork needs distinct values");
+    }
     let mut orders: FxHashMap<(Token, Token), Placed<'_>> = FxHashMap::default();
     for read in key.acknowledged(Role::Read) {
         let keys = |present: bool| {
-            read.1.action.pairs().iter().filter(move |it| it.1.is_some() == present).map(|it| it.0)
+            read.1
+                .action
+                .pairs()
+                .iter()
+                .filter(move |it| (it.1 != initial) == present)
+                .map(|it| it.0)
         };
         let pairs = keys(true).flat_map(|first| keys(false).map(move |second| (first, second)));
         let fork = pairs.clone().find_map(|(x, y)| Some((x, y, *orders.get(&(y, x))?)));

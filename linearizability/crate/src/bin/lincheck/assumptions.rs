@@ -5,6 +5,7 @@ use lincheck::format::datum::Datum;
 use lincheck::format::edn;
 
 use crate::order::Order;
+use crate::pairs::Pairs;
 
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Assumptions")]
@@ -19,6 +20,10 @@ pub(crate) struct Assumptions {
     /// What orders the events where times are equal or step back [default: both are checked]
     #[arg(long, value_enum, value_name = "BY")]
     pub(crate) order: Option<Order>,
+    /// What values of the form [a b] are in a Jepsen history [default: both are checked, unless the
+    /// operations show it]
+    #[arg(long, value_enum, value_name = "MEANING")]
+    pub(crate) pairs: Option<Pairs>,
     /// What a cas means that fails without an error
     #[arg(long, value_enum, value_name = "MEANING", default_value_t)]
     pub(crate) failed_cas: FailedCas,

@@ -30,6 +30,9 @@ pub(crate) struct Common {
     /// possible next states as JSON
     #[arg(long, value_name = "COMMAND", conflicts_with = "model")]
     model_program: Option<String>,
+    /// Fields that the model program does not need, such as process,time,index. More replies can then be reused
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',', requires = "model_program")]
+    omit_fields: Vec<String>,
     /// The consistency or isolation level to check [default: linearizable for objects,
     /// strict-serializable for transactions, Jepsen's own check for its other workloads]
     #[arg(long, value_enum)]
@@ -171,6 +174,7 @@ fn check_all(
     let question = Question {
         model: common.model.or(common.model_program.as_ref().map(|_| ModelName::Program)),
         program: common.model_program.clone(),
+        omitted_fields: common.omit_fields.clone(),
         level: common.level,
         format: common.format,
         assumptions: common.assumptions.clone(),

@@ -6,6 +6,8 @@ use lincheck::format::{binary, json_lines};
 
 use crate::names::FormatName;
 use crate::output::{complain, read, write};
+use crate::pairs::{Pairs, Reading};
+use crate::source::Source;
 
 #[derive(Args)]
 pub(crate) struct Convert {
@@ -15,6 +17,10 @@ pub(crate) struct Convert {
     /// The format of the input [default: detected from its content]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
+    /// What values of the form [a b] are in a Jepsen history [default: they stay as they are, unless the
+    /// operations show that they hold keys]
+    #[arg(long, value_enum, value_name = "MEANING")]
+    pairs: Option<Pairs>,
     /// The history; - is standard input
     #[arg(value_name = "FROM")]
     from: String,
@@ -43,11 +49,15 @@ pub(crate) fn run(arguments: &Convert) -> u8 {
 }
 
 fn convert(arguments: &Convert) -> Result<(), String> {
-    let Convert { to, format, from, into } = arguments;
+    let Convert { to, format, pairs, from, into } = arguments;
     let bytes = read(from).map_err(|error| format!("{from}: {error}"))?;
     let sink = FormatName::attempt(*format, &bytes, |format| {
         let mut sink = Sink::new(*to);
-        let read = format.read(&bytes, &mut |_, entry| {
+        let source = Source::Bytes(&bytes);
+        let reading = Reading::of(*pairs, false, format, source);
+        // A guess must not become a fact of the new file.
+        let pairs = if reading.is_guessed { Pairs::Values } else { reading.first };
+        let read = source.read(format, pairs, &mut |_, entry| {
             sink.add(&entry);
             Ok(())
         });

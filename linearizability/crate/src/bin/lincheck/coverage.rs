@@ -47,6 +47,9 @@ pub(crate) struct Coverage {
     keyed: [bool; 2],
     /// Only a user's program knows what the operations mean, so each may both read and write.
     is_opaque: bool,
+    is_jepsen: bool,
+    /// The processes whose open read has no key. In a Jepsen history that matters only if the read succeeds.
+    keyless_reads: HashSet<u64>,
 }
 
 /// Why a history with [`Coverage::has_missing_keys`] does not pass.
@@ -62,13 +65,21 @@ pub(crate) enum Gap {
 }
 
 impl Coverage {
-    pub(crate) fn of(model: ModelName) -> Self {
-        Self { is_opaque: model == ModelName::Program, ..Self::default() }
+    pub(crate) fn of(model: ModelName, is_jepsen: bool) -> Self {
+        Self { is_opaque: model == ModelName::Program, is_jepsen, ..Self::default() }
     }
 
     pub(crate) fn observe(&mut self, record: &Record) {
-        if record.kind == Kind::Invoke && record.f.as_deref() != Some("txn") {
-            self.keyed[usize::from(record.key.is_some())] = true;
+        let f = record.f.as_deref();
+        if record.kind == Kind::Invoke {
+            let may_lack_key = self.is_jepsen && matches!(f, Some("read" | "get"));
+            if may_lack_key && record.key.is_none() {
+                self.keyless_reads.insert(record.process);
+            } else if self.is_opaque || f != Some("txn") {
+                self.keyed[usize::from(record.key.is_some())] = true;
+            }
+        } else if !self.keyless_reads.is_empty() && self.keyless_reads.remove(&record.process) {
+            self.keyed[0] |= record.kind == Kind::Ok;
         }
         if self.reads.has_succeeded && self.writes.has_succeeded && self.has_evidence {
             return;

@@ -9,6 +9,7 @@ use lincheck::format::record::{Entry, Kind, Record};
 
 use crate::names::{FormatName, LevelName, ModelName};
 use crate::order;
+use crate::pairs::Pairs;
 use crate::source::Source;
 
 /// At least so many events are looked at; more while they fit several models.
@@ -65,10 +66,11 @@ impl Sample {
     pub(crate) fn of(
         format: FormatName,
         source: Source<'_>,
+        pairs: Pairs,
         given: (Option<ModelName>, Option<LevelName>),
     ) -> Result<Self, String> {
         let mut sample = Self { is_porcupine: format == FormatName::Porcupine, ..Self::default() };
-        let read = source.read(format, &mut |_, entry| {
+        let read = source.read(format, pairs, &mut |_, entry| {
             let Entry::Event(record) = entry else { return Ok(()) };
             sample.add(&record);
             let is_enough = match given {

@@ -12,6 +12,7 @@ mod merge;
 mod names;
 mod order;
 mod output;
+mod pairs;
 mod process;
 mod report;
 mod source;

@@ -313,13 +313,14 @@ impl FormatName {
         }
     }
 
+    /// Calls `each` for every entry. Independent keys stay in the values.
     pub(crate) fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
         match self {
             Self::JsonLines => json_lines::read_any_layout(bytes, each),
-            Self::JepsenLog => Format::JepsenLog.read(bytes, each),
-            Self::JepsenEdn => Format::JepsenEdn.read(bytes, each),
-            Self::JepsenJson => jepsen_json::read(bytes, each),
-            Self::Porcupine => Format::Porcupine.read(bytes, each),
+            Self::JepsenLog => Format::JepsenLog.read_unsplit(bytes, each),
+            Self::JepsenEdn => Format::JepsenEdn.read_unsplit(bytes, each),
+            Self::JepsenJson => jepsen_json::read_unsplit(bytes, each),
+            Self::Porcupine => Format::Porcupine.read_unsplit(bytes, each),
             Self::Binary => Format::Binary.read(bytes, each),
         }
     }

@@ -7,11 +7,12 @@ use std::io::{Read as _, Seek as _};
 
 use lincheck::format::dialect::Each;
 use lincheck::format::json_lines::Reader;
-use lincheck::format::{FormatError, Problem};
+use lincheck::format::{FormatError, Problem, jepsen};
 
 use crate::json_origin;
 use crate::names::FormatName;
 use crate::output::{read_start, size};
+use crate::pairs::Pairs;
 
 /// A shorter file is read as a whole.
 const LONG_BYTES: u64 = 1 << 20;
@@ -40,10 +41,19 @@ impl Source<'_> {
     }
 
     /// Calls `each` for every entry. `format` is one that [`Self::attempt`] has passed.
-    pub(crate) fn read(self, format: FormatName, each: Each<'_>) -> Result<(), FormatError> {
-        match self {
+    pub(crate) fn read(
+        self,
+        format: FormatName,
+        pairs: Pairs,
+        each: Each<'_>,
+    ) -> Result<(), FormatError> {
+        let read = |each: Each<'_>| match self {
             Self::Bytes(bytes) => format.read(bytes, each),
             Self::Lines(file) => file.read(each),
+        };
+        match pairs {
+            Pairs::Keys => jepsen::split_keys(read, each),
+            Pairs::Values => read(each),
         }
     }
 }

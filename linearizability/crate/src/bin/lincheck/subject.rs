@@ -14,6 +14,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum as _;
+use lincheck::format::datum::Datum;
 use lincheck::format::dialect::Each;
 use lincheck::format::record::{Entry, Record};
 use lincheck::format::{Document, Fault, FormatError, Problem};
@@ -29,6 +30,7 @@ use crate::coverage::Coverage;
 use crate::guess::Sample;
 use crate::names::{FormatName, LevelName, ModelName, name};
 use crate::order::{self, Clock, Order};
+use crate::pairs::Reading;
 use crate::process::resident_bytes;
 use crate::source::Source;
 use crate::store::{self, TestMap};
@@ -44,6 +46,8 @@ pub(crate) struct Question {
     pub(crate) model: Option<ModelName>,
     /// The shell command of the model `program`.
     pub(crate) program: Option<String>,
+    /// The fields of the events that the model program does not get.
+    pub(crate) omitted_fields: Vec<String>,
     /// Nothing: the model's own.
     pub(crate) level: Option<LevelName>,
     /// Nothing: found out from the content.
@@ -62,6 +66,12 @@ impl Question {
     /// The same question, when only the verdict is wanted.
     fn bare(&self) -> Self {
         Self { page: false, evidence: false, reports: false, ..self.clone() }
+    }
+
+    /// What the pairs in an input mean.
+    fn pairs_of(&self, format: FormatName, source: Source<'_>) -> Reading {
+        let is_opaque = self.model == Some(ModelName::Program);
+        Reading::of(self.assumptions.pairs, is_opaque, format, source)
     }
 }
 
@@ -217,6 +227,7 @@ struct Asked<'a> {
     file: &'a str,
     source: Source<'a>,
     format: FormatName,
+    pairs: Reading,
     is_jepsen: bool,
     is_ordered_by_time: bool,
     test_map: &'a TestMap,
@@ -245,7 +256,8 @@ pub(crate) fn decide(
         ..question.clone()
     };
     source.attempt(question.format, |format| {
-        let sample = Sample::of(format, source, (question.model, question.level))?;
+        let pairs = question.pairs_of(format, source);
+        let sample = Sample::of(format, source, pairs.first, (question.model, question.level))?;
         let model = question.model.map_or_else(|| sample.model(), Ok)?;
         let follows_test = question.level.is_none() && model.level().is_isolation();
         let at = |level| {
@@ -258,6 +270,7 @@ pub(crate) fn decide(
                 file,
                 source,
                 format,
+                pairs,
                 is_jepsen: sample.is_jepsen(),
                 is_ordered_by_time: sample.is_ordered_by_time(),
                 test_map,
@@ -319,7 +332,13 @@ pub(crate) fn model_of(
     question: &Question,
 ) -> Result<(ModelName, LevelName), String> {
     let sample = FormatName::attempt(question.format, start, |format| {
-        Sample::of(format, Source::Bytes(start), (question.model, question.level))
+        let source = Source::Bytes(start);
+        Sample::of(
+            format,
+            source,
+            question.pairs_of(format, source).first,
+            (question.model, question.level),
+        )
     });
     let sample = match question.model {
         Some(_) => sample.unwrap_or_default(),
@@ -338,9 +357,7 @@ impl Asked<'_> {
             let levels = levels.map(|it| name(*it)).collect::<Vec<_>>().join(", ");
             return Err(format!("model {model} has no level {level}; it has {levels}"));
         }
-        if self.question.assumptions.initial().is_some() && !self.has_initial_value() {
-            return Err(format!("--initial does not apply to model {model} at level {level}"));
-        }
+        self.check_initial_value()?;
         match self.by_model() {
             Ok(answer) => {
                 let doubtful = self.question.model.is_none() && answer.is_illegal();
@@ -364,14 +381,29 @@ impl Asked<'_> {
         }
     }
 
-    fn has_initial_value(&self) -> bool {
+    /// Refuses an `--initial` that the model cannot start with.
+    fn check_initial_value(&self) -> Result<(), String> {
         use ModelName::{Counter, Kv, LongFork, MultiRegister, Program, RwRegister};
-        if self.level.is_isolation() {
-            return matches!(self.model, RwRegister | MultiRegister | LongFork);
+        let Some(initial) = self.question.assumptions.initial() else { return Ok(()) };
+        let (model, level) = (name(self.model), name(self.level));
+        let applies = self.model.vocabulary().is_some()
+            || matches!(self.model, Kv | Counter | MultiRegister | RwRegister | LongFork | Program);
+        if !applies {
+            return Err(format!("--initial does not apply to model {model} at level {level}"));
         }
-        matches!(self.level, LevelName::Linearizable | LevelName::Sequential)
-            && (self.model.vocabulary().is_some()
-                || matches!(self.model, Kv | Counter | MultiRegister | Program))
+        if self.model == Counter && !matches!(initial, Datum::Number(_)) {
+            return Err(format!("--initial is {initial}; expected a whole number"));
+        }
+        if self.model == MultiRegister
+            && self.level.is_isolation()
+            && matches!(initial, Datum::Map(_))
+        {
+            return Err(format!(
+                "at level {level}, --initial takes one value for all registers; a map needs --level \
+                 linearizable or sequential"
+            ));
+        }
+        Ok(())
     }
 
     /// Another model that the operations fit, if the history is legal as that.
@@ -478,7 +510,7 @@ impl Asked<'_> {
     /// Calls `each` for every entry of the input, in the order that applies and within the limits.
     fn entries(&self, each: Each<'_>) -> Result<(), FormatError> {
         let (mut clock, mut coverage, mut previous) =
-            (Clock::default(), Coverage::of(self.model), None);
+            (Clock::default(), Coverage::of(self.model, self.is_jepsen), None);
         let by_lines = self.order() == Some(Order::Lines);
         let mut take = |line, mut entry| {
             self.limits.look_at(line).map_err(Problem::GivenUp)?;
@@ -495,7 +527,7 @@ impl Asked<'_> {
             self.survey.must_sort.get() || self.is_jepsen && self.order() == Some(Order::Time);
         let read = if must_sort {
             let mut entries = Vec::new();
-            self.source.read(self.format, &mut |line, entry| {
+            self.source.read(self.format, self.pairs.first, &mut |line, entry| {
                 entries.push((line, entry));
                 self.limits.look_at(line).map_err(Problem::GivenUp)
             })?;
@@ -504,7 +536,7 @@ impl Asked<'_> {
                 take(line, entry).map_err(|problem| FormatError { line, problem })
             })
         } else {
-            self.source.read(self.format, &mut take)
+            self.source.read(self.format, self.pairs.first, &mut take)
         };
         // Some callers stop early on purpose, and must not replace what a full pass found.
         if read.is_ok() || clock.is_unsorted {

@@ -284,13 +284,8 @@ impl Asked<'_> {
                 call: CounterCall::Add { amount, sum: None },
             })
         };
-        let initial = match self.question.assumptions.initial() {
-            None => 0,
-            Some(Datum::Number(initial)) => *initial,
-            Some(other) => {
-                return Err(format!("--initial is {other}; expected a whole number").into());
-            }
-        };
+        let initial =
+            if let Some(Datum::Number(it)) = self.question.assumptions.initial() { *it } else { 0 };
         let mut answer = self.object(&document, &starting_at(initial), &PresetFormatter(formatter));
         if answer.is_illegal()
             && let Some(other) = counter_offset(&document.operations).filter(|it| *it != initial)
@@ -310,8 +305,9 @@ impl Asked<'_> {
         let command = command.ok_or_else(|| "model program needs --model-program".to_owned())?;
         let program =
             Program::start(command, self.question.assumptions.initial().unwrap_or(&Datum::Nil));
-        let model =
-            AnyOf(program.map_err(|error| format!("cannot start the model program: {error}"))?);
+        let program =
+            program.map_err(|error| format!("cannot start the model program: {error}"))?;
+        let model = AnyOf(program.omitting(self.question.omitted_fields.iter().cloned()));
         let document = self.read(&model.0, |_| {})?;
         let answer =
             self.object(&document, &model, &ProgramFormatter::new(&model.0, &document.names));

@@ -10,6 +10,7 @@ use crate::assumptions::{NilReads, Release};
 use crate::coverage::{Gap, MISSING_KEYS};
 use crate::names::{FormatName, LevelName, ModelName};
 use crate::order::Order;
+use crate::pairs::{Pairs, Reading};
 
 /// Without `--timeout`, another reading gets this long, or four times as long as the first took.
 const READING_TIME: Duration = Duration::from_secs(10);
@@ -25,6 +26,8 @@ pub(super) enum Doubt {
     Level,
     /// The order is not this one.
     Order(Order),
+    /// The pairs in the values do not mean this.
+    Pairs(Pairs),
 }
 
 impl Doubt {
@@ -48,6 +51,8 @@ impl Doubt {
             ),
             Self::Order(Order::Lines) => ("--order time", "--order lines", ORDER),
             Self::Order(Order::Time) => ("--order lines", "--order time", ORDER),
+            Self::Pairs(Pairs::Values) => ("--pairs keys", "--pairs values", PAIRS),
+            Self::Pairs(Pairs::Keys) => ("--pairs values", "--pairs keys", PAIRS),
         }
     }
 
@@ -64,6 +69,7 @@ impl Doubt {
                     .map(|it| if it == ModelName::Set { ModelName::SetFull } else { it });
             }
             Self::Order(order) => question.assumptions.order = Some(order),
+            Self::Pairs(pairs) => question.assumptions.pairs = Some(pairs),
         }
         question
     }
@@ -71,6 +77,8 @@ impl Doubt {
 
 const ORDER: &str =
     "whether the times or the lines order the events, as some times are equal or step back";
+
+const PAIRS: &str = "whether each value [a b] is a key and a value, as with jepsen.independent";
 
 impl Asked<'_> {
     /// The answer, once every assumption behind it has been checked.
@@ -81,10 +89,9 @@ impl Asked<'_> {
             self.survey.must_sort.set(true);
             answer = self.answer();
         }
-        let mut answer = answer?;
+        let mut answer = answer.map_err(|error| self.pairs.explain(error))?;
         if answer.is_legal() {
-            // A Jepsen read that never returned has no key.
-            if !self.is_jepsen && self.survey.coverage.borrow().has_missing_keys() {
+            if self.survey.coverage.borrow().has_missing_keys() {
                 return Ok(self.undecided(answer, MISSING_KEYS.to_owned()));
             }
             match self.survey.coverage.borrow().gap() {
@@ -102,11 +109,23 @@ impl Asked<'_> {
             let (known, survey) = (&Known::default(), &Survey::default());
             let (model, level) =
                 (question.model.unwrap_or(self.model), question.level.unwrap_or(self.level));
-            // A reading under which the file is no history is no alternative.
-            let Ok(other) =
-                (Asked { question, limits, known, survey, model, level, ..*self }).settled()
-            else {
-                continue;
+            let pairs = question.assumptions.pairs.map_or(self.pairs, Reading::certain);
+            let other = Asked { question, limits, known, survey, pairs, model, level, ..*self };
+            let other = match other.settled() {
+                Ok(other) => other,
+                // The program may have failed because of its own bug, under the reading that is right.
+                Err(error) if model == ModelName::Program && matches!(doubt, Doubt::Pairs(_)) => {
+                    let (first, second, subject) = doubt.words();
+                    let verdict = answer.judgement.finding.name();
+                    let reason = format!(
+                        "the verdict depends on {subject}: with {first} the history is {verdict}, and \
+                         with {second} the model program fails"
+                    );
+                    answer.notes.push(format!("with {second}: {error}"));
+                    return Ok(self.undecided(answer, reason));
+                }
+                // A reading under which the file is no history is no alternative.
+                Err(_) => continue,
             };
             let (verdict, otherwise) =
                 (answer.judgement.finding.name(), other.judgement.finding.name());
@@ -135,6 +154,10 @@ impl Asked<'_> {
     fn doubts(&self, answer: &Answer) -> Vec<Doubt> {
         let mut doubts = Vec::new();
         let (clock, is_legal) = (self.survey.clock.get(), answer.is_legal());
+        let is_decided = is_legal || answer.is_illegal();
+        if is_decided && self.pairs.is_guessed {
+            doubts.push(Doubt::Pairs(self.pairs.first.other()));
+        }
         if is_legal {
             doubts.extend(answer.doubt);
             let is_guessed =
@@ -148,7 +171,6 @@ impl Asked<'_> {
         if self.order().is_some() || self.survey.is_joined.get() {
             return doubts;
         }
-        let is_decided = is_legal || answer.is_illegal();
         if self.survey.must_sort.get() {
             doubts.extend(is_decided.then_some(Doubt::Order(Order::Lines)));
         } else if clock.steps_back {

@@ -9,7 +9,7 @@ use lincheck::format::edn;
 use lincheck::format::knossos::{self, Conventions};
 use lincheck::format::{Document, Vocabulary, read_with};
 use lincheck::judge::Finding;
-use lincheck::levels::{causal, session};
+use lincheck::levels::{causal, convergence, session};
 use lincheck::models::multi_register::{
     self, MultiAction, MultiRegister, MultiRegisterFormatter, Step,
 };
@@ -17,9 +17,9 @@ use lincheck::models::preset::{Preset, PresetFormatter};
 use lincheck::replay::Perform;
 use lincheck::{Cell, CellAction, CellCall, Model, Names, Operation, Token};
 
-use super::{Answer, Asked, Doubt, Refusal};
+use super::{ALTERNATIVE_TIME, Answer, Asked, Doubt, Refusal, spare};
 use crate::assumptions::{FailedCas, NilReads, initial_flag};
-use crate::names::{LevelName, ModelName};
+use crate::names::{LevelName, ModelName, name};
 
 /// How many values are tried as the initial one.
 const CANDIDATES_MAX: usize = 3;
@@ -76,22 +76,8 @@ impl Asked<'_> {
         let depends_on_nil = self.nil_is_unknown() && self.forget_nil_reads(&mut document, initial);
 
         let formatter = CellFormatter { vocabulary, names: &document.names };
-        let guarantees = self.level.guarantees();
-        if !guarantees.is_empty() || self.level.causality().is_some() {
-            let judgement = match self.level.causality() {
-                Some(level) => causal::judge(&document, level, &formatter, self.limits),
-                None => session::judge(&document, &guarantees, &formatter, self.limits),
-            };
-            let say =
-                |it: &Operation<CellAction>| (formatter.key(&it.action.key), formatter.action(it));
-            let mut answer = self.with_page(judgement, &document, say);
-            if answer.is_legal() {
-                answer.notes.extend(ignored_reads_note(&document.operations));
-            }
-            return Ok(answer);
-        }
-        if self.level == LevelName::Convergence {
-            return Ok(self.converge(&document, |it| formatter.action(it)));
+        if !matches!(self.level, LevelName::Linearizable | LevelName::Sequential) {
+            return Ok(self.weakly_consistent(&document, initial, &formatter));
         }
         let mut answer = match initial {
             None => self.object(&document, &Cell, &formatter),
@@ -111,6 +97,41 @@ impl Asked<'_> {
             answer.notes.extend(note);
         }
         Ok(answer)
+    }
+
+    /// Checks a causal level, session guarantees or convergence.
+    fn weakly_consistent(
+        &self,
+        document: &Document<CellAction>,
+        initial: Option<Token>,
+        formatter: &CellFormatter<'_>,
+    ) -> Answer {
+        let guarantees = self.level.guarantees();
+        let judge = |initial, limits| match self.level.causality() {
+            Some(level) => causal::judge_from(document, initial, level, formatter, limits),
+            None if guarantees.is_empty() => {
+                convergence::judge_from(document, initial, &|it| formatter.action(it), limits)
+            }
+            None => session::judge_from(document, initial, &guarantees, formatter, limits),
+        };
+        let say =
+            |it: &Operation<CellAction>| (formatter.key(&it.action.key), formatter.action(it));
+        let mut answer = self.with_page(judge(initial, self.limits), document, say);
+        if answer.is_legal() && self.level != LevelName::Convergence {
+            answer.notes.extend(ignored_reads_note(&document.operations));
+        }
+        // A read that is illegal by itself saw a value that nobody wrote, which may be the initial one.
+        let limits = &spare(self.question, self.limits, Some(ALTERNATIVE_TIME));
+        if let [read] = counterexample(&answer, &document.operations)[..]
+            && let Some(Some(value)) = read.action.saw()
+            && matches!(judge(Some(value), limits).finding, Finding::Legal(_))
+        {
+            let outcome = format!("the history is legal at {}", name(self.level));
+            answer
+                .notes
+                .push(self.starting_with(&document.names.show(value).to_string(), &outcome));
+        }
+        answer
     }
 
     /// Makes reads of nil say nothing, unless the history is linearizable as it is. Returns whether any

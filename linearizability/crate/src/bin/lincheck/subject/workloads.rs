@@ -9,8 +9,10 @@ use crate::names::LevelName;
 
 impl Asked<'_> {
     pub(super) fn workload(&self, workload: Workload) -> Result<Answer, Refusal> {
-        let document = self.have_read(workload.read(|each| self.entries(each))?);
-        Ok(self.invariant(&document, workloads::judge(&document, workload)))
+        let mut document = self.have_read(workload.read(|each| self.entries(each))?);
+        let initial = self.question.assumptions.initial();
+        let initial = initial.and_then(|value| value.any_token(&mut document.names));
+        Ok(self.invariant(&document, workloads::judge_from(&document, initial, workload)))
     }
 
     fn invariant(&self, document: &Document<Call>, report: Report) -> Answer {
