@@ -10,6 +10,7 @@ use crate::node::Node;
 use crate::system::{Work, blocking};
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
+use ringleader_core::quorum::Quorum;
 use ringleader_replica::ReplicatedState;
 use ringleader_storage::disk::{DiskSpace, Volume};
 use ringleader_storage::store::Store;
@@ -111,7 +112,7 @@ impl Space {
     /// is full.
     ///
     /// A node whose disk stays exhausted may be unable to apply the deletions that would free it. It counts as
-    /// failed instead, if it is not `own` and the others are a majority.
+    /// failed instead, if it is not `own` and the others are a commit quorum.
     pub(crate) fn first<I: IntoIterator<Item = NodeId>>(
         &self,
         own: NodeId,
@@ -127,7 +128,8 @@ impl Space {
             let disk = full.get(node).filter(|it| *node != own && it.room == Room::Exhausted);
             disk.is_some_and(|it| it.since.elapsed() >= EXHAUSTED_MAX)
         };
-        let can_spare = 2 * nodes.iter().filter(|node| is_stuck(node)).count() < nodes.len();
+        let working = nodes.iter().filter(|node| !is_stuck(node)).count();
+        let can_spare = Quorum::Commit.is_met_by_count(working, nodes.len());
         let mut counted = nodes.into_iter().filter(|node| !(can_spare && is_stuck(node)));
         counted.find(|node| full.get(node).is_some_and(|it| it.room >= least))
     }

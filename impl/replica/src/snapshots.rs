@@ -25,7 +25,7 @@ use crate::state::{ReplicatedState, Staging, StateError, StateSnapshot, unless_p
 use ringleader_core::group::{Flow, Message, Progress, SnapshotMark, Told};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::machine::Input;
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_storage::wal::Lsn;
 use ringleader_wire::Command;
 use std::collections::BTreeMap;
@@ -322,7 +322,7 @@ impl<S: ReplicatedState> Replica<S> {
     fn must_keep_log_for(&self, peer: ReplicaId, progress: Progress) -> bool {
         let members = self.group.members();
         members.storage_voters().contains(peer)
-            && members.log_replicas.with(peer).is_majority_of(members.voters)
+            && Quorum::Election.is_met(members.log_replicas.with(peer), members.voters)
             && !matches!(progress.flow, Flow::Snapshot { .. })
     }
 

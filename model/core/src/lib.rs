@@ -33,7 +33,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`ids`] | Newtypes for replicas, terms, log indexes and time |
-//! | [`quorum`] | Sets of replicas, and majorities |
+//! | [`quorum`] | The quorums of elections and of commits, and sets of replicas |
 //! | [`machine`] | The contract between a machine and its driver |
 //! | [`group`] | Raft |
 //! | [`host`] | Many groups on one node: peer lists, the registry of replicas, sleeping groups |
@@ -45,6 +45,11 @@
 //! | `control` | The control plane: placement, healing and splits |
 //! | `admission` | Admission control: capacity and throttling |
 //! | `cache`, `session_token` | What an eventually consistent read may return, through a cache and in a session |
+//! | `backup` | Consistent backups of a partitioned table |
+//! | `global` | Global tables: replication between regions |
+//! | `history` | The identity of a cluster's history, which makes positions in it comparable |
+//! | `clock` | The cluster's time, when the clocks of its nodes are wrong or jump |
+//! | `recovery` | Recovery from the permanent loss of a quorum |
 //! | [`leaderless`] | A quorum register of one key. It introduces Dynamo mode; the server does not run it |
 //! | `dynamo` | Dynamo mode: leaderless replication of many keys |
 #![no_std]

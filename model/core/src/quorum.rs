@@ -1,10 +1,84 @@
-//! Sets of replicas and the arithmetic of majorities.
+//! Raft's quorums, and sets of replicas.
 //!
-//! Source: Gifford 1979; Ongaro & Ousterhout 2014, section 5. Differences from the source: none.
+//! [`Quorum::size`] is the one definition of how many voters elect a leader and how many commit an
+//! entry. The protocol, its invariants, the server, the models and the proof's mapping all ask it.
 //!
-//! * `QUORUM-1` any two majorities of one set share a member.
+//! Source: Gifford 1979; Ongaro & Ousterhout 2014, section 5. Differences from the source: the two
+//! quorums are named separately, as in Howard, Malkhi & Spiegelman 2016 (Flexible Paxos).
+//!
+//! * `QUORUM-1` an election quorum shares a member with every election quorum and with every commit
+//!   quorum, of the same voters or of voters that differ in one replica. `cargo prove` checks that.
 
 use crate::ids::ReplicaId;
+
+/// The two purposes for which a Raft group counts its voters.
+///
+/// ```
+/// use ringleader_core::quorum::{Quorum, ReplicaSet};
+///
+/// let voters = ReplicaSet::first(3);
+/// assert!(Quorum::Election.is_met(voters, voters));
+/// assert!(!Quorum::Commit.is_met(ReplicaSet::default(), voters));
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Quorum {
+    /// The voters that elect a leader, or grant a pre-vote.
+    Election,
+    /// The voters that commit an entry. No leader can be elected without one of them, so the same
+    /// quorum confirms a read, grants a lease and satisfies check-quorum.
+    Commit,
+}
+
+impl Quorum {
+    /// How many of a group's `voters` form this quorum. `voters` is at least 1.
+    ///
+    /// The result must satisfy `QUORUM-1`. `docs/guide/changing-a-protocol.md` shows how to try other sizes.
+    #[must_use]
+    pub fn size(self, voters: usize) -> usize {
+        match self {
+            Self::Election | Self::Commit => voters / 2 + 1,
+        }
+    }
+
+    /// Whether `count` of a group's `voters` form this quorum. A group without voters has no quorum.
+    #[must_use]
+    pub fn is_met_by_count(self, count: usize, voters: usize) -> bool {
+        voters > 0 && count >= self.size(voters)
+    }
+
+    /// Whether `replicas` include this quorum of `voters`. A replica that is no voter does not count.
+    #[must_use]
+    pub fn is_met(self, replicas: ReplicaSet, voters: ReplicaSet) -> bool {
+        self.is_met_by_count(replicas.and(voters).size() as usize, voters.size() as usize)
+    }
+
+    /// Whether `count` of a group's `voters` can both elect a leader and commit, so that the group
+    /// works without the others.
+    #[must_use]
+    pub fn both_are_met_by_count(count: usize, voters: usize) -> bool {
+        Self::Election.is_met_by_count(count, voters) && Self::Commit.is_met_by_count(count, voters)
+    }
+
+    /// Whether `replicas` include both an election quorum and a commit quorum of `voters`.
+    #[must_use]
+    pub fn both_are_met(replicas: ReplicaSet, voters: ReplicaSet) -> bool {
+        Self::Election.is_met(replicas, voters) && Self::Commit.is_met(replicas, voters)
+    }
+
+    /// The largest value that this quorum of `voters` has reached, given each voter's value. Returns
+    /// `T::default()` if there are too few voters for a quorum.
+    pub fn reached<T: Ord + Copy + Default>(
+        self,
+        voters: ReplicaSet,
+        value: impl Fn(ReplicaId) -> T,
+    ) -> T {
+        match voters.size() {
+            0 => T::default(),
+            count => reached_by(self.size(count as usize), voters, value),
+        }
+    }
+}
 
 /// A set of replicas, as a bit mask. Holds ids below [`ReplicaSet::IDS`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -70,7 +144,8 @@ impl ReplicaSet {
         })
     }
 
-    /// Smallest number of members such that any two subsets of that size share one.
+    /// Smallest number of members such that any two subsets of that size share one. Raft asks
+    /// [`Quorum`] instead.
     #[must_use]
     pub fn majority(self) -> u32 {
         self.size() / 2 + 1
@@ -96,6 +171,15 @@ pub fn reached_by_majority<T: Ord + Copy + Default>(
     members: ReplicaSet,
     value: impl Fn(ReplicaId) -> T,
 ) -> T {
+    reached_by(members.majority() as usize, members, value)
+}
+
+/// The largest value that `needed` of the `members` have reached, or `T::default()` if there are fewer.
+fn reached_by<T: Ord + Copy + Default>(
+    needed: usize,
+    members: ReplicaSet,
+    value: impl Fn(ReplicaId) -> T,
+) -> T {
     let mut all = [T::default(); ReplicaSet::IDS as usize];
     let mut size = 0;
     for (place, id) in all.iter_mut().zip(members.iter()) {
@@ -104,9 +188,8 @@ pub fn reached_by_majority<T: Ord + Copy + Default>(
     }
     let reached = &mut all[..size];
     reached.sort_unstable();
-    // A majority is at this position or after it, and none of those has a lower value.
-    let majority = usize::try_from(members.majority()).unwrap_or(usize::MAX);
-    size.checked_sub(majority).and_then(|at| reached.get(at)).copied().unwrap_or_default()
+    // So many members are at this position or after it, and none of those has a lower value.
+    size.checked_sub(needed).and_then(|at| reached.get(at)).copied().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -120,7 +203,33 @@ mod tests {
         }
     }
 
-    /// `QUORUM-1`, exhaustively for all groups of up to seven replicas.
+    /// `QUORUM-1`: two quorums meet if together they are larger than the union of their voters.
+    #[test]
+    fn an_election_quorum_meets_every_quorum_of_an_adjacent_configuration() {
+        let sizes = 1..=usize::from(ReplicaSet::IDS);
+        for voters in sizes.clone() {
+            for others in sizes.clone().filter(|others| others.abs_diff(voters) <= 1) {
+                for quorum in [Quorum::Election, Quorum::Commit] {
+                    let together = Quorum::Election.size(voters) + quorum.size(others);
+                    assert!(together > voters.max(others), "{voters} and {quorum:?} of {others}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn all_voters_are_a_quorum_and_strangers_are_not() {
+        let (nobody, everybody) = (ReplicaSet::default(), ReplicaSet::first(ReplicaSet::IDS));
+        for voters in (1..=ReplicaSet::IDS).map(ReplicaSet::first) {
+            assert!(Quorum::both_are_met(voters, voters), "{voters:?}");
+            let strangers = voters.iter().fold(everybody, ReplicaSet::without);
+            assert!(!Quorum::Election.is_met(strangers, voters), "{voters:?}");
+            assert!(!Quorum::Commit.is_met(strangers, voters), "{voters:?}");
+        }
+        assert!(!Quorum::Commit.is_met(everybody, nobody));
+        assert_eq!(Quorum::Commit.reached(nobody, |_| 7), 0);
+    }
+
     #[test]
     fn any_two_majorities_share_a_member() {
         for size in 1..=7_u8 {
@@ -165,6 +274,11 @@ mod tests {
             let expected = values.iter().copied().filter(|&it| at_least(it) >= majority).max();
             let reached = reached_by_majority(members, |id| values[usize::from(id.0)]);
             assert_eq!(Some(reached), expected);
+            for quorum in [Quorum::Election, Quorum::Commit] {
+                let is_reached = |&bound: &u8| quorum.is_met_by_count(at_least(bound), values.len());
+                let reached = quorum.reached(members, |id| values[usize::from(id.0)]);
+                assert_eq!(Some(reached), values.iter().copied().filter(is_reached).max());
+            }
         }
     }
 }

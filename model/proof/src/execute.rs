@@ -2,7 +2,7 @@
 //! `true` is 1, and an ordered sort has the order of its numbers.
 
 use crate::syntax::{
-    ARITY_MAX, Expression, Meaning, Operator, Protocol, Sort, Symbol, Variable, tuples,
+    ARITY_MAX, ClaimKind, Expression, Meaning, Operator, Protocol, Sort, Symbol, Variable, tuples,
 };
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeMap;
@@ -74,12 +74,8 @@ impl Protocol {
             evaluator.check_range(action, parameter.sort, *value)?;
         }
         if let Some((guard, _)) = found.guards.iter().find(|it| !evaluator.holds(&it.1, 0)) {
-            let show = |(parameter, value): (&Variable, &u64)| {
-                let value = structure.describe(self.sort_name(parameter.sort), *value);
-                format!("{} = {value}", parameter.name)
-            };
-            let shown: Vec<_> = found.parameters.iter().zip(arguments).map(show).collect();
-            bail!("{action}({}) violates the guard `{guard}`", shown.join(", "));
+            let shown = self.show_values(&found.parameters, arguments, structure);
+            bail!("{action}({shown}) violates the guard `{guard}`");
         }
         let mut assignments = Vec::new();
         for update in &found.updates {
@@ -135,6 +131,44 @@ impl Protocol {
         claims
             .find(|it| evaluator.is_ever(false, &it.variables, &it.body, 0))
             .map(|it| it.name.as_str())
+    }
+
+    /// Checks that a structure satisfies the axioms, so that the proof applies to it. This tries every value of
+    /// every variable, so it suits small structures.
+    ///
+    /// # Errors
+    ///
+    /// If an axiom is false. The error names the axiom, and values of its variables that refute it.
+    pub fn check_axioms(&self, structure: &dyn Structure) -> Result<()> {
+        let state = self.initial();
+        let mut evaluator = Evaluator::new(self, &state, structure, &[]);
+        for axiom in self.claims.iter().filter(|it| it.kind == ClaimKind::Axiom) {
+            if !evaluator.is_ever(false, &axiom.variables, &axiom.body, 0) {
+                continue;
+            }
+            let refutes = |values: &Vec<u64>| {
+                !Evaluator::new(self, &state, structure, values).holds(&axiom.body, 0)
+            };
+            let values =
+                tuples(evaluator.sizes(&axiom.variables)).find(refutes).unwrap_or_default();
+            let shown = self.show_values(&axiom.variables, &values, structure);
+            bail!("the axiom {}({shown}) is false", axiom.name);
+        }
+        Ok(())
+    }
+
+    /// Lists variables with their values, as in `n = 2, t = 0`.
+    fn show_values(
+        &self,
+        variables: &[Variable],
+        values: &[u64],
+        structure: &dyn Structure,
+    ) -> String {
+        let show = |(variable, value): (&Variable, &u64)| {
+            let value = structure.describe(self.sort_name(variable.sort), *value);
+            format!("{} = {value}", variable.name)
+        };
+        variables.iter().zip(values).map(show).collect::<Vec<_>>().join(", ")
     }
 }
 

@@ -46,7 +46,7 @@ struct Arguments {
     /// Prove the protocols in these files instead of Ringleader's.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Run only the proofs.
+    /// Run only the proofs, and the check that Raft's quorums satisfy their axioms.
     #[arg(long)]
     proofs: bool,
     /// After each proof, drop each guard in turn, and require that the proof then fails.
@@ -134,9 +134,11 @@ impl Arguments {
                 }
             }
         }
-        if !self.proofs && self.files.is_empty() {
+        if self.files.is_empty() {
+            // The proof of Raft says nothing about quorums that break its axioms, so `--proofs` checks those too.
+            let only = if self.proofs { Some(Part::RaftQuorums) } else { self.only };
             for part in
-                Part::value_variants().iter().filter(|it| self.only.is_none_or(|only| only == **it))
+                Part::value_variants().iter().filter(|it| only.is_none_or(|only| only == **it))
             {
                 report(part.check(self.bounds, threads))?;
             }

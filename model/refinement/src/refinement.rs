@@ -1,6 +1,6 @@
 //! The checks of the refinement that need neither a solver nor a cluster.
 
-use crate::raft::{self, edges, walks};
+use crate::raft::{self, edges, quorums, walks};
 use crate::report::{Finding, Row, Verdict};
 use crate::transaction;
 use clap::ValueEnum;
@@ -11,6 +11,7 @@ use std::sync::Mutex;
 /// One check. The quicker ones come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
+    RaftQuorums,
     TransactionWalks,
     TransactionEdges,
     RaftWalks,
@@ -44,6 +45,7 @@ impl Part {
             format!("every edge of {count} models with up to {} states", grouped(states))
         };
         let (mut finding, scope) = match self {
+            Self::RaftQuorums => return quorums::check(&self.name()),
             Self::TransactionWalks => (
                 check_all(&seeds, threads, |seed| transaction::check_walk(*seed)),
                 format!("{walks} random walks with {} participants", transaction::PARTICIPANTS),
@@ -70,6 +72,7 @@ impl Part {
             }
         };
         match self {
+            Self::RaftQuorums => {}
             Self::TransactionWalks | Self::TransactionEdges => {
                 finding.require(transaction::PROTOCOL.actions());
             }

@@ -7,6 +7,7 @@
 use crate::{Spec, Tier};
 use ringleader_core::host::fitness::{Fitness, Gauge, Grade, Grading, Sample, Voter, successor};
 use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::Quorum;
 use stateright::{Model, Property};
 
 const NODES: [u8; 3] = [0, 1, 2];
@@ -117,11 +118,12 @@ impl State {
         self.calm_rounds = (self.calm_rounds + 1).min(CALM_ROUNDS);
     }
 
-    /// Whether the leader is impaired although a majority has quick disks and some node is not impaired.
+    /// Whether the leader is impaired although both quorums have quick disks and some node is not impaired.
     fn is_led_badly(&self) -> bool {
         let is_impaired = |node| self.is_slow(node) || self.is_cut_off(node);
+        let quick = NODES.into_iter().filter(|&node| !self.is_slow(node)).count();
         is_impaired(self.leader)
-            && self.slow.count_ones() < 2
+            && Quorum::both_are_met_by_count(quick, NODES.len())
             && !NODES.into_iter().all(is_impaired)
     }
 }

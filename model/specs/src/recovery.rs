@@ -5,13 +5,12 @@ use crate::Spec;
 use ringleader_core::group::Membership;
 use ringleader_core::host::{Member, NodeId, PeerList};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_core::recovery::{Force, Survivor, Verdict, decide};
 use stateright::{Model, Property};
 
-/// With four voters, two survivors can differ and still lack a majority.
+/// With four voters, two survivors can differ and still lack a quorum.
 const REPLICAS: u8 = 4;
-const MAJORITY: usize = 3;
 const LOG_REPLICA: u8 = 3;
 const TERMS_MAX: u64 = 2;
 const ENTRIES_MAX: usize = 2;
@@ -37,7 +36,7 @@ struct State {
     term: u64,
     leader: u8,
     logs: [Vec<LogEnd>; REPLICAS as usize],
-    /// The entries that a majority has held in their own term.
+    /// The entries that a commit quorum has held in their own term.
     acknowledged: std::collections::BTreeSet<LogEnd>,
 }
 
@@ -103,7 +102,8 @@ impl Model for Choosing {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let wins = |candidate: &u8| {
             let votes = (0..REPLICAS).filter(|&it| state.end(it) <= state.end(*candidate));
-            state.term < TERMS_MAX && votes.count() >= MAJORITY
+            state.term < TERMS_MAX
+                && Quorum::Election.is_met_by_count(votes.count(), REPLICAS.into())
         };
         actions.extend((0..LOG_REPLICA).filter(wins).map(Action::Elect));
         actions.extend((state.log(state.leader).len() < ENTRIES_MAX).then_some(Action::Append));
@@ -122,7 +122,9 @@ impl Model for Choosing {
                 let at = leading.iter().position(|it| !state.log(to).contains(it))?;
                 next.logs[usize::from(to)] = leading[..=at].to_vec();
                 let copies = next.logs.iter().filter(|it| it.contains(&leading[at])).count();
-                if copies >= MAJORITY && leading[at].term == term {
+                if Quorum::Commit.is_met_by_count(copies, REPLICAS.into())
+                    && leading[at].term == term
+                {
                     next.acknowledged.insert(leading[at]);
                 }
             }
@@ -142,9 +144,10 @@ impl Model for Choosing {
                 })
             }),
             Property::always("RECOVER-2", |_, state: &State| {
-                state
-                    .verdicts()
-                    .all(|(alive, it)| (it == Verdict::Works) == (alive.len() >= MAJORITY))
+                state.verdicts().all(|(alive, verdict)| {
+                    let works = Quorum::both_are_met_by_count(alive.len(), REPLICAS.into());
+                    (verdict == Verdict::Works) == works
+                })
             }),
             Property::always("RECOVER-3", |_, state: &State| {
                 state.verdicts().all(|(alive, verdict)| {

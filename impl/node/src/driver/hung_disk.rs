@@ -11,7 +11,7 @@ use super::Driver;
 use crate::limits::{DISK_SUSPECT, OVERTAKEN_MAX};
 use ringleader_core::host::GroupId;
 use ringleader_core::host::fitness::Grade;
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState};
 use std::cell::{Cell, RefCell};
@@ -88,7 +88,7 @@ impl<S: ReplicatedState> Driver<S> {
                 voting = voting.with(slot);
             }
         }
-        voting.is_majority_of(raft.voters())
+        Quorum::both_are_met(voting, raft.voters())
             && ahead.and(raft.members().storage_voters()).size() > 0
     }
 }

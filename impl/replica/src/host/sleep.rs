@@ -176,7 +176,7 @@ impl<S: ReplicatedState> Host<S> {
         hosted.is_asleep = false;
         let raft = hosted.replica.group();
         if raft.is_leader() {
-            if let Some(delay) = quorum_timeout.filter(|_| raft.voters().size() > 1) {
+            if let Some(delay) = quorum_timeout.filter(|_| raft.needs_peers_to_commit()) {
                 hosted.arm(Timer::Quorum, delay, Tick(0), now.timers);
             }
             hosted.arm(Timer::Heartbeat, heartbeat, Tick(0), now.timers);

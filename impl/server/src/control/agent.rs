@@ -12,6 +12,7 @@ use ringleader_core::control::{Agent, Holding, NodeInfo, Orders, ReplicaReport, 
 use ringleader_core::host::{Birth, GroupId};
 use ringleader_core::ids::{LogIndex, Term};
 use ringleader_core::load::SplitPolicy;
+use ringleader_core::quorum::Quorum;
 use ringleader_node::Outcome;
 use ringleader_replica::host::Host;
 use ringleader_state::NodeState;
@@ -203,7 +204,8 @@ impl Shared {
     /// may be left with one copy of its data.
     fn reaches_most_copies(&self, child: &Birth) -> bool {
         let copies = child.roster.members.iter().filter(|it| !it.is_log_replica());
-        copies.clone().filter(|it| self.node.is_reachable(it.node)).count() * 2 > copies.count()
+        let reached = copies.clone().filter(|it| self.node.is_reachable(it.node)).count();
+        Quorum::Commit.is_met_by_count(reached, copies.count())
     }
 
     async fn make(&self, group: GroupId, revision: u64, call: Call) {

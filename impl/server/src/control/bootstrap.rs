@@ -10,7 +10,7 @@ use crate::peer_service::PeerService;
 use bytes::Bytes;
 use ringleader_core::control::{Orders, Step, child_roster};
 use ringleader_core::host::{Birth, GroupId, Member};
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_replica::Role;
 use ringleader_wire::cluster::FeatureLevel;
 use std::time::Duration;
@@ -68,7 +68,7 @@ async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
     }
     // A member that is named with an unknown store does not start the group.
     let known = members.iter().filter(|it| it.store != 0).map(|it| it.slot).collect::<ReplicaSet>();
-    known.is_majority_of(expected.voters).then_some(())?;
+    Quorum::both_are_met(known, expected.voters).then_some(())?;
     let birth =
         Birth::new(GroupId::CONTROL, child_roster(&members, expected.log_replicas), expected);
     let entry = ringleader_state::control::birth_entry(birth, unix_ms()).ok()?;

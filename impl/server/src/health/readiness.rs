@@ -3,11 +3,12 @@
 //! After its start a node waits once until it holds what it should. From then on it is ready as long as it can
 //! serve: a node that fails elsewhere must not take the others out of a load balancer.
 
-use super::survey::{ControlPlane, is_majority};
+use super::survey::{ControlPlane, is_quorum};
 use super::{Monitor, probe};
 use crate::control::census::Groups;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::LogIndex;
+use ringleader_core::quorum::Quorum;
 use ringleader_replica::Role;
 use ringleader_storage::store::Store;
 use ringleader_wire::cluster::FeatureLevel;
@@ -90,20 +91,21 @@ impl Monitor {
         let is_up = |it: NodeId| {
             node.is_reachable(it) && latest.as_ref().is_none_or(|all| !all.silent.contains(&it))
         };
-        let has_majority = is_majority(&members, is_up);
+        let can_commit = is_quorum(Quorum::Commit, &members, is_up);
+        let can_elect = can_commit && is_quorum(Quorum::Election, &members, is_up);
         let is_electing = self.had_leaders.get().is_some_and(|it| it.elapsed() < ELECTION_MAX);
         let was_available = latest.as_ref().is_some_and(|it| it.census.available.contains(&home));
         let reason = match node.report(home).map(|it| it.status) {
-            _ if has_majority && !members.contains(&node.id()) => return Ok(()),
+            _ if can_commit && !members.contains(&node.id()) => return Ok(()),
             Some(it) if it.role == Role::Halted => {
                 "the replica has stopped: an invariant is broken"
             }
             Some(it) if it.is_of_another_kind => {
                 "log_replicas: its group takes it for the other kind; remove it, and use a new id"
             }
-            Some(it) if it.leader.is_some() || has_majority && is_electing => return Ok(()),
+            Some(it) if it.leader.is_some() || can_elect && is_electing => return Ok(()),
             Some(_) => "no leader is known",
-            None if has_majority || members.is_empty() && was_available => return Ok(()),
+            None if can_commit || members.is_empty() && was_available => return Ok(()),
             None => "no majority of a home group is reachable",
         };
         Err(reason.to_owned())
@@ -170,7 +172,9 @@ impl Monitor {
             let (status, peers) = (replica.status, replica.roster.unwrap_or_default());
             let voters = status.voters.iter().filter_map(|it| Some(peers.in_slot(it)?.node));
             let may_elect = started.elapsed() < LEADER_WAIT_MAX
-                && is_majority(&voters.collect::<Vec<_>>(), |it| probes.contains_key(&it));
+                && is_quorum(Quorum::Election, &voters.collect::<Vec<_>>(), |it| {
+                    probes.contains_key(&it)
+                });
             if replica.leader.map_or(may_elect, |it| !probes.contains_key(&it)) {
                 behind.insert(group);
             } else if status.role != Role::Halted && !status.log_replicas.contains(replica.slot) {

@@ -9,6 +9,7 @@ use crate::control::messages::{Request, Response};
 use crate::service::notices::Condition;
 use ringleader_core::control::{NodeRecord, NodeState};
 use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::quorum::Quorum;
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -66,8 +67,8 @@ impl Monitor {
     /// The census of all groups, if the control plane answers.
     async fn full_census(&self, evidence: &Evidence, confirm: bool) -> Option<Census> {
         let members = self.members(GroupId::CONTROL);
-        let is_likely =
-            members.is_empty() || is_majority(&members, |it| evidence.answered.contains_key(&it));
+        let is_likely = members.is_empty()
+            || is_quorum(Quorum::Commit, &members, |it| evidence.answered.contains_key(&it));
         let wait = if is_likely { CONTROL_TIMEOUT } else { UNLIKELY_CONTROL_TIMEOUT };
         if confirm {
             timeout(wait, self.registry.refresh()).await.ok()?.then_some(())?;
@@ -81,9 +82,9 @@ impl Monitor {
     }
 }
 
-/// Whether most of the nodes pass a test.
-pub(super) fn is_majority(nodes: &[NodeId], test: impl Fn(NodeId) -> bool) -> bool {
-    nodes.iter().filter(|&&it| test(it)).count() * 2 > nodes.len()
+/// Whether this quorum of a group's voters passes a test.
+pub(super) fn is_quorum(quorum: Quorum, voters: &[NodeId], test: impl Fn(NodeId) -> bool) -> bool {
+    quorum.is_met_by_count(voters.iter().filter(|&&it| test(it)).count(), voters.len())
 }
 
 impl Survey {

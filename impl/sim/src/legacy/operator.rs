@@ -6,7 +6,7 @@ use super::world::{OPERATOR, World};
 use crate::violation::Violation;
 use ringleader_core::group::{Change, Group, Message, Payload};
 use ringleader_core::ids::{LogIndex, ReplicaId};
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_replica::Event;
 use ringleader_replica::repair::{Donation, Offer};
 use ringleader_wire::Command;
@@ -227,13 +227,13 @@ impl World {
         all
     }
 
-    /// A small set of nodes that contains a majority of every such configuration.
+    /// A small set of nodes that contains both quorums of every such configuration.
     pub(crate) fn choose_quorum(&mut self) -> Vec<u8> {
         let configurations = self.configurations();
         let here = self.nodes.iter().filter(|node| node.is_here());
         let mut candidates: Vec<ReplicaId> = here.map(|node| node.id).collect();
         let mut quorum = ReplicaSet::default();
-        let lacks = |quorum: ReplicaSet, of: &ReplicaSet| 2 * quorum.and(*of).size() <= of.size();
+        let lacks = |quorum: ReplicaSet, of: &ReplicaSet| !Quorum::both_are_met(quorum, *of);
         while configurations.iter().any(|of| lacks(quorum, of)) {
             assert!(!candidates.is_empty(), "a plan damages one log at most");
             let next = candidates.swap_remove(self.random.index(candidates.len()));

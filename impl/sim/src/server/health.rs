@@ -9,6 +9,7 @@ use super::settle::Pending;
 use super::world::{World, sleep_ms};
 use crate::random::Random;
 use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::quorum::Quorum;
 use ringleader_replica::Role;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ async fn get(client: &mut Connections, machine: usize, path: &str) -> Option<Rep
     client.http(machine, ("GET", path), &[], b"").await
 }
 
-/// The groups that would have no majority of running voters without a node. Partitions are left out, because
+/// The groups that would have no quorum of running voters without a node. Partitions are left out, because
 /// their replicas outlive a deleted table for a while.
 fn groups_that_need(world: &World, node: NodeId) -> BTreeSet<GroupId> {
     let running: Vec<_> = world.nodes().iter().filter_map(|it| it.node()).collect();
@@ -34,7 +35,8 @@ fn groups_that_need(world: &World, node: NodeId) -> BTreeSet<GroupId> {
         let left = running.iter().filter(|it| it.id() != node && voters.contains(&it.id()));
         // A clone is not among the world's machines, and may have joined as a voter.
         let clones = usize::from(world.setup.theme == Theme::Around(Fault::Clone));
-        (voters.contains(&node) && (left.count() + clones) * 2 <= voters.len()).then_some(group)
+        let works_without = Quorum::both_are_met_by_count(left.count() + clones, voters.len());
+        (voters.contains(&node) && !works_without).then_some(group)
     };
     let homes = (0..world.setup.home_groups).map(|it| GroupId(it.into()));
     homes.chain([GroupId::CONTROL]).filter_map(needs).collect()

@@ -10,6 +10,7 @@ use ringleader_core::host::{GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::Token;
+use ringleader_core::quorum::Quorum;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -80,11 +81,12 @@ impl Group {
         report
     }
 
-    /// Whether most of the voters run, and most of those that hold a full copy.
+    /// Whether the quorums of the voters run, and the quorums of those that hold a full copy.
     fn works_with(&self, members: Membership, down: &BTreeSet<NodeId>) -> bool {
         [members.voters, members.storage_voters()].into_iter().all(|voters| {
             let running = self.replicas.iter().filter(|it| !down.contains(it.0));
-            running.filter(|it| voters.contains(it.1.0)).count() * 2 > voters.size() as usize
+            let running = running.filter(|it| voters.contains(it.1.0)).count();
+            Quorum::both_are_met_by_count(running, voters.size() as usize)
         })
     }
 

@@ -1,6 +1,6 @@
 //! Which copies of each group work, and what follows from that for an operator.
 //!
-//! * `HEALTH-1` a node may stop only if each of its groups keeps a majority of working voters, in every
+//! * `HEALTH-1` a node may stop only if each of its groups keeps both quorums of working voters, in every
 //!   configuration that the group may be in.
 //! * `HEALTH-2` a node with a new store is not ready while a group lacks a copy that the node could hold, or
 //!   still counts a failed member that was replaced.
@@ -10,6 +10,7 @@ use super::node_table::Health;
 use super::planner::Planner;
 use super::state::{GroupRecord, NodeState, Phase};
 use crate::host::{GroupId, Member, NodeId};
+use crate::quorum::Quorum;
 use alloc::vec::Vec;
 
 /// One member of a group.
@@ -54,12 +55,12 @@ impl GroupHealth {
         self.members.iter().filter(|it| it.works && !it.is_changing)
     }
 
-    /// Whether a majority works, if the changing member votes and if it does not.
-    fn majorities(&self, stopped: Option<NodeId>) -> [bool; 2] {
+    /// Whether this quorum works, if the changing member votes and if it does not.
+    fn has_quorum(&self, quorum: Quorum, stopped: Option<NodeId>) -> [bool; 2] {
         [true, false].map(|changing_votes| {
             let voters = self.members.iter().filter(|it| changing_votes || !it.is_changing);
             let working = voters.clone().filter(|it| it.works && Some(it.node) != stopped);
-            working.count() * 2 > voters.count()
+            quorum.is_met_by_count(working.count(), voters.count())
         })
     }
 
@@ -67,7 +68,7 @@ impl GroupHealth {
     #[must_use]
     pub fn is_available(&self) -> bool {
         self.leader.and_then(|it| self.member(it)).is_some_and(|it| it.works)
-            && self.majorities(None).contains(&true)
+            && self.has_quorum(Quorum::Commit, None).contains(&true)
     }
 
     /// Whether the group tolerates fewer failures than it should.
@@ -78,7 +79,7 @@ impl GroupHealth {
             || self.has_failed_surplus()
     }
 
-    /// A failed member raises the majority until it is removed, even after it was replaced.
+    /// A failed member raises the quorums until it is removed, even after it was replaced.
     fn has_failed_surplus(&self) -> bool {
         self.members.len() > self.storage + self.logs && self.members.iter().any(|it| !it.works)
     }
@@ -87,9 +88,11 @@ impl GroupHealth {
     #[must_use]
     pub fn can_spare(&self, node: NodeId) -> bool {
         let storage = self.copies().filter(|it| !it.is_log && it.node != node).count();
+        let keeps = |quorum| self.has_quorum(quorum, Some(node)) == [true; 2];
         self.member(node).is_none()
             || self.is_available()
-                && self.majorities(Some(node)) == [true; 2]
+                && keeps(Quorum::Election)
+                && keeps(Quorum::Commit)
                 && storage * 2 >= self.storage.max(1)
     }
 

@@ -11,7 +11,7 @@ use crate::host::{Birth, GroupId, Member, PeerList};
 use crate::ids::ReplicaId;
 use crate::keyspace::Descriptor;
 use crate::keyspace::range::Token;
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -96,9 +96,11 @@ impl Planner {
         let storage = parent.members().filter(|it| !parent.is_log(it));
         let is_known =
             |it: &Member| self.state.nodes.contains_key(&it.node) || self.is_failed(id, it);
+        let starting = parent.members().filter(starts).count();
         parent.members().all(is_known)
-            && parent.members().filter(starts).count() * 2 > parent.members().count()
-            && storage.clone().filter(starts).count() * 2 > storage.count()
+            && Quorum::both_are_met_by_count(starting, parent.members().count())
+            && Quorum::Commit
+                .is_met_by_count(storage.clone().filter(starts).count(), storage.count())
     }
 
     /// Ends the parent's task when the child has a leader or can never be born (`CONTROL-6`).

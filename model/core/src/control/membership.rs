@@ -12,7 +12,7 @@ use super::step::Step;
 use crate::group::Change;
 use crate::host::{GroupId, Member, NodeId, PeerList};
 use crate::ids::ReplicaId;
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use alloc::vec::Vec;
 
 impl Planner {
@@ -80,14 +80,15 @@ impl Planner {
         self.state.nodes.get(&member.node).is_some_and(|it| it.state != NodeState::Active)
     }
 
-    /// Whether the group can commit and elect without this member. Raft also refuses a removal unless most
-    /// of the remaining storage replicas are up to date.
+    /// Whether the group can commit and elect without this member. Raft also refuses a removal unless a
+    /// commit quorum of the remaining storage replicas is up to date.
     pub(super) fn works_without(&self, id: GroupId, group: &GroupRecord, slot: ReplicaId) -> bool {
         let others = group.members().filter(|it| it.slot != slot);
         let storage = others.clone().filter(|it| !group.is_log(it));
         let works = |it: &&Member| self.is_working(id, it);
-        others.clone().filter(works).count() * 2 > others.count()
-            && storage.clone().filter(works).count() * 2 > storage.count()
+        let working_storage = storage.clone().filter(works).count();
+        Quorum::both_are_met_by_count(others.clone().filter(works).count(), others.count())
+            && Quorum::Commit.is_met_by_count(working_storage, storage.count())
     }
 
     /// Records the members of a home group that the operator manages.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::ids::{IoNumber, LogEnd, ReplicaId, Term};
 use crate::machine::{Effect, Effects};
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use alloc::collections::VecDeque;
 use core::fmt::Debug;
 use core::hash::Hash;
@@ -103,12 +103,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Leads if a majority has voted. A pulled entry of this term shows that the term has a leader, whose
-    /// configurations may have shrunk until the votes of the losing side are a majority.
+    /// Leads if an election quorum has voted. A pulled entry of this term shows that the term has a leader,
+    /// whose configurations may have shrunk until the votes of the losing side are a quorum.
     fn tally(&mut self, effects: &mut Effects<Self>) {
         if let Role::Candidate { votes, .. } = self.role
             && self.log.end().term < self.term
-            && votes.is_majority_of(self.voters())
+            && Quorum::Election.is_met(votes, self.voters())
         {
             self.lead(effects);
         }

@@ -16,7 +16,7 @@
 
 use super::{Durable, Entry, Flow, Group, Log, Message, Progress, Role};
 use crate::ids::{LogIndex, ReplicaId, Term};
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use core::borrow::Borrow;
 use core::fmt::Debug;
 use core::hash::Hash;
@@ -160,7 +160,11 @@ pub fn logs_match<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> bool {
     (first + 1..=agree).map(LogIndex).all(|index| a.entry(index) == b.entry(index))
 }
 
-/// `COMMIT-1`: a majority of durable logs holds every committed entry.
+/// `COMMIT-1`: a commit quorum durably holds every committed entry, and the other voters cannot elect a
+/// leader.
+///
+/// The first half shares its definition of a quorum with the code that it checks. The second half follows from
+/// the first only if the quorums intersect, so it catches a wrong definition.
 #[must_use]
 pub fn committed_are_durable<C: Clone + Eq, L: Borrow<Log<C>>>(
     committed: &[Committed<C>],
@@ -168,8 +172,9 @@ pub fn committed_are_durable<C: Clone + Eq, L: Borrow<Log<C>>>(
     durable_log: impl Fn(ReplicaId) -> L,
 ) -> bool {
     let holders = voters.iter().filter(|&id| holds(durable_log(id).borrow(), committed)).count();
-    // Deliberately not `quorum`: an oracle should not share code with what it checks.
-    2 * holders > voters.iter().count()
+    let all = voters.iter().count();
+    Quorum::Commit.is_met_by_count(holders, all)
+        && !Quorum::Election.is_met_by_count(all - holders, all)
 }
 
 /// `COMMIT-2`: the leader of a term holds every entry that was committed in an earlier one.

@@ -1,12 +1,12 @@
 //! Leader leases and check-quorum. A lease lets the leader serve reads without a read-index round.
 //!
 //! A replica that confirms a round promises to withhold its vote for a while, by its own clock. Once a
-//! majority has confirmed, the leader holds a lease for a shorter while, by *its* clock, counted from
+//! commit quorum has confirmed, the leader holds a lease for a shorter while, by *its* clock, counted from
 //! when it *sent* the round, which was before any of the promises. Clocks need not agree. Only their
 //! drift must be bounded: see [`super::Lease::wait`].
 //!
-//! A new leader needs votes from a majority, and so from a replica that has waited. Every earlier lease
-//! has therefore expired when it is elected. The promise is not persisted: a replica that restarts
+//! A new leader needs the votes of an election quorum, and so of a replica that has waited. Every earlier
+//! lease has therefore expired when it is elected. The promise is not persisted: a replica that restarts
 //! waits as if it had just made one.
 //!
 //! Source: Ongaro's dissertation, section 6.4.1; Gray & Cheriton 1989 (leases); `DynamoDB` 2022,
@@ -17,7 +17,7 @@
 //!
 //! * `LEASE-1` while a lease holds, no replica leads a later term.
 //! * `LEASE-2` a lease is checked against a clock reading taken after the read arrived.
-//! * `LEASE-3` a lease rests on the promises of a majority of the leader's latest configuration, and
+//! * `LEASE-3` a lease rests on the promises of a commit quorum of the leader's latest configuration, and
 //!   ends when the leader appends another configuration.
 
 use super::timing::Deadline;
@@ -25,7 +25,7 @@ use super::transfer::Transfer;
 use super::{Group, Leader, Message, Role, Timer};
 use crate::ids::{ReplicaId, Tick};
 use crate::machine::{Effect, Effects};
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use core::fmt::Debug;
 use core::hash::Hash;
 
@@ -86,14 +86,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         lease.map_or(Deadline::OVER, |lease| Deadline::after(self.time.now, lease.span))
     }
 
-    /// A majority has confirmed a round.
+    /// A commit quorum has confirmed a round.
     pub(super) fn extend_lease(&mut self, until: Deadline) {
         if let Role::Leader(leader) = &mut self.role {
             leader.tenure.lease_until = leader.tenure.lease_until.max(until);
         }
     }
 
-    /// Ends the lease at a configuration change. The new majority has promised nothing yet, and
+    /// Ends the lease at a configuration change. The new quorum has promised nothing yet, and
     /// after a further change it may be disjoint from the one that did (`LEASE-3`).
     pub(super) fn end_lease(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
@@ -112,15 +112,21 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
+    /// Whether this replica alone is less than a commit quorum.
+    #[must_use]
+    pub fn needs_peers_to_commit(&self) -> bool {
+        !Quorum::Commit.is_met(ReplicaSet::default().with(self.config.id), self.voters())
+    }
+
     /// Resets the check-quorum timer.
     pub(super) fn watch_quorum(&self, effects: &mut Effects<Self>) {
-        let alone = self.voting_peers().size() == 0;
+        let alone = self.learner().is_none() && !self.needs_peers_to_commit();
         if let Some(delay) = self.config.timing.quorum_timeout.filter(|_| !alone) {
             effects.push(Effect::Arm { timer: Timer::Quorum, delay, jitter: Tick(0) });
         }
     }
 
-    /// Records a peer's answer. The check-quorum timer is reset whenever a majority has answered.
+    /// Records a peer's answer. The check-quorum timer is reset whenever a commit quorum has answered.
     pub(super) fn note_answer(&mut self, peer: ReplicaId, effects: &mut Effects<Self>) {
         let (id, voters) = (self.config.id, self.voters());
         let Role::Leader(leader) = &mut self.role else { return };
@@ -128,14 +134,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             return;
         }
         let heard = leader.tenure.heard.with(peer);
-        let complete = heard.with(id).is_majority_of(voters);
+        let complete = Quorum::Commit.is_met(heard.with(id), voters);
         leader.tenure.heard = if complete { ReplicaSet::default() } else { heard };
         if complete {
             self.watch_quorum(effects);
         }
     }
 
-    /// Check-quorum: a leader that has not heard from a majority steps down. Its clients stop
+    /// Check-quorum: a leader that has not heard from a commit quorum steps down. Its clients stop
     /// waiting, and the peers that still receive its heartbeats are free to elect another.
     pub(super) fn on_quorum_timeout(&mut self, effects: &mut Effects<Self>) {
         if self.is_leader() {

@@ -1,15 +1,15 @@
 //! Single-server membership changes (Ongaro's dissertation, 2014, sections 4.1 to 4.3).
 //!
 //! A configuration is a log entry. It takes effect as soon as it is in the log, committed or not, and
-//! is undone if the entry is truncated. Two configurations that differ by one replica have no disjoint
-//! majorities, so no joint consensus is needed.
+//! is undone if the entry is truncated. Two configurations that differ by one replica have quorums
+//! that intersect (`QUORUM-1`), so no joint consensus is needed.
 //!
 //! * A new replica is first a *learner*: it receives the log but does not count. It is promoted to a
 //!   voter once its durable log holds every committed entry. Only the leader knows of the learner.
 //! * Removing the learner cancels the add. Repeating the add waits for the one in progress.
 //! * A leader starts no change before it has committed an entry of its own term and the current
 //!   configuration. Without the first condition two leaders may build on the same old configuration,
-//!   and their majorities need not overlap (Ongaro, "bug in single-server membership changes",
+//!   and their quorums need not overlap (Ongaro, "bug in single-server membership changes",
 //!   raft-dev, 10 July 2015).
 //! * A leader that removes itself leads until that is committed, without counting itself.
 //! * A replica outside its own latest configuration campaigns only while that configuration may still
@@ -25,7 +25,7 @@
 //!
 //! Invariants:
 //! * `MEMBER-1` a leader has at most one uncommitted configuration.
-//! * `MEMBER-2` a majority of the leader's configuration durably holds every committed entry, from the
+//! * `MEMBER-2` a commit quorum of the leader's configuration durably holds every committed entry, from the
 //!   moment the configuration takes effect.
 //! * `MEMBER-3` the campaign of a removed replica that lacks the entry that removed it changes nothing
 //!   on a replica that holds that entry.
@@ -36,7 +36,7 @@
 use super::{Answer, Config, Group, Leader, Message, Payload, Progress, Rename, Role};
 use crate::ids::{IoNumber, LogIndex, ReplicaId, RequestId};
 use crate::machine::{Effect, Effects};
-use crate::quorum::{ReplicaSet, reached_by_majority};
+use crate::quorum::{Quorum, ReplicaSet};
 use core::fmt::Debug;
 use core::hash::Hash;
 
@@ -309,11 +309,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.holds_enough(members) && self.holds_enough(storage)
     }
 
-    /// Whether a majority of this configuration durably holds what is committed (`MEMBER-2`).
+    /// Whether a commit quorum of this configuration durably holds what is committed (`MEMBER-2`).
     fn holds_enough(&self, members: Membership) -> bool {
         let own = self.disk.end();
         let Role::Leader(leader) = &self.role else { return false };
-        let held = reached_by_majority(members.voters, |id| {
+        let held = Quorum::Commit.reached(members.voters, |id| {
             if id == self.config.id {
                 return own;
             }
@@ -338,7 +338,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Promotes the learner once it, and a majority of the new configuration, hold every committed
+    /// Promotes the learner once it, and a commit quorum of the new configuration, hold every committed
     /// entry. The promotion waits during a leadership transfer (`TRANSFER-1`).
     pub(super) fn promote_learner(&mut self, effects: &mut Effects<Self>) {
         if self.gives_way_to().is_some() {

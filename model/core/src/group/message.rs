@@ -266,7 +266,7 @@ pub enum Timer {
     Election,
     /// The leader's heartbeat interval.
     Heartbeat,
-    /// Check-quorum: the leader has not heard from a majority.
+    /// Check-quorum: the leader has not heard from a commit quorum.
     Quorum,
     /// A leadership transfer has timed out.
     Transfer,

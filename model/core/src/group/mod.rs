@@ -1,9 +1,10 @@
 //! Raft: one replica of a replication group.
 //!
 //! One replica leads a term. It appends commands to its log and sends them to its peers while it
-//! writes them itself; an entry is *committed* once a majority of durable copies holds it, and
+//! writes them itself; an entry is *committed* once a commit quorum holds it durably, and
 //! committed entries survive every later election. Reads are answered by the leader after a
-//! majority confirmed that it still leads.
+//! commit quorum confirmed that it still leads. [`crate::quorum::Quorum`] defines the quorums of elections and
+//! of commits. Both are majorities.
 //!
 //! Source: Ongaro & Ousterhout, USENIX ATC'14, sections 5.1-5.4, and Ongaro's dissertation (2014),
 //! section 6.4 (read-index) and 10.2.1 (writing to the leader's disk in parallel).
@@ -11,7 +12,7 @@
 //! Differences from the source:
 //! * Disks are asynchronous. A replica counts its own vote and its own entries only once they are
 //!   durable, and effects name the I/O that they wait for.
-//! * The leader's own copy is not special: a majority of followers may commit an entry that the
+//! * The leader's own copy is not special: a quorum of followers may commit an entry that the
 //!   leader has not flushed. The leader *applies*, and answers, only what is in its own durable
 //!   log too, so that no state machine is ever ahead of its log.
 //! * A request for a vote leaves only when the candidate's hard state (term and vote) is durable.
@@ -27,7 +28,8 @@
 //! * `ELECTION-1` at most one leader per term.
 //! * `ELECTION-2` a vote or an acknowledgement is durable before it is sent.
 //! * `LOG-4` two logs that agree on the term at an index agree up to that index.
-//! * `COMMIT-1` a committed entry is in the durable log of a majority, in every state.
+//! * `COMMIT-1` a committed entry is in the durable logs of a commit quorum, and of a member of every
+//!   election quorum, in every state.
 //! * `COMMIT-2` a leader's log holds every entry committed in an earlier term.
 //! * `COMMIT-3` no two replicas commit different entries at one index.
 //! * `APPLY-1` a replica applies only what is committed and durable in its own log.

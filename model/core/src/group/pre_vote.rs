@@ -2,7 +2,7 @@
 //!
 //! A replica that alone has lost the leader, through a network partition, a pause or a restart, must
 //! not depose it. So a follower whose election timer fires first polls its peers in its *current* term,
-//! and campaigns only if a majority agrees.
+//! and campaigns only if an election quorum agrees.
 //!
 //! A peer refuses within the *pre-vote window* after it last heard from the leader, by its own clock.
 //! The window expires, so a dead leader is always replaced. Safety depends on none of this: any replica
@@ -16,13 +16,13 @@
 //! * A refusal is silent, since it would be treated like a lost message. Only a log replica sends one.
 //!
 //! * `PREVOTE-1` a replica that grants a pre-vote is no leader and is outside the pre-vote window.
-//! * `PREVOTE-2` an election starts with a majority of pre-votes, unless it is part of a leadership
-//!   transfer or serves to pull from a log replica that has lost the leader too.
+//! * `PREVOTE-2` an election starts with the pre-votes of an election quorum, unless it is part of a
+//!   leadership transfer or serves to pull from a log replica that has lost the leader too.
 
 use super::{Campaign, Group, Message, Role};
 use crate::ids::{IoNumber, LogEnd, ReplicaId, Tick};
 use crate::machine::Effects;
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use core::fmt::Debug;
 use core::hash::Hash;
 
@@ -116,7 +116,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     fn count_pre_votes(&mut self, effects: &mut Effects<Self>) {
         if let Role::PreCandidate { agreed, .. } = self.role
-            && agreed.is_majority_of(self.voters())
+            && Quorum::Election.is_met(agreed, self.voters())
         {
             self.campaign(Campaign::Timeout, effects);
         }

@@ -1,5 +1,5 @@
 //! Read-index: linearizable reads without a log entry (Ongaro's dissertation, section 6.4). The leader
-//! has a majority confirm that it still leads, then answers from the commit index that it had before.
+//! has a commit quorum confirm that it still leads, then answers from the commit index that it had before.
 //!
 //! Only a round that started *after* a read arrived can serve it, so reads that arrive during a round
 //! wait for the next. One round serves all waiting reads.
@@ -7,7 +7,7 @@
 use super::{Answer, Ask, Deadline, Group, Message, Rename, Role};
 use crate::ids::{IoNumber, LogIndex, ReplicaId, RequestId, Tick};
 use crate::machine::{Effect, Effects};
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
@@ -153,7 +153,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     }
 
     /// Confirms a round. The answer does not wait for the disk: it reports the current term, and a
-    /// leader of a later term needs a majority that has persisted that term.
+    /// leader of a later term needs an election quorum that has persisted that term.
     pub(super) fn on_confirm(&mut self, from: ReplicaId, round: u64, effects: &mut Effects<Self>) {
         if self.is_leader() {
             self.halt("ELECTION-1: another replica leads our term", effects);
@@ -181,11 +181,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Ends the round if a majority has confirmed it.
+    /// Ends the round if a commit quorum has confirmed it. That quorum meets every election quorum, so
+    /// no later leader was elected before the round began.
     pub(super) fn finish_round(&mut self, effects: &mut Effects<Self>) {
         let voters = self.voters();
         let Role::Leader(leader) = &mut self.role else { return };
-        if let Some(round) = leader.reads.round.take_if(|it| it.confirmed.is_majority_of(voters)) {
+        if let Some(round) =
+            leader.reads.round.take_if(|it| Quorum::Commit.is_met(it.confirmed, voters))
+        {
             for id in round.reads {
                 effects.push(Effect::Ask(Ask::ReadReady { id, index: round.index }));
             }

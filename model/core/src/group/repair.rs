@@ -13,13 +13,13 @@
 //!   starts from them
 //! ```
 //!
-//! A majority without the silent replica took that entry, in the term of the fence. So no replica led a
+//! A commit quorum without the silent replica took that entry, in the term of the fence. So no replica led a
 //! later term before, and all that the replica acknowledged is in the copy or was overwritten. And every
 //! candidate that it voted for lacks the entry, so that none can still win: its votes need no repair.
 //!
 //! Source: the problem is that of Michael et al., DISC 2017, and Alagappan et al., FAST 2018.
 //! Differences: one commit takes the place of a poll of the peers; the whole state is copied, not
-//! what is damaged; a majority must be healthy.
+//! what is damaged; a quorum must be healthy.
 //!
 //! * `REPAIR-1` a repaired replica counts like any other: `COMMIT-1` holds with it among the
 //!   voters. Like a learner's, its log begins with a snapshot: if it becomes leader, it sends a

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use crate::machine::{Effect, Effects};
-use crate::quorum::reached_by_majority;
+use crate::quorum::Quorum;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -266,7 +266,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             self.probe_snapshot_receivers(effects);
             self.announce(effects);
             self.repeat_round(effects);
-            // After a membership change the confirmations received so far may be a majority.
+            // After a membership change the confirmations received so far may be a quorum.
             self.finish_round(effects);
             self.renew_lease(effects);
             self.send_timeout_now(effects);
@@ -448,15 +448,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.send_append(from, effects);
     }
 
-    /// Commits what a majority holds durably, if the last such entry is of the current term. An
+    /// Commits what a commit quorum holds durably, if the last such entry is of the current term. An
     /// entry of an earlier term may still be replaced, however many replicas hold it (section
     /// 5.4.2, figure 8).
     pub(super) fn advance_commit(&mut self, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &self.role else { return };
         let own = self.disk.end();
-        let held = reached_by_majority(self.voters(), |id| {
-            leader.peers.get(&id).map_or(own, |peer| peer.matched)
-        });
+        let held = Quorum::Commit
+            .reached(self.voters(), |id| leader.peers.get(&id).map_or(own, |peer| peer.matched));
         if held <= self.commit || self.log.term_at(held) != Some(self.term) {
             return;
         }

@@ -7,7 +7,7 @@
 //!
 //! An absent voter would keep every log from being trimmed. So when the driver gives up on it
 //! ([`super::Told::Gone`]), the leader trims past it once, and the voter returns by snapshot. A log
-//! replica can send no snapshot, so every majority must still include a storage voter that has
+//! replica can send no snapshot, so every election quorum must still include a storage voter that has
 //! checkpointed the trimmed entries.
 //!
 //! ```text
@@ -38,12 +38,12 @@
 //!   has given up on a voter.
 //! * `SNAPSHOT-4` a replica whose durable log begins with a snapshot has requested the swap, also
 //!   after a crash.
-//! * `SNAPSHOT-8` every majority includes a storage voter that holds what any log has trimmed.
+//! * `SNAPSHOT-8` every election quorum includes a storage voter that holds what any log has trimmed.
 
 use super::{Ask, Group, Membership, Message, Rename, Role, Write};
 use crate::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, Term};
 use crate::machine::{Effect, Effects};
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -212,12 +212,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     /// Trims the leader's log past the voters that lag, as far as `SNAPSHOT-8` and the learner allow.
     pub(super) fn trim_past_laggards(&mut self, effects: &mut Effects<Self>) {
         let voters = self.voters();
-        let is_in_every_majority = |index: &LogIndex| {
+        let is_in_every_quorum = |index: &LogIndex| {
             let others = self.checkpoint_holders(*index).iter().fold(voters, ReplicaSet::without);
-            !others.is_majority_of(voters)
+            !Quorum::Election.is_met(others, voters)
         };
         let checkpoints = self.storage_voters().iter().map(|id| self.checkpoint_of_voter(id));
-        let floor = checkpoints.filter(is_in_every_majority).max().unwrap_or_default();
+        let floor = checkpoints.filter(is_in_every_quorum).max().unwrap_or_default();
         let own = self.snapshots.checkpointed;
         let index = floor.min(own).min(self.log_reserved_after().unwrap_or(own));
         self.trim_all_to(index, effects);

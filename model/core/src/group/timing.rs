@@ -15,7 +15,7 @@ pub struct Timing {
     /// heard from the leader. With `None`, a follower campaigns as soon as its timer fires.
     #[doc(alias = "pre_vote_window")]
     pub evidence: Option<Tick>,
-    /// Check-quorum: a leader that has not heard from a majority for this long steps down. With
+    /// Check-quorum: a leader that has not heard from a commit quorum for this long steps down. With
     /// `None`, it leads until it learns of a later term.
     #[doc(alias = "check_quorum")]
     pub quorum_timeout: Option<Tick>,

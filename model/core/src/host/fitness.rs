@@ -12,6 +12,7 @@
 //! Source: the slow score of `TiKV`.
 
 use crate::ids::ReplicaId;
+use crate::quorum::Quorum;
 
 /// What a node has measured during one tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -119,9 +120,10 @@ pub fn successor(own: Fitness, others: &[Voter]) -> Option<ReplicaId> {
     if own.disk != Grade::Failed && !is_cut_off {
         return None;
     }
-    // If every majority has a failed disk, no leader could commit sooner.
+    // If no quorum can do without a failed disk, no leader could commit sooner.
     let voters = others.iter().filter_map(|it| it.fitness).chain([own]);
-    if 2 * voters.filter(|it| it.disk != Grade::Failed).count() <= others.len() + 1 {
+    let sound = voters.filter(|it| it.disk != Grade::Failed).count();
+    if !Quorum::both_are_met_by_count(sound, others.len() + 1) {
         return None;
     }
     let is_fit = |it: &&Voter| it.fitness.is_some_and(Fitness::may_take_over);

@@ -3,7 +3,7 @@
 use crate::group::{Entry, Group, Membership, Message, Payload};
 use crate::host::{Member, NodeId, PeerList};
 use crate::ids::{LogEnd, LogIndex, Term};
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use alloc::vec;
 use core::cmp::Reverse;
 use core::fmt::Debug;
@@ -90,7 +90,7 @@ impl Force {
 /// What a recovery does with a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing: the survivors can elect a leader.
+    /// Nothing: the survivors can elect a leader and commit.
     Works,
     /// It continues from one survivor.
     Force(Force),
@@ -124,7 +124,7 @@ pub fn decide(survivors: &[Survivor]) -> Verdict {
     let candidates = all.clone().filter(|it| it.has_state());
     let can_elect = |candidate: &Survivor| {
         let votes = slots(all.clone().filter(|it| it.supports(candidate)));
-        candidate.is_voter_of(candidate) && votes.is_majority_of(candidate.members.voters)
+        candidate.is_voter_of(candidate) && Quorum::both_are_met(votes, candidate.members.voters)
     };
     if candidates.clone().any(can_elect) {
         return Verdict::Works;

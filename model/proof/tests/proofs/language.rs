@@ -92,6 +92,21 @@ fn a_false_invariant_is_found_in_a_state() {
 }
 
 #[test]
+fn a_false_axiom_is_shown_with_its_values() {
+    let check = |axiom| {
+        let source = format!(
+            "ordered sort s state x: bool = false action a {{ x := true }} axiom least: {axiom} invariant any: x | !x"
+        );
+        Protocol::parse(&source).unwrap().check_axioms(&Three).map_err(|it| it.to_string())
+    };
+    assert_eq!(check("forall a: s. 0 <= a"), Ok(()));
+    assert_eq!(
+        check("forall a, b: s. a <= b"),
+        Err("the axiom least(a = 1, b = 0) is false".into())
+    );
+}
+
+#[test]
 fn assignments_read_the_state_before_the_action() {
     let source = "state a: bool = true  state b: bool = false  action swap { a := b  b := a }";
     let protocol = Protocol::parse(source).unwrap();

@@ -1,9 +1,10 @@
 //! The structure in which the abstract Raft is executed. A `log` is a node of a tree of entries, and a `nodeset` is a
-//! bit mask. Nothing here calls the core's own rules, because they are what is being checked.
+//! bit mask. Nothing here calls the core's own rules, because they are what is being checked. The one exception
+//! is the size of a quorum, which `quorums` checks against the protocol's axioms.
 
 use anyhow::{Result, ensure};
 use ringleader_core::group::{Entry, Payload};
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_proof::Structure;
 use rustc_hash::FxHashMap;
 
@@ -36,6 +37,10 @@ pub(super) struct Logs {
 
 pub(super) fn mask(set: ReplicaSet) -> u64 {
     set.iter().map(|id| 1 << id.0).sum()
+}
+
+fn is_quorum(quorum: Quorum, set: u64, voters: u64) -> bool {
+    quorum.is_met_by_count((set & voters).count_ones() as usize, voters.count_ones() as usize)
 }
 
 impl Logs {
@@ -119,9 +124,8 @@ impl Structure for Logs {
     fn constant(&self, name: &str, arguments: &[u64]) -> u64 {
         match (name, arguments) {
             ("member", &[node, set]) => set >> node & 1,
-            ("majority", &[quorum, set]) => {
-                u64::from(2 * (quorum & set).count_ones() > set.count_ones())
-            }
+            ("election_quorum", &[set, voters]) => is_quorum(Quorum::Election, set, voters).into(),
+            ("commit_quorum", &[set, voters]) => is_quorum(Quorum::Commit, set, voters).into(),
             ("adjacent", &[one, other]) => u64::from((one ^ other).count_ones() <= 1),
             ("empty", []) => EMPTY,
             ("prefix", &[prefix, log]) => u64::from(self.is_prefix(prefix, log)),

@@ -18,7 +18,7 @@ use super::logs::{EMPTY, LogId, Logs, mask};
 use anyhow::{Context, Result, ensure};
 use ringleader_core::group::{Entry, Message, Write};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_proof::{State, Structure};
 use std::collections::{BTreeSet, VecDeque};
 
@@ -289,8 +289,11 @@ impl Turn<'_> {
         let mut lengths: Vec<u64> =
             held.map(|it| if it.last_term == term { it.length } else { 0 }).collect();
         lengths.sort_unstable_by(|a, b| b.cmp(a));
-        let by_majority = lengths.get(lengths.len() / 2).copied().unwrap_or_default();
-        let length = by_majority.min(self.mapping.length(self.memory.commit));
+        let mut holders = (1..).zip(&lengths);
+        let by_quorum =
+            holders.find(|(count, _)| Quorum::Commit.is_met_by_count(*count, lengths.len()));
+        let length =
+            by_quorum.map_or(0, |(_, &length)| length).min(self.mapping.length(self.memory.commit));
         let is_own = logs.get(logs.truncated(self.own("log_of"), length)).last_term == term;
         if is_own && length > logs.get(self.own("commit_of")).length {
             self.commit(length)

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `logs` | The concrete logs and sets of replicas that the protocol's sorts stand for |
 //! | `mapping` | The abstract actions that account for a replica's writes, syncs and changes of state |
+//! | `quorums` | The check that the core's quorums satisfy the protocol's axioms |
 //! | `edges`, `walks`, `recordings` | The three sources of real steps |
 
 pub(crate) mod edges;
 mod logs;
 mod mapping;
 mod node;
+pub(crate) mod quorums;
 pub(crate) mod recordings;
 pub(crate) mod walks;
 

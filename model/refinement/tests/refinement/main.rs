@@ -32,6 +32,25 @@ fn dropping_any_guard_fails_its_proof() {
 }
 
 #[test]
+fn the_quorums_satisfy_the_axioms() {
+    assert!(prove(&["--only", "raft-quorums"], 0).contains("1 to 64 voters"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_proof_needs_each_axiom_about_quorums() {
+    let source = fs::read_to_string(root().join("model/refinement/protocols/raft.proof")).unwrap();
+    let directory = TempDir::new().unwrap();
+    for axiom in ["elections_meet", "elections_meet_commits", "commits_have_a_copy"] {
+        let rest = &source[source.find(&format!("axiom {axiom}:")).unwrap()..];
+        let head = &rest[..=rest.find('.').unwrap()];
+        let file = directory.path().join("weakened.proof");
+        fs::write(&file, source.replace(head, &format!("{head} false &"))).unwrap();
+        prove(&[file.to_str().unwrap()], 1);
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn the_guide_shows_what_the_program_prints() {
     let (file, directory) = ("model/gallery/proofs/two_phase.proof", TempDir::new().unwrap());

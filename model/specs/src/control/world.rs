@@ -13,7 +13,7 @@ use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList, Registry};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::Token;
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use std::collections::BTreeMap;
 
 const TABLE: u128 = 1;
@@ -273,7 +273,7 @@ impl World {
     fn may_lead(&self, id: GroupId, node: NodeId) -> bool {
         let members = self.groups[&id].log.members;
         self.slot(id, node).is_some_and(|it| members.storage_voters().contains(it))
-            && self.running(id).is_majority_of(members.voters)
+            && Quorum::both_are_met(self.running(id), members.voters)
     }
 
     pub(super) fn may_take_over(&self, id: GroupId, node: NodeId) -> bool {
@@ -495,7 +495,8 @@ impl World {
         let is_removal = change == Change::Remove(slot_of(change));
         // Raft's `ChangeRefusal::TooFewCopies`. Clients keep writing, so only running replicas are up to date.
         let lacks_copies = change.applied_to(group.log.members).is_some_and(|left| {
-            !running.is_majority_of(left.voters) || !running.is_majority_of(left.storage_voters())
+            !Quorum::Commit.is_met(running, left.voters)
+                || !Quorum::Commit.is_met(running, left.storage_voters())
         });
         match group.learner {
             Some(add) if change == Change::Remove(slot_of(add)) => group.learner = None,

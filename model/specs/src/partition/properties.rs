@@ -8,7 +8,7 @@ use ringleader_core::group::Membership;
 use ringleader_core::host::{GroupId, Origin, PeerId};
 use ringleader_core::ids::{LogIndex, Term};
 use ringleader_core::keyspace::range::Token;
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use stateright::Property;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -112,12 +112,12 @@ fn leaders_count_real_copies(state: &World) -> bool {
 }
 
 /// `SNAPSHOT-8` for the first partition.
-fn every_majority_has_what_is_trimmed(state: &World) -> bool {
+fn every_quorum_has_what_is_trimmed(state: &World) -> bool {
     let replicas = || state.nodes.all.iter().filter_map(|it| Some((it, it.replicas.get(&ROOT)?)));
     let trimmed = replicas().map(|(_, it)| it.raft.disk.log.start().index).max();
     let lacking = replicas().filter(|(node, _)| Some(node.durable.views[&ROOT].0) < trimmed);
     let lacking: ReplicaSet = lacking.map(|(_, it)| it.record.seat.slot).collect();
-    !lacking.is_majority_of(state.nodes.control.rosters[&ROOT].membership().voters)
+    !Quorum::Election.is_met(lacking, state.nodes.control.rosters[&ROOT].membership().voters)
 }
 
 /// The goal of `PROGRESS-3`: every client has finished, and every partition has a leader whose voters on
@@ -182,7 +182,7 @@ pub(super) fn all(model: &Partitions) -> Vec<Of> {
     ];
     if model.has_absent_node {
         properties
-            .push(Of::always("SNAPSHOT-8", |_, state| every_majority_has_what_is_trimmed(state)));
+            .push(Of::always("SNAPSHOT-8", |_, state| every_quorum_has_what_is_trimmed(state)));
     }
     properties.extend(model.witnesses.iter().map(|&(name, holds)| Of::sometimes(name, holds)));
     properties

@@ -7,7 +7,7 @@ use ringleader_core::group::{Durable, Group, Message, Write, invariant};
 use ringleader_core::host::PeerId;
 use ringleader_core::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, Term};
 use ringleader_core::machine::Machine;
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_wire::full_recording::{Digest, State};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -204,7 +204,7 @@ impl Replica {
     /// A peer's vote counts as durable, because its own recording is checked for that. So does its acknowledgement.
     fn is_elected(&self, term: Term, voters: ReplicaSet) -> bool {
         let own = self.seat.slot;
-        is_majority(voters, |voter| {
+        is_quorum(Quorum::Election, voters, |voter| {
             if voter == own {
                 (self.disk.term, self.disk.vote) == (term, Some(own))
             } else {
@@ -217,7 +217,7 @@ impl Replica {
     fn may_commit(&self, id: LogEnd, voters: ReplicaSet) -> bool {
         let covers = |&(term, matched): &(Term, LogIndex)| term == id.term && matched >= id.index;
         holds(&self.written.log, id)
-            && is_majority(voters, |voter| {
+            && is_quorum(Quorum::Commit, voters, |voter| {
                 if voter == self.seat.slot {
                     holds(&self.disk.log, id)
                 } else {
@@ -227,9 +227,10 @@ impl Replica {
     }
 }
 
-/// Deliberately not the core's `quorum`: an oracle should not share code with what it checks.
-fn is_majority(voters: ReplicaSet, agrees: impl Fn(ReplicaId) -> bool) -> bool {
-    2 * voters.iter().filter(|voter| agrees(*voter)).count() > voters.iter().count()
+/// Whether the voters that agree form this quorum. Only its size comes from the code that is being checked.
+fn is_quorum(quorum: Quorum, voters: ReplicaSet, agrees: impl Fn(ReplicaId) -> bool) -> bool {
+    let agreeing = voters.iter().filter(|voter| agrees(*voter)).count();
+    quorum.is_met_by_count(agreeing, voters.iter().count())
 }
 
 /// Whether a write can be folded into a disk.

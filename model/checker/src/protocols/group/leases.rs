@@ -12,6 +12,7 @@ use crate::world::protocol::{Property, Snapshot};
 use crate::world::{State, World};
 use ringleader_core::group::{Group, Message, Request, Timing};
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
+use ringleader_core::quorum::Quorum;
 
 /// What a world about time adds to the group's bounds. Off, nothing is added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -230,7 +231,7 @@ fn leads_later(it: &Snapshot<'_, GroupProtocol>, term: u64) -> bool {
     it.nodes.iter().any(|node| node.machine.is_leader() && node.machine.term().0 > term)
 }
 
-/// `CHURN-1`: no replica campaigns in a later term while a majority hears its leader; and as long as no
+/// `CHURN-1`: no replica campaigns in a later term while a commit quorum hears its leader; and as long as no
 /// link is cut, the first leader leads on.
 fn is_churned(it: &Snapshot<'_, GroupProtocol>) -> bool {
     let whole = it.nodes.iter().all(|node| node.deaf_to().size() == 0);
@@ -249,11 +250,11 @@ fn is_churned(it: &Snapshot<'_, GroupProtocol>) -> bool {
             follows && machine.hears_leader(node.now())
         };
         let hearing = it.nodes.iter().filter(hears).count();
-        2 * hearing > it.nodes.len() && campaigns_above(term.0)
+        Quorum::Commit.is_met_by_count(hearing, it.nodes.len()) && campaigns_above(term.0)
     })
 }
 
-/// Where links are cut: a leader has committed in its own term, and a majority that it can talk
+/// Where links are cut: a leader has committed in its own term, and a commit quorum that it can talk
 /// with both ways has applied all that it holds.
 #[must_use]
 pub fn a_majority_is_led(world: &World<GroupProtocol>, state: &State) -> bool {
@@ -264,18 +265,20 @@ pub fn a_majority_is_led(world: &World<GroupProtocol>, state: &State) -> bool {
             talk(leader, node) && node.machine.applying() == log.last()
         };
         let led = nodes.iter().copied().filter(|node| holds_all(node)).count();
-        log.term_at(log.last()) == Some(leader.machine.term()) && 2 * led > nodes.len()
+        log.term_at(log.last()) == Some(leader.machine.term())
+            && Quorum::Commit.is_met_by_count(led, nodes.len())
     })
 }
 
-/// Whether some node can talk both ways with a majority, and the last term and the last poll are
+/// Whether some node can talk both ways with both quorums, and the last term and the last poll are
 /// untouched.
 #[must_use]
 pub fn could_be_led(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     let protocol = world.protocol();
     let reaches = |node: &Node<GroupProtocol>| {
-        2 * nodes.iter().filter(|other| talk(node, other)).count() > nodes.len()
+        let reached = nodes.iter().filter(|other| talk(node, other)).count();
+        Quorum::both_are_met_by_count(reached, nodes.len())
     };
     let within = |node: &&Node<GroupProtocol>| {
         node.machine.term().0 < protocol.terms && node.machine.polls() < protocol.time.polls

@@ -78,7 +78,7 @@ pub(super) fn requests(
     due.filter(is_taken).map(|change| (id, Request::Change(*change))).collect()
 }
 
-/// Whether a majority of this configuration durably holds everything that is committed.
+/// Whether a commit quorum of this configuration durably holds everything that is committed.
 fn holds_committed(it: &Snapshot<'_, GroupProtocol>, members: Membership) -> bool {
     let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].disk.log;
     invariant::committed_are_durable(&it.ghost.committed, members.voters, log)

@@ -10,6 +10,7 @@ use ringleader_core::group::{
     Ask, Log, Message, Payload, Rename, SnapshotMark, Told, Trim, invariant,
 };
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
+use ringleader_core::quorum::Quorum;
 
 /// A state: the commands that made it, in order.
 type Commands = Vec<Value>;
@@ -227,18 +228,18 @@ pub(super) fn receive(node: &mut Node<GroupProtocol>, ask: Ask<Value>) {
     }
 }
 
-/// `DISK-2`: after a disk is lost, the rest of every majority still holds each committed entry. It replaces
+/// `DISK-2`: after a disk is lost, the rest of a commit quorum still holds each committed entry. It replaces
 /// `COMMIT-1`, which counts every copy.
 pub(super) fn survival() -> Vec<Property<GroupProtocol>> {
     vec![always("DISK-2", |_, it| {
-        // Of a majority that held it, those who are left.
+        // Of a quorum that held it, those who are left.
         let voters = it.nodes.len();
         let lost = it.nodes.iter().filter(|node| node.host.storage.wiped).count();
         let holds = |node: &Node<GroupProtocol>| {
             invariant::leader_is_complete(&it.ghost.committed, Term(u64::MAX), &node.disk.log)
         };
         let holders = it.nodes.iter().filter(|node| holds(node)).count();
-        2 * (holders + lost) > voters
+        Quorum::Commit.is_met_by_count(holders + lost, voters)
     })]
 }
 

@@ -8,7 +8,7 @@ use crate::group::{
 };
 use crate::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use crate::machine::{Effect, Effects, Input, Machine, Recovered};
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -53,7 +53,7 @@ impl One {
 
     pub(super) fn leads_with(config: &Config, term: u64, log: &[u64]) -> Self {
         let mut one = Self::campaigns(config, term, log);
-        for voter in 1..u8::try_from(config.voters.majority()).unwrap() {
+        for voter in 1..u8::try_from(Quorum::Election.size(config.voters.iter().count())).unwrap() {
             one.hears(voter, Message::Vote { term: Term(term) });
         }
         assert!(one.replica.is_leader());

@@ -35,7 +35,7 @@ pub use peers::{Beat, Stamp};
 use super::{GroupId, NodeId, PeerList};
 use crate::group::{self, Group, Message};
 use crate::ids::{LogEnd, LogIndex, ReplicaId};
-use crate::quorum::ReplicaSet;
+use crate::quorum::{Quorum, ReplicaSet};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -152,7 +152,7 @@ enum Phase {
     Busy { heartbeats: u32 },
     /// A leader that waits for its followers to sleep.
     Drowsy { attempts: u32, asleep: ReplicaSet },
-    /// A sleeping leader, which needs `needed` of its `peers` for a majority.
+    /// A sleeping leader, which needs `needed` of its `peers` for a commit quorum.
     Leading { peers: Vec<NodeId>, needed: usize },
     /// A sleeping follower.
     Following { leader: NodeId },
@@ -351,7 +351,7 @@ impl Sleep {
         let (raft, last) = (local.raft, local.raft.log().last());
         let heard = local.peers().filter(|(_, node)| self.peers.hears(*node));
         let awaited: ReplicaSet = heard.map(|(slot, _)| slot).collect();
-        let has_quorum = awaited.with(raft.id()).is_majority_of(raft.voters());
+        let has_quorum = Quorum::Commit.is_met(awaited.with(raft.id()), raft.voters());
         let is_current = |slot| raft.progress(slot).is_some_and(|it| it.matched == last);
         (local.is_idle_leader() && has_quorum && awaited.iter().all(is_current)).then_some(awaited)
     }
@@ -370,7 +370,7 @@ impl Sleep {
                 "SLEEP-1: a resignation would go unannounced"
             );
             let peers = local.peers().map(|(_, node)| node).collect();
-            let needed = local.raft.voters().majority() as usize - 1;
+            let needed = Quorum::Commit.size(local.raft.voters().size() as usize) - 1;
             self.phases.insert(local.id, Phase::Leading { peers, needed });
             out.push(Output::Pause(local.id));
         }
