@@ -81,6 +81,20 @@ fn a_register_of_pairs_is_checked_both_ways_even_after_a_conversion() {
 }
 
 #[test]
+fn a_cas_between_pairs_and_a_nested_list_show_no_key() {
+    for (f, value) in [("cas", "[[1 2] [3 4]]"), ("write", "[3 [[:a 4]]]")] {
+        let stale =
+            history(&[("write", "[1 2]", "[1 2]"), (f, value, value), ("read", "nil", "[1 2]")]);
+        assert_check(&["--pairs", "values"], &stale, 1, "read -> [1,2]");
+        let (code, said) = run_on(&["check"], stale);
+        assert!(
+            said.contains(if code == 1 { "read -> [1,2]" } else { "--pairs values" }),
+            "{said}"
+        );
+    }
+}
+
+#[test]
 fn a_read_that_is_invoked_with_a_key_settles_it() {
     let registers = history(&[
         ("write", "[1 5]", "[1 5]"),

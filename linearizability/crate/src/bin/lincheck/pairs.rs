@@ -84,6 +84,19 @@ impl Reading {
     }
 }
 
+fn is_pair(value: &Datum) -> bool {
+    matches!(value.members(), Some([_, _]))
+}
+
+/// Whether a value is a transaction of a built-in model.
+fn has_known_steps(value: &Datum) -> bool {
+    let is_known = |step: &Datum| {
+        let name = step.members().and_then(|it| it.first()?.word());
+        matches!(name, Some("r" | "w" | "append" | "read" | "write"))
+    };
+    jepsen::is_transaction(value) && value.members().is_some_and(|it| it.iter().all(is_known))
+}
+
 /// What the events so far have shown.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about a history")]
@@ -115,10 +128,9 @@ impl Evidence {
         }
         let pair =
             record.value.as_ref().filter(|it| record.key.is_none() && !jepsen::is_transaction(it));
-        let Some([_, value]) = pair.and_then(Datum::members) else { return Some(Pairs::Values) };
+        let Some([key, value]) = pair.and_then(Datum::members) else { return Some(Pairs::Values) };
         self.has_pair = true;
-        let is_nested_cas = f == "cas" && value.members().is_some_and(|it| it.len() == 2);
-        if f == "cas" && !is_nested_cas && !self.is_opaque {
+        if f == "cas" && !is_pair(value) && !self.is_opaque {
             return Some(Pairs::Values);
         }
         let is_nil = *value == Datum::Nil;
@@ -126,7 +138,8 @@ impl Evidence {
         let names_key = is_nil
             && WITHOUT_ARGUMENT.contains(&f)
             && (record.kind == Kind::Invoke || !self.has_hint);
-        let is_nested = is_nested_cas || jepsen::is_transaction(value);
+        // In a register of pairs, a `cas` starts from a pair or from `nil`.
+        let is_nested = f == "cas" && !is_pair(key) && *key != Datum::Nil || has_known_steps(value);
         self.has_hint |= is_nil || is_nested;
         ((names_key || is_nested) && !self.is_opaque).then_some(Pairs::Keys)
     }
