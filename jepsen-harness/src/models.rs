@@ -65,6 +65,10 @@ impl CheckedModel {
             } else {
                 format!("{property} is {}; {detail}", self.verdict)
             };
+        } else if self.verdict == "changed" {
+            detail = format!(
+                "holds, but not with its pinned count (see `model check --repin`); {detail}"
+            );
         } else if verdict == Verdict::Void {
             detail = format!("{}; {detail}", self.verdict);
         }
@@ -253,7 +257,7 @@ fn mutant_names(directory: &Path) -> Vec<String> {
     names
 }
 
-/// Runs the checker, its progress passed through, and returns what it printed. Exit codes 1 and 3
+/// Runs the checker, its progress passed through, and returns what it printed. Exit codes 1, 3 and 4
 /// are verdicts, which the document tells in full.
 pub(crate) async fn output(model: &Path, arguments: &[&str]) -> Result<String> {
     let mut command = Command::new(model);
@@ -262,7 +266,7 @@ pub(crate) async fn output(model: &Path, arguments: &[&str]) -> Result<String> {
     let running = command.stderr(Stdio::inherit()).spawn();
     let running = running.with_context(|| format!("cannot start {}", model.display()))?;
     let output = running.wait_with_output().await?;
-    if !matches!(output.status.code(), Some(0 | 1 | 3)) {
+    if !matches!(output.status.code(), Some(0 | 1 | 3 | 4)) {
         bail!("{} {} ended with {}", model.display(), arguments.join(" "), output.status);
     }
     String::from_utf8(output.stdout).context("the model checker printed no text")

@@ -1,8 +1,8 @@
 //! The catalog of all models of all protocols, by tier, behind one object-safe trait.
 
+use crate::protocols::entry::Chosen;
 use crate::protocols::group::catalog::ladder;
 use crate::protocols::{Entry, group, quorum};
-use crate::world::protocol::Bounded;
 use ringleader_engine::Tier;
 
 pub use ringleader_engine::check::Listed;
@@ -49,8 +49,8 @@ pub fn smaller(than: &str, property: &str) -> Vec<&'static str> {
     models.iter().map(|it| it.name()).collect()
 }
 
-fn listed<P: Bounded>(entries: Vec<Entry<P>>) -> impl Iterator<Item = Box<dyn Listed>> {
-    entries.into_iter().map(|entry| Box::new(entry.spec()) as Box<dyn Listed>)
+fn listed<P: Chosen>(entries: Vec<Entry<P>>) -> impl Iterator<Item = Box<dyn Listed>> {
+    entries.into_iter().map(|entry| Box::new(entry.adjustable()) as Box<dyn Listed>)
 }
 
 fn hand_written(tier: Tier) -> impl Iterator<Item = Box<dyn Listed>> {

@@ -39,6 +39,7 @@
 //! # Ok::<(), ringleader_engine::generate::TooLarge>(())
 //! ```
 
+use crate::search::digest::refined;
 use crate::search::fingerprint::{Width, of_value};
 use rustc_hash::FxHashMap;
 use stateright::Model;
@@ -151,7 +152,9 @@ impl<M: Model<State: Hash + Debug, Action: Clone + Debug>> Tests<M> {
     pub fn generate(model: &M, states_max: usize) -> Result<Self, TooLarge> {
         let (mut vertices, mut numbers) = (Vec::new(), FxHashMap::default());
         let mut number = |vertices: &mut Vec<Vertex<M>>, state: M::State, parent| {
-            *numbers.entry(of_value(&state, Width::Wide)).or_insert_with(|| {
+            // States that only hash alike must stay apart, or the edges of one of them would not be tested.
+            let key = refined(of_value(&state, Width::Wide), &state, Width::Wide);
+            *numbers.entry(key).or_insert_with(|| {
                 vertices.push(Vertex { state, edges: Vec::new(), parent });
                 vertices.len() - 1
             })

@@ -49,8 +49,9 @@ pub mod generate;
 pub mod search;
 pub mod spec;
 
+pub use check::Adjustable;
 pub use ringleader_trace as trace;
-pub use spec::{Fairness, Spec, Tier};
+pub use spec::{Fairness, Parameters, Spec, Tier};
 pub use stateright::{self, Model, Property};
 
 /// Defines the function `main` of a program that offers the [command line](cli) for these models.

@@ -18,12 +18,11 @@ const TRANSACTION: u8 = 1;
 const PROPOSED: [u64; 2] = [0, 4];
 
 pub(crate) fn specs() -> Vec<Spec> {
-    let spec = |name, question, bounds, model, states| {
+    let spec = |name, question, bounds, model| {
         Spec::new(name, question, model)
             .subject("backups")
             .trigger("BACKUP-2", |_, state: &State| state.restores().any(|it| it.1 != [0, 0]))
             .bounds(bounds)
-            .states(states)
     };
     vec![
         spec(
@@ -38,7 +37,6 @@ pub(crate) fn specs() -> Vec<Spec> {
                 splits: false,
                 failures: 0,
             },
-            32_599,
         )
         .build(),
         spec(
@@ -53,7 +51,6 @@ pub(crate) fn specs() -> Vec<Spec> {
                 splits: true,
                 failures: 0,
             },
-            54_153,
         )
         .build(),
         spec(
@@ -68,7 +65,6 @@ pub(crate) fn specs() -> Vec<Spec> {
                 splits: false,
                 failures: 1,
             },
-            272_026,
         )
         .tier(Tier::Standard)
         .build(),

@@ -44,7 +44,6 @@ pub(crate) fn specs() -> Vec<Spec> {
         .trigger("CACHE-2", |_, it| it.doubted > 0 && it.hits > 0)
         .trigger("CACHE-3", |_, it| it.expired() > 0)
         .disclaim(["CACHE-3"])
-        .states(55_457)
         .build(),
         spec(
             "cache-ttl",
@@ -52,12 +51,10 @@ pub(crate) fn specs() -> Vec<Spec> {
             Caching { reads: 2, ..aging },
         )
         .trigger("CACHE-3", |_, it| it.expired() > 0 && it.hits > 0)
-        .states(43_716)
         .build(),
         spec("cache-ttl-3", "the same with three reads", aging)
             .trigger("CACHE-3", |_, it| it.expired() > 0 && it.hits > 0)
             .tier(Tier::Standard)
-            .states(578_906)
             .build(),
         spec(
             "cache-two-routers",

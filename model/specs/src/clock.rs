@@ -34,7 +34,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("CLOCK-3", |_, state| state.calm_days >= 2 && state.steps > 0)
             .trigger("CLOCK-4", |_, state| state.shown < state.clock.offset())
             .trigger("CLOCK-6", |_, state| state.has_started_wrong && state.shown == 0)
-            .states(254_613)
             .build(),
         peers::spec(),
     ]

@@ -28,7 +28,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             .subject("control")
             .bounds(bounds)
             .tier(Tier::Standard)
-            .states(127_683)
             .trigger("FIT-1", |_, state| state.calm_transfers > 0)
             .trigger("FIT-2", |_, state| {
                 !state.have_differed && state.fitness(state.leader).disk == Grade::Failed

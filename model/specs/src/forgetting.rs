@@ -21,7 +21,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("WITNESS-2", |_, state| state.witness.contradicted_by().is_some())
             .trigger("WITNESS-3", |_, state| state.restarts > 0 && !state.was_restored)
             .bounds("1 node and 2 peers, 2 records, 2 restarts, 1 copy of the disk")
-            .states(94_017)
             .build(),
     ]
 }

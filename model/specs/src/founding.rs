@@ -25,7 +25,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether racing initiators found one cluster although locks time out",
             Founding { restarts: 0 },
         )
-        .states(1_699)
         .build(),
         spec(
             "founding-restart",
@@ -33,7 +32,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             Founding { restarts: 1 },
         )
         .tier(Tier::Standard)
-        .states(45_487)
         .build(),
     ]
 }

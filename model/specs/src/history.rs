@@ -35,7 +35,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             })
             .trigger("HISTORY-3", |_, state| state.archived > state.cluster.writes)
             .trigger("HISTORY-4", |_, state| state.relied_on > state.cluster.writes)
-            .states(1_894_677)
             .build(),
     ]
 }

@@ -22,6 +22,9 @@ mod global;
 mod history;
 mod member_table;
 mod partition;
+// For the checker's catalog. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod pins;
 mod production;
 mod rebuild;
 mod recovery;
@@ -65,5 +68,5 @@ pub fn all() -> Vec<Spec> {
         cache::specs,
         session_token::specs,
     ];
-    modules.iter().flat_map(|specs| specs()).collect()
+    modules.iter().flat_map(|specs| specs()).map(pins::pinned).collect()
 }

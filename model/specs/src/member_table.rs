@@ -35,7 +35,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("LEARNER-3", |_, state| state.nodes.tables().any(|it| it.has_left(IDS[1])))
             .trigger("COMMIT-3", |_, state| state.nodes.applied.len() > 1)
             .tier(Tier::Standard)
-            .states(133_873)
             .build(),
     ]
 }

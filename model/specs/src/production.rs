@@ -477,7 +477,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             ),
             Bound::Faults(1),
         )
-        .states(64_125)
         .build(),
         spec(
             (
@@ -488,7 +487,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             Bound::Deviations(1),
         )
         .tier(Tier::Standard)
-        .states(30_515)
         .build(),
         spec(
             ("production-leave", "whether the server's options are safe while the leader leaves"),
@@ -499,7 +497,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             Bound::Faults(1),
         )
         .tier(Tier::Standard)
-        .states(32_854)
         .build(),
     ]
 }

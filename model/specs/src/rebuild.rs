@@ -28,7 +28,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             .bounds(bounds)
             .trigger("RECOVER-4", |_, state| state.recoveries > 0)
             .trigger("RECOVER-5", |_, state| state.recoveries > 0)
-            .states(5_671)
             .build(),
     ]
 }

@@ -24,7 +24,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("RECOVER-1", |_, state| !state.acknowledged.is_empty())
             .trigger("RECOVER-3", |_, state| !state.acknowledged.is_empty())
             .bounds("3 storage replicas, 1 log replica, 2 terms, logs of 2 entries, any survivors")
-            .states(487)
             .build(),
     ]
 }

@@ -21,7 +21,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("RESEND-2", |_, state| state.told().any(|it| matches!(it.1, Told::Done(_))))
             .trigger("RESEND-3", |_, state| state.told().any(|it| it.1 == Told::NoEffect))
             .bounds(bounds)
-            .states(16_165)
             .build(),
     ]
 }

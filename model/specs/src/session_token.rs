@@ -32,11 +32,8 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether a session's reads go back in time across splits and new tables",
             2,
         )
-        .states(56_630)
         .build(),
-        spec("token-overflow", "the same when the token cannot hold every position", 1)
-            .states(55_708)
-            .build(),
+        spec("token-overflow", "the same when the token cannot hold every position", 1).build(),
     ]
 }
 

@@ -467,9 +467,9 @@ pub struct Entry {
 /// The models of the catalog.
 #[must_use]
 pub fn catalog() -> Vec<Entry> {
-    let entry = |name, question, (transactions, splits, bystander), bounds, states| {
+    let entry = |name, question, (transactions, splits, bystander), bounds| {
         let model = TwoPhase { transactions, splits, bystander };
-        Entry { name, model, tier: Tier::Quick, states, question, bounds }
+        Entry { name, model, tier: Tier::Quick, states: crate::pins::of(name), question, bounds }
     };
     vec![
         entry(
@@ -477,21 +477,18 @@ pub fn catalog() -> Vec<Entry> {
             "whether a transaction is atomic and isolated across a split, beside a single write",
             (1, true, Bystander::SingleWrite),
             "1 transaction, 1 split, 1 single write",
-            1_158,
         ),
         entry(
             "txn-compete",
             "whether two transactions on the same items are serializable",
             (2, false, Bystander::Nobody),
             "2 transactions",
-            24_193,
         ),
         entry(
             "txn-read",
             "whether a read transaction sees all of a transaction or nothing",
             (1, true, Bystander::ReadTransaction),
             "1 transaction, 1 split, 1 read transaction",
-            13_039,
         ),
         Entry {
             tier: Tier::Standard,
@@ -500,14 +497,13 @@ pub fn catalog() -> Vec<Entry> {
                 "whether two transactions and a single write are serializable across a split",
                 (2, true, Bystander::SingleWrite),
                 "2 transactions, 1 split, 1 single write",
-                148_896,
             )
         },
     ]
 }
 
 pub(crate) fn specs() -> Vec<Spec> {
-    let spec = |Entry { name, model, tier, states, question, bounds }| {
+    let spec = |Entry { name, model, tier, question, bounds, .. }| {
         Spec::new(name, question, model)
             .subject("transaction")
             .bounds(format!("2 items, {bounds}; crashes, timeouts and recovery at every step"))
@@ -524,7 +520,6 @@ pub(crate) fn specs() -> Vec<Spec> {
                 if is_due { Fairness::weak(action) } else { Fairness::NONE }
             })
             .tier(tier)
-            .states(states)
             .build()
     };
     catalog().into_iter().map(spec).collect()

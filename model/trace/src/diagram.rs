@@ -14,7 +14,7 @@
 //!
 //! An arrow in the margin leads from the end of a lasso's cycle back to its start.
 
-use crate::{Step, Trace};
+use crate::{Step, Trace, count_steps};
 use std::fmt::Write as _;
 
 /// Columns of text per node.
@@ -107,7 +107,7 @@ fn picture(trace: &Trace) -> String {
         picture[last].put(CYCLE, "└─");
     }
     let text: String = picture.iter().map(|line| line.text() + "\n").collect();
-    let end = trace.future().unwrap_or_else(|| format!("after {} steps", stem.len()));
+    let end = trace.future().unwrap_or_else(|| format!("after {}", count_steps(stem.len())));
     text + &end
 }
 

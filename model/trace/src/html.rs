@@ -14,7 +14,7 @@
 //! ```
 
 use crate::diagram::wrap;
-use crate::{Step, Trace};
+use crate::{Step, Trace, count_steps};
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
@@ -84,12 +84,14 @@ pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
         "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n\
          <title>{model}: {verdict}</title>\n<style>{PAGE_STYLE}</style></head>\n<body>\n\
          <h1>{model}: {verdict}</h1>\n<p>{about}</p>\n\
-         <p>{steps} steps, {} nodes; time runs downward. A blue arrow is a message, from where it was sent \
+         <p>{}, {} node{}; time runs downward. A blue arrow is a message, from where it was sent \
          to where it arrived; a red, dashed one never arrived. A green square: a write became \
          durable. A red cross on a node: a crash. Green words: the node after the step. \
          \"clocks + 1, 2\" concerns all nodes: it says how far the clock of each advances.</p>\n\
          {}<p><strong>{end}: {verdict}</strong></p></body></html>\n",
+        count_steps(steps),
         trace.nodes,
+        if trace.nodes == 1 { "" } else { "s" },
         svg(trace)
     )
 }
@@ -97,6 +99,17 @@ pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
 /// The picture alone, for pages of others.
 #[must_use]
 pub fn svg(trace: &Trace) -> String {
+    draw(trace).finish(true)
+}
+
+/// The picture of a run that goes on. A message that has not arrived is drawn as on its way, and not as lost.
+#[doc(hidden)]
+#[must_use]
+pub fn svg_so_far(trace: &Trace) -> String {
+    draw(trace).finish(false)
+}
+
+fn draw(trace: &Trace) -> Picture {
     let (arrows, words, open) = Default::default();
     let mut picture = Picture { nodes: trace.nodes, arrows, words, down: 2 * LINE, open };
     let (stem, cycle) = trace.parts();
@@ -110,7 +123,7 @@ pub fn svg(trace: &Trace) -> String {
     if !cycle.is_empty() {
         picture.close_cycle(top);
     }
-    picture.finish()
+    picture
 }
 
 impl Picture {
@@ -177,12 +190,14 @@ impl Picture {
         }
     }
 
-    fn finish(mut self) -> String {
-        // Whatever is still open was lost, or is too late to matter.
+    fn finish(mut self, has_ended: bool) -> String {
+        // In a run that has ended, whatever is still open was lost, or is too late to matter.
         for Sent { from, to, at, .. } in std::mem::take(&mut self.open) {
             let end = if from < to { lifeline(to) - SHORT } else { lifeline(to) + SHORT };
-            self.arrow("lost", (lifeline(from), at), (end, at));
-            self.words.push_str(&cross("struck", (end, at), 4));
+            self.arrow(if has_ended { "lost" } else { "sent" }, (lifeline(from), at), (end, at));
+            if has_ended {
+                self.words.push_str(&cross("struck", (end, at), 4));
+            }
         }
         let (width, height) = (lifeline(self.nodes), self.down + LINE);
         let mut text = format!(

@@ -148,7 +148,8 @@ impl Trace {
     fn future(&self) -> Option<String> {
         let (stem, cycle) = self.lasso()?;
         Some(match cycle.len() {
-            0 => format!("the run may stop after {} steps", stem.len()),
+            0 => format!("the run may stop after {}", count_steps(stem.len())),
+            1 => format!("step {} repeats for ever", stem.len() + 1),
             length => {
                 format!("steps {} to {} repeat for ever", stem.len() + 1, stem.len() + length)
             }
@@ -162,6 +163,11 @@ impl Trace {
         // A trace holds only text and numbers, which always have a JSON form.
         text.unwrap_or_default() + "\n"
     }
+}
+
+/// A number of steps in words.
+fn count_steps(count: usize) -> String {
+    format!("{count} step{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]
@@ -195,11 +201,11 @@ mod tests {
         }
         let text = diagram::text(&closed(1));
         let margins: Vec<String> = text.lines().map(|it| it.chars().take(6).collect()).collect();
-        assert_eq!(margins[3..], ["      ", "    ┌▶", "    │ ", "  2 │ ", "    └─", "steps "]);
-        assert!(text.ends_with("steps 2 to 2 repeat for ever: P\n"), "{text}");
+        assert_eq!(margins[3..], ["      ", "    ┌▶", "    │ ", "  2 │ ", "    └─", "step 2"]);
+        assert!(text.ends_with("step 2 repeats for ever: P\n"), "{text}");
         assert!(diagram::text(&closed(2)).ends_with("the run may stop after 2 steps: P\n"));
         let page = html::page(&closed(1), "", "P");
-        assert!(page.contains("<path class=\"sent\"") && page.contains("2 to 2 repeat for ever"));
+        assert!(page.contains("<path class=\"sent\"") && page.contains("2 repeats for ever"));
         for first in ["0", "3", "x"] {
             let json = closed(1).to_json().replace("step 2", &format!("step {first}"));
             assert_eq!(Trace::from_json(&json).unwrap().lasso(), None);

@@ -8,13 +8,14 @@ use crate::world::node::{Fsync, Node};
 use crate::world::protocol::{Bounded, Property, Protocol, Snapshot};
 use ringleader_core::ids::{ReplicaId, RequestId};
 
-/// Up to five nodes that run the same [`Process`].
+/// Up to seven nodes that run the same [`Process`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[must_use]
 pub struct Cluster<T: Process> {
     nodes: u8,
     config: T::Config,
     crashes: u8,
+    stops: u8,
     clocks: Clocks,
     /// How many nodes are interchangeable, counted from node 0.
     interchangeable: u8,
@@ -23,12 +24,17 @@ pub struct Cluster<T: Process> {
 impl<T: Process> Cluster<T> {
     /// So many nodes, without crashes and without clocks.
     pub fn new(nodes: u8, config: T::Config) -> Self {
-        Self { nodes, config, crashes: 0, clocks: Clocks::Off, interchangeable: 0 }
+        Self { nodes, config, crashes: 0, stops: 0, clocks: Clocks::Off, interchangeable: 0 }
     }
 
     /// Allows so many crashes in a run. A node restarts at once with what it has saved.
     pub fn crashes(self, crashes: u8) -> Self {
         Self { crashes, ..self }
+    }
+
+    /// Lets so many nodes stop for good: see [`WorldSpec::stops`].
+    pub fn stops(self, stops: u8) -> Self {
+        Self { stops, ..self }
     }
 
     /// Lets time pass. In each step of time, every clock advances by 1 or by `fastest`.
@@ -42,7 +48,8 @@ impl<T: Process> Cluster<T> {
     }
 
     /// Explores one of all states that differ only in the names of the first `count` nodes. Messages, actions and disks
-    /// must not mention these nodes. A process that does must implement [`Process::renamed`].
+    /// must not mention these nodes. A process that does must implement [`Process::renamed`]. In a cluster of six or seven,
+    /// only the first five are renamed.
     pub fn interchangeable(self, count: u8) -> Self {
         Self { interchangeable: count.min(self.nodes), ..self }
     }
@@ -54,10 +61,11 @@ impl<T: Process> Cluster<T> {
 
     /// Begins a model of this cluster, to which properties are added.
     pub fn spec(self, name: &'static str, question: &'static str) -> WorldSpec<Self> {
-        let (crashes, symmetry) = (self.crashes, self.interchangeable > 1);
-        // Every message waits for the writes before it, so a lost write is like a step that never happened.
+        let (crashes, stops, symmetry) = (self.crashes, self.stops, self.interchangeable > 1);
+        // Every message waits for the writes before it, so for an invariant a lost write is like a step that never happened.
+        // The search for the properties of runs, in which a delivery removes its message, lets a crash split a step.
         let bounds = Bounds { crashes, fsync: Fsync::Immediate, collect: false, symmetry };
-        WorldSpec::new(name, question, self, bounds).unreachable(&["timer", "request"])
+        WorldSpec::new(name, question, self, bounds).stops(stops).unreachable(&["timer", "request"])
     }
 }
 
@@ -132,5 +140,10 @@ impl<T: Process> Snapshot<'_, Cluster<T>> {
     /// The processes of all nodes, by id.
     pub fn processes(&self) -> impl Iterator<Item = &T> + Clone {
         self.nodes.iter().map(|node| node.machine.process())
+    }
+
+    /// The processes of the nodes that have not [stopped for good](Cluster::stops).
+    pub fn running(&self) -> impl Iterator<Item = &T> + Clone {
+        self.nodes.iter().filter(|node| !node.has_stopped()).map(|node| node.machine.process())
     }
 }

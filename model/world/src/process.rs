@@ -23,7 +23,8 @@ pub trait Process: Explored + Ord {
 
     /// Starts or restarts a node with what it last [saved](Context::save).
     fn start(disk: Self::Durable, node: &mut Context<Self>) -> Self;
-    /// The actions that are possible now. Bound the model here, for example by counting requests.
+    /// The actions that are possible now. Bound the model here, for example by counting requests. A node may have at most
+    /// 255 actions at a time.
     fn actions(&self, node: &Context<Self>) -> Vec<Self::Action>;
     /// Takes one of [`Self::actions`].
     fn act(&mut self, action: Self::Action, node: &mut Context<Self>);

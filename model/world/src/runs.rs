@@ -3,8 +3,12 @@
 //! The world's own network keeps every message, which is right for invariants. Under fairness it would be wrong: each
 //! message would be delivered again and again, and so hide a protocol that never retries. Here a delivery removes its
 //! message, and duplication and loss are steps of their own, which need never happen.
+//!
+//! A crash or a stop can fall inside a step: after the node has taken a message, or after its write and before some of
+//! its sends. On a lossy network, that is the same as the loss of those messages. On a reliable one, such an
+//! [`Interruption`] is a step of its own.
 
-use crate::report::counterexample::tell;
+use crate::report::counterexample::{SENDS, name, tell};
 use crate::world::node::Stimulus;
 use crate::world::protocol::{Protocol, Snapshot};
 use crate::world::{Action, State, World};
@@ -47,12 +51,24 @@ pub(crate) struct Move {
     action: Action,
     fate: Fate,
     fairness: Fairness,
+    interruption: Option<Box<Interruption>>,
+}
+
+/// A crash or a stop in the middle of a step.
+struct Interruption {
+    /// The crash or the stop that follows the step. It is `None` if the step itself is a stop, which then interrupts
+    /// the node's first start.
+    fault: Option<Action>,
+    /// The deliveries of the messages that the node did not get to send.
+    unsent: Vec<Action>,
 }
 
 /// The coverage report counts moves by the first word of this form.
 impl fmt::Debug for Move {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.fate {
+            _ if self.interruption.is_some() => f.write_str("Interrupt"),
+            Fate::Plain | Fate::Arrives if self.action.is_stop() => f.write_str("Stop"),
             Fate::Plain | Fate::Arrives => self.action.fmt(f),
             Fate::Duplicated => f.write_str("Duplicate"),
             Fate::Lost => f.write_str("Lose"),
@@ -63,6 +79,7 @@ impl fmt::Debug for Move {
 impl Move {
     fn is_reliable(&self) -> bool {
         matches!(self.fate, Fate::Plain | Fate::Arrives)
+            && self.interruption.is_none()
             && !matches!(self.action, Action::Crash(_) | Action::Pause(_) | Action::Cut(..))
     }
 }
@@ -78,6 +95,7 @@ impl<P: Protocol> Runs<P> {
         world.set_properties(Vec::new());
         let (nodes, world) = (world.protocol().nodes(), Arc::new(world));
         let builder = Spec::new(name, "", Self { world: Arc::clone(&world), assumptions })
+            .exact_hash()
             .nodes(nodes, |_| (0, None))
             .narrate(Self::narrate)
             .fairness(|it| it.fairness)
@@ -99,9 +117,13 @@ impl<P: Protocol> Runs<P> {
         match (action, self.world.stimulus(state, action)) {
             (Action::Pass(_), _) => Fairness::weak("time"),
             (&Action::Hear { from, to }, _) => {
-                let nodes = self.world.nodes_of(state);
+                let (nodes, is_running) =
+                    (self.world.nodes_of(state), !self.world.has_stopped(state, from));
                 let (from, to) = (nodes[usize::from(from)], nodes[usize::from(to)]);
-                weak_if(self.world.protocol().is_told(from, to), Fairness::weak(action))
+                weak_if(
+                    is_running && self.world.protocol().is_told(from, to),
+                    Fairness::weak(action),
+                )
             }
             // A message that is sent again and again arrives in the end.
             (Action::Deliver { .. }, _) => Fairness::strong(action),
@@ -117,17 +139,127 @@ impl<P: Protocol> Runs<P> {
         }
     }
 
+    /// The state after an action whose message has this fate, if that is another state.
+    fn after(&self, state: &State, action: &Action, fate: Fate) -> Option<State> {
+        if matches!(fate, Fate::Plain | Fate::Duplicated) {
+            return self.world.moved(state, action);
+        }
+        let without = self.world.without_message(state, action);
+        let delivered = (fate == Fate::Arrives).then(|| self.world.moved(&without, action));
+        Some(delivered.flatten().unwrap_or(without))
+    }
+
+    /// The state at the moment of an interruption.
+    fn interrupted(&self, state: &State, it: &Move, unsent: &[Action]) -> State {
+        let next = self.after(state, &it.action, it.fate).unwrap_or_else(|| state.clone());
+        unsent.iter().fold(next, |next, it| self.world.without_message(&next, it))
+    }
+
+    /// The ways in which a crash or a stop can interrupt a move.
+    fn interruptions(&self, state: &State, it: &Move) -> Vec<Move> {
+        let world = &*self.world;
+        let may_fail = |state: &State| world.crashes_left(state) > 0 || world.may_stop(state);
+        let Some(id) =
+            it.action.subject().filter(|&id| may_fail(state) && !world.has_stopped(state, id))
+        else {
+            return Vec::new();
+        };
+        let with = |fate, fault, unsent| {
+            let interruption = Some(Box::new(Interruption { fault, unsent }));
+            Move { action: it.action.clone(), fate, fairness: Fairness::NONE, interruption }
+        };
+        let mut moves = Vec::new();
+        if it.fate == Fate::Arrives && world.crashes_left(state) > 0 {
+            moves.push(with(Fate::Lost, Some(Action::Crash(id)), Vec::new()));
+        }
+        let is_own = |it: &Action| matches!(*it, Action::Deliver { from, .. } if from == id);
+        let earlier: Vec<_> = world.arrivals(state).filter(is_own).collect();
+        if it.action.is_stop() {
+            // A node that is as it started may still be in its first start. After a crash it would simply start again.
+            let (first, at) = (world.started(), usize::from(id));
+            let is_starting = world.nodes_of(&first)[at] == world.nodes_of(state)[at];
+            let sends = world.arrivals(&first).filter(|it| is_starting && earlier.contains(it));
+            moves.extend(self.subsets(state, sends).map(|unsent| with(it.fate, None, unsent)));
+        } else if let Some(next) = self.after(state, &it.action, it.fate) {
+            let crash = (world.crashes_left(&next) > 0).then_some(Action::Crash(id));
+            for fault in crash.into_iter().chain(world.may_stop(&next).then(|| Action::stop(id))) {
+                let sends = world.arrivals(&next).filter(|it| is_own(it) && !earlier.contains(it));
+                moves.extend(
+                    self.subsets(state, sends)
+                        .map(|unsent| with(it.fate, Some(fault.clone()), unsent)),
+                );
+            }
+        }
+        moves
+    }
+
+    /// The subsets of some deliveries that are not empty. Each is in the order of its names, because the numbers of
+    /// messages differ between runs of the checker.
+    fn subsets(
+        &self,
+        state: &State,
+        deliveries: impl Iterator<Item = Action>,
+    ) -> impl Iterator<Item = Vec<Action>> {
+        let mut all: Vec<_> = deliveries.collect();
+        if all.len() > 1 {
+            all.sort_by_cached_key(|it| self.describe_send(state, it));
+        }
+        let mut subsets = vec![Vec::new()];
+        for delivery in &all {
+            let larger: Vec<_> = subsets
+                .iter()
+                .map(|it| [&it[..], std::slice::from_ref(delivery)].concat())
+                .collect();
+            subsets.extend(larger);
+        }
+        subsets.into_iter().skip(1)
+    }
+
+    /// The receiver of a message, and what it says.
+    fn describe_send(&self, state: &State, delivery: &Action) -> String {
+        let Step { node, what, .. } = name(&self.world, state, delivery);
+        format!("{node}: {what}")
+    }
+
     fn narrate(&self, state: &State, it: &Move) -> Step {
         let mut step = tell(&self.world, state, &it.action);
         match (it.fate, step.from) {
             (Fate::Duplicated, _) => step.what.push_str(" (a copy)"),
-            (Fate::Lost, Some(from)) => {
+            (Fate::Lost, Some(from)) if it.interruption.is_none() => {
                 let what = format!("lost: {} from {from}", step.what);
                 step = Step { node: step.node, from: None, what, notes: Vec::new() };
             }
+            (Fate::Lost, _) => step.notes.clear(),
             _ => {}
         }
+        if let Some(interruption) = &it.interruption {
+            self.narrate_interruption(state, it, interruption, &mut step);
+        }
         step
+    }
+
+    /// Changes the step of a whole move into that of an interrupted one.
+    fn narrate_interruption(
+        &self,
+        state: &State,
+        it: &Move,
+        Interruption { fault, unsent }: &Interruption,
+        step: &mut Step,
+    ) {
+        let (world, cut) = (&*self.world, self.interrupted(state, it, unsent));
+        let fails = if matches!(fault, Some(Action::Crash(_))) { "crashes" } else { "stops" };
+        let unsent: Vec<_> = unsent.iter().map(|it| self.describe_send(state, it)).collect();
+        let when = match &unsent[..] {
+            [] => format!("{fails} before that has any effect"),
+            unsent => format!("{fails} before it {SENDS}{}", unsent.join(", and to ")),
+        };
+        step.what = format!("{}; {when}", step.what);
+        step.notes.retain(|it| !it.starts_with(SENDS));
+        let earlier: Vec<_> = world.arrivals(state).collect();
+        let sent = world.arrivals(&cut).filter(|it| !earlier.contains(it));
+        step.notes.splice(..0, sent.map(|it| format!("{SENDS}{}", self.describe_send(state, &it))));
+        step.notes.push(when);
+        step.notes.extend(fault.iter().flat_map(|it| tell(world, &cut, it).notes));
     }
 }
 
@@ -136,34 +268,43 @@ impl<P: Protocol> Model for Runs<P> {
     type Action = Move;
 
     fn init_states(&self) -> Vec<State> {
-        self.world.init_states()
+        vec![self.world.started()]
     }
 
     fn actions(&self, state: &State, moves: &mut Vec<Move>) {
-        let mut actions = Vec::new();
+        let (mut actions, is_prompt) = (Vec::new(), self.world.protocol().clocks().is_prompt());
         self.world.actions(state, &mut actions);
         for action in actions {
             let fairness = self.fairness(state, &action);
+            let with = |fate, fairness| Move {
+                action: action.clone(),
+                fate,
+                fairness,
+                interruption: None,
+            };
             // With prompt clocks, the world delivers each message exactly once.
-            if !matches!(action, Action::Deliver { .. })
-                || self.world.protocol().clocks().is_prompt()
-            {
-                moves.push(Move { action, fate: Fate::Plain, fairness });
+            if !matches!(action, Action::Deliver { .. }) || is_prompt {
+                moves.push(with(Fate::Plain, fairness));
                 continue;
             }
-            let with = |fate, fairness| Move { action: action.clone(), fate, fairness };
             moves.extend([with(Fate::Arrives, fairness), with(Fate::Duplicated, Fairness::NONE)]);
             moves.extend(self.assumptions.is_lossy.then(|| with(Fate::Lost, Fairness::NONE)));
         }
+        if !self.assumptions.is_lossy && !is_prompt {
+            let interrupted: Vec<_> =
+                moves.iter().flat_map(|it| self.interruptions(state, it)).collect();
+            moves.extend(interrupted);
+        }
     }
 
-    fn next_state(&self, state: &State, Move { action, fate, .. }: Move) -> Option<State> {
-        if matches!(fate, Fate::Plain | Fate::Duplicated) {
-            return self.world.successor(state, &action);
+    fn next_state(&self, state: &State, it: Move) -> Option<State> {
+        if let Some(Interruption { fault, unsent }) = it.interruption.as_deref() {
+            let cut = self.interrupted(state, &it, unsent);
+            return Some(fault.as_ref().and_then(|it| self.world.moved(&cut, it)).unwrap_or(cut));
         }
-        let without = self.world.without_message(state, &action);
-        let delivered = (fate == Fate::Arrives).then(|| self.world.successor(&without, &action));
-        Some(delivered.flatten().unwrap_or(without))
+        // As in TLC, a node that can act is in no deadlock, even if its action changes nothing.
+        let is_own = matches!(it.action, Action::Ask(..) | Action::Fire(..) | Action::Chore(..));
+        self.after(state, &it.action, it.fate).or_else(|| is_own.then(|| state.clone()))
     }
 }
 

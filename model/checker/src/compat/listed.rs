@@ -3,7 +3,9 @@
 use crate::engine::{RandomWalk, WalkReport};
 use crate::protocols::Entry;
 use crate::world::protocol::Bounded;
-use ringleader_engine::check::{Listed, Options, Progress, ReplayError, Replayed, Report};
+use ringleader_engine::check::{
+    Answer, Listed, Options, Progress, Query, ReplayError, Replayed, Report,
+};
 use ringleader_trace::Trace;
 use std::net::SocketAddr;
 
@@ -67,6 +69,10 @@ impl<P: Bounded> Listed for Entry<P> {
         progress: &mut dyn FnMut(Progress),
     ) -> Report {
         self.spec().check(property, options, progress)
+    }
+
+    fn answer(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
+        self.spec().answer(query, progress)
     }
 
     fn roam(

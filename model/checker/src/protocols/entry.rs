@@ -4,8 +4,10 @@ use super::group::GroupProtocol;
 use crate::check::liveness::Goal;
 use crate::check::safety::{Options, Progress, Report};
 use crate::world::protocol::{Bounded, Protocol, Snapshot};
-use crate::world::{Bounds, World};
+use crate::world::{ACTION_KINDS, Bounds, World};
 use ringleader_engine::check::Listed;
+use ringleader_engine::{Adjustable, Parameters};
+use ringleader_specs::pins;
 use ringleader_world::WorldSpec;
 
 /// One model of one protocol; [`crate::models`] lists those of all protocols.
@@ -31,10 +33,60 @@ pub struct Entry<P: Protocol = GroupProtocol> {
     pub pinned: usize,
 }
 
+/// A protocol whose limits are options of the command line.
+pub(crate) trait Chosen: Bounded {
+    /// This protocol with the limits that the user has chosen. A search for traps keeps a part of them in reserve.
+    fn chosen(&self, has_reserve: bool, parameters: &mut Parameters) -> Self;
+}
+
 /// The name of a situation, and whether a state shows it.
 pub(crate) type Purpose<P> = (&'static str, fn(&P, &Snapshot<'_, P>) -> bool);
 
 impl<P: Bounded> Entry<P> {
+    /// A model whose invariants must hold, with its pinned number of states.
+    pub(crate) fn new(
+        (name, question): (&'static str, &'static str),
+        protocol: P,
+        bounds: Bounds,
+        unreachable: &'static [&'static str],
+    ) -> Self {
+        let pinned = pins::of(name);
+        Self {
+            name,
+            question,
+            protocol,
+            bounds,
+            unreachable,
+            goal: None,
+            purpose: None,
+            expected: None,
+            pinned,
+        }
+    }
+
+    /// The model as the command line offers it, with the bounds that the user can change.
+    #[cfg_attr(test, expect(dead_code, reason = "unit tests leave the list of all models out"))]
+    pub(crate) fn adjustable(self) -> Adjustable
+    where
+        P: Chosen,
+    {
+        Adjustable::new(move |parameters| {
+            let protocol = self.protocol.chosen(self.goal.is_some(), parameters);
+            let bounds = Bounds {
+                crashes: parameters.get("crashes", self.bounds.crashes, 0..=u8::MAX),
+                ..self.bounds
+            };
+            if (&protocol, bounds) == (&self.protocol, self.bounds) {
+                return self.spec();
+            }
+            // The catalog says which steps and marks are out of reach only for its own bounds. The triggers and the
+            // `sometimes` properties follow the bounds, so they still guard against a check that judges nothing.
+            let marks = protocol.marks();
+            let entry = Self { protocol, bounds, goal: self.goal.clone(), ..self };
+            entry.spec().unreachable(&ACTION_KINDS).unreachable(marks)
+        })
+    }
+
     /// The model as the checker runs it.
     pub(crate) fn spec(&self) -> WorldSpec<P> {
         let spec = WorldSpec::new(self.name, self.question, self.protocol.clone(), self.bounds);
@@ -45,8 +97,8 @@ impl<P: Bounded> Entry<P> {
         if let Some(property) = self.expected {
             spec = spec.expect(property);
         }
-        match self.goal {
-            Some(Goal { name, reached, judged }) => spec.only_traps(Goal { name, reached, judged }),
+        match self.goal.clone() {
+            Some(goal) => spec.only_traps(goal),
             None => spec,
         }
     }

@@ -46,6 +46,57 @@ fn arguments_that_cannot_be_used_are_named() {
     check(&["mutants", "nosuch"], 2, "no mutant is called \"nosuch\"; there are absent-voter");
 }
 
+#[test]
+fn an_unknown_protocol_or_bound_gets_a_list_of_those_that_exist() {
+    check(
+        &["check", "--protocol", "paxos"],
+        2,
+        "no protocol is called \"paxos\"; there are admission, ",
+    );
+    check(
+        &["check", "even", "--protocol", "split"],
+        2,
+        "model even is of the protocol replication",
+    );
+    check(
+        &["check", "join", "--replicas", "5"],
+        2,
+        "no bound \"replicas\"; it has terms=1, commands=1, reads=0, crashes=0",
+    );
+    check(
+        &["check", "--protocol", "split", "--terms", "2"],
+        2,
+        "their bounds are deviations, faults",
+    );
+    check(&["check", "even", "--replicas", "8"], 2, "model even: `replicas` takes 1 to 7, not 8");
+    check(&["check", "dynamo-abd", "--set", "r=4"], 2, "`r` takes 1 to 3, not 4");
+}
+
+#[test]
+fn bounds_change_without_a_rebuild_and_a_trace_keeps_them() {
+    let [seven, cut] =
+        [(&["--replicas", "7"], 0), (&["--max-depth", "4"], 3)].map(|(options, code)| {
+            document(&[&["even"], &options[..]].concat(), code)["models"][0].take()
+        });
+    assert_eq!((&seven["name"], &seven["verdict"]), (&json!("even@replicas=7"), &json!("holds")));
+    assert!(
+        seven["bounds"].to_string().contains("7 replicas") && seven["states"].as_u64() > Some(160),
+        "{seven}"
+    );
+    assert_eq!((&cut["verdict"], &cut["depth"]), (&json!("cut"), &json!(4)));
+    let directory = tempfile::tempdir().expect("a directory");
+    let traces = directory.path().to_string_lossy();
+    let found = document(&["no-token", "--crashes", "1", "--traces", &traces], 0);
+    check(&["replay", found["models"][0]["trace"].as_str().expect("a path")], 1, "");
+    let examples = document(&["even", "--replicas", "3", "--examples", "--traces", &traces], 0);
+    let example = &examples["models"][0]["examples"][0];
+    assert_eq!(
+        (&example["property"], &example["steps"]),
+        (&json!("a leader in the last term"), &json!(3))
+    );
+    check(&["replay", example["trace"].as_str().expect("a path")], 0, "");
+}
+
 /// One step of three replicas, and variations of it.
 fn trace(property: &str, nodes: u8, what: &str) -> String {
     let step = format!("{{\"node\":0,\"what\":\"{what}\"}}");

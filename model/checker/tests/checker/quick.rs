@@ -174,3 +174,25 @@ fn no_two_models_have_the_same_name() {
         assert!(names.insert(model.name()), "{} is listed twice", model.name());
     }
 }
+
+/// A model that is built anew for other bounds must not lose a property on the way.
+#[test]
+fn a_model_with_its_own_bounds_chosen_is_the_same_model() {
+    for model in models::all() {
+        let choices: Vec<_> =
+            model.parameters().iter().map(|it| (it.name.to_owned(), it.value)).collect();
+        let same = model.adjusted(&choices).unwrap();
+        let [own, anew] = [&model, &same]
+            .map(|it| (it.properties(), it.situations(), it.describe_bounds(), it.expected()));
+        assert_eq!(own, anew, "{}", model.name());
+    }
+}
+
+#[test]
+fn every_pin_is_of_a_model() {
+    let names: HashSet<_> = models::all().iter().map(|it| it.name()).collect();
+    let lines = include_str!("../../../specs/pins.txt").lines().filter(|it| !it.starts_with('#'));
+    for name in lines.filter_map(|it| it.split(' ').next()) {
+        assert!(names.contains(name), "{name} has a pin, but is no model");
+    }
+}

@@ -1,10 +1,12 @@
 //! The trait by which the command line knows a model, and the results of a replay.
 
-use super::{Options, Progress, Report};
+use super::{Answer, Options, Progress, Query, Report, Verdict};
 use crate::Tier;
 use crate::search::{RandomWalk, WalkReport};
+use crate::spec::Parameter;
 use ringleader_trace::{Step, Trace};
 use std::net::SocketAddr;
+use std::panic::Location;
 
 /// A model by name, without its types.
 pub trait Listed {
@@ -82,6 +84,48 @@ pub trait Listed {
     ///
     /// If the address cannot be used.
     fn explore(&self, address: SocketAddr);
+
+    // The remaining methods are for the command line. They are no part of the stable interface.
+
+    /// Explores it with the options that [`Self::check`] lacks.
+    #[doc(hidden)]
+    fn answer(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
+        if query.is_plain() {
+            return self.check(query.property, query.options.clone(), progress).into();
+        }
+        let why =
+            "this kind of model takes none of --max-depth, --all-violations and --distrust-hash";
+        Verdict::Unusable { why: why.to_owned() }.into()
+    }
+    /// The names of its `sometimes` properties.
+    #[doc(hidden)]
+    fn situations(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+    /// Whether the steps of a trace lead to a state that satisfies its property, which is one of [`Self::situations`].
+    #[doc(hidden)]
+    fn is_example(&self, _trace: &Trace) -> bool {
+        false
+    }
+    /// The bounds that [`Self::adjusted`] can change.
+    #[doc(hidden)]
+    fn parameters(&self) -> Vec<Parameter> {
+        Vec::new()
+    }
+    /// The same model with other bounds. It keeps its name and its pinned count, although that no longer applies.
+    ///
+    /// # Errors
+    ///
+    /// If the model has no such bound, or does not accept its value.
+    #[doc(hidden)]
+    fn adjusted(&self, _choices: &[(String, u64)]) -> Result<Box<dyn Listed>, String> {
+        Err("its bounds cannot be changed".to_owned())
+    }
+    /// The call in the source that pins its number of states.
+    #[doc(hidden)]
+    fn pinned_at(&self) -> Option<&'static Location<'static>> {
+        None
+    }
 }
 
 /// Why a trace cannot be replayed.

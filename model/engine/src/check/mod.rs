@@ -1,10 +1,15 @@
 //! What all checks have in common: their options, their report, and the trait [`Listed`], by which the command line
 //! runs a model without knowing its kind.
 
+mod adjustable;
 mod listed;
+mod query;
 mod report;
 pub mod specs;
 
 pub use crate::search::limits::Resource;
+pub use adjustable::Adjustable;
 pub use listed::{Listed, ReplayError, Replayed, show};
+#[doc(hidden)]
+pub use query::{Answer, Query};
 pub use report::{CENTURY, Engine, Options, Progress, Report, Verdict, cpu_since, cpu_time};

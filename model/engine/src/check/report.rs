@@ -3,6 +3,7 @@
 use super::Resource;
 use crate::search::fingerprint::Width;
 use crate::search::{Checkpoint, Limits, Settings};
+use crate::spec::CUT;
 use ringleader_trace::Trace;
 use std::time::Duration;
 
@@ -141,6 +142,13 @@ impl Verdict {
     pub fn why_undecided(&self) -> Option<&str> {
         let Self::Unusable { why } = self else { return None };
         why.strip_prefix(UNDECIDED)
+    }
+
+    /// Whether the verdict is undecided only because a depth limit has cut the search.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_cut(&self) -> bool {
+        self.why_undecided().is_some_and(|it| it.starts_with(CUT))
     }
 }
 

@@ -1,16 +1,19 @@
 //! Checks, samples and replays a [`Spec`].
 
 use super::{
-    CENTURY, Engine, Listed, Options, Progress, ReplayError, Replayed, Report, Resource, Verdict,
-    cpu_since, cpu_time, show,
+    Answer, CENTURY, Engine, Listed, Options, Progress, Query, ReplayError, Replayed, Report,
+    Resource, Verdict, cpu_since, cpu_time, show,
 };
 use crate::search::fingerprint::{Width, collision_odds};
 use crate::search::random::Random;
 use crate::search::{self, RandomWalk, WalkReport};
-use crate::spec::{Ending, Outcome, Settings, Spec, Tier};
+use crate::spec::{
+    Ending, Limited, NO_PANIC, Outcome, Parameter, Parameters, Settings, Spec, Tier,
+};
 use ringleader_trace::Trace;
-use stateright::Model;
+use stateright::{Expectation, Model};
 use std::net::SocketAddr;
+use std::panic::Location;
 use std::time::{Duration, Instant};
 
 /// How often the progress of a random walk is reported.
@@ -25,19 +28,7 @@ pub fn check(
     options: &Options,
     progress: &mut dyn FnMut(Progress),
 ) -> Report {
-    let before = cpu_time();
-    let Options { threads, symmetry, width, .. } = *options;
-    let settings = Settings { property, threads, symmetry, width };
-    let report = match options.engine {
-        Engine::Own => by_own_engine(spec, settings, options, progress),
-        Engine::Stateright => {
-            let (started, limit) = (Instant::now(), options.time_limit.map(|it| it.min(CENTURY)));
-            let report =
-                report(spec.check_with_stateright(settings, limit), Resource::Time, Width::Narrow);
-            Report { elapsed: started.elapsed(), ..report }
-        }
-    };
-    Report { cpu: cpu_since(before), ..report }
+    spec.answer(&Query::new(property, options.clone()), progress).report
 }
 
 fn by_own_engine(
@@ -45,11 +36,14 @@ fn by_own_engine(
     settings: Settings<'_>,
     options: &Options,
     progress: &mut dyn FnMut(Progress),
-) -> Report {
+) -> Answer {
     let mut how = options.settings();
     if let Some(at) = &mut how.checkpoint {
-        let names = if settings.symmetry { "" } else { "; with names" };
-        at.identity = format!("{}: {}; {:?}{names}", spec.name, spec.bounds, settings.property);
+        let Settings { property, symmetry, depth_max, by_debug, .. } = settings;
+        let names = if symmetry { "" } else { "; with names" };
+        let forms = if by_debug { "; by `Debug`" } else { "" };
+        let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
+        at.identity = format!("{}: {}; {property:?}{names}{forms}{depth}", spec.name, spec.bounds);
     }
     let mut show = |it: search::Progress| {
         progress(Progress {
@@ -58,19 +52,18 @@ fn by_own_engine(
         });
     };
     match spec.search_within(settings, &how, &mut show) {
-        Ok((search, out_of)) => {
-            let outcome = search.outcome(out_of.is_none());
-            let (elapsed, bytes) = search.cost();
-            let report = report(outcome, out_of.unwrap_or(Resource::Time), settings.width);
-            Report { elapsed, bytes_max: Some(bytes), ..report }
+        Ok(Limited { outcome, out_of, elapsed, bytes_max }) => {
+            let mut answer = answer(outcome, out_of.unwrap_or(Resource::Time), settings.width);
+            (answer.report.elapsed, answer.report.bytes_max) = (elapsed, Some(bytes_max));
+            answer
         }
-        Err(error) => Report::empty(Verdict::Unusable { why: error.to_string() }),
+        Err(error) => Verdict::Unusable { why: error.to_string() }.into(),
     }
 }
 
 /// The report of a search. If the search was stopped, it ran `out_of` that resource.
-fn report(outcome: Outcome, out_of: Resource, width: Width) -> Report {
-    let Outcome { states, transitions, depth, ending, coverage } = outcome;
+fn answer(outcome: Outcome, out_of: Resource, width: Width) -> Answer {
+    let Outcome { states, transitions, depth, ending, coverage, notes } = outcome;
     let verdict = match ending {
         Ending::Holds => Verdict::Holds,
         Ending::Violated { property, trace } => Verdict::Violated { property, trace },
@@ -79,7 +72,9 @@ fn report(outcome: Outcome, out_of: Resource, width: Width) -> Report {
         Ending::Stopped => Verdict::Incomplete { out_of },
     };
     let collision_odds = Some(collision_odds(states as u64, width));
-    Report { states, transitions, depth, coverage, collision_odds, ..Report::empty(verdict) }
+    let report =
+        Report { states, transitions, depth, coverage, collision_odds, ..Report::empty(verdict) };
+    Answer { report, notes }
 }
 
 /// Walks through a model at random, on one thread, until a state or a step violates a property.
@@ -143,6 +138,10 @@ impl Listed for Spec {
         Self::disclaimed(self)
     }
 
+    fn built_in(&self) -> Vec<&'static str> {
+        vec![NO_PANIC]
+    }
+
     fn tier(&self) -> Tier {
         self.tier
     }
@@ -202,5 +201,66 @@ impl Listed for Spec {
 
     fn explore(&self, address: SocketAddr) {
         let _ = self.model.clone().checker().serve(address);
+    }
+
+    fn answer(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
+        let before = cpu_time();
+        let Query {
+            property,
+            ref options,
+            depth_max,
+            ref ignored,
+            is_example,
+            distrusts_hash: by_debug,
+        } = *query;
+        let Options { threads, symmetry, width, .. } = *options;
+        let settings = Settings {
+            property,
+            threads,
+            symmetry,
+            width,
+            depth_max,
+            by_debug,
+            ignored,
+            is_example,
+        };
+        let mut answer = if options.engine == Engine::Own || is_example || by_debug {
+            by_own_engine(self, settings, options, progress)
+        } else {
+            let (started, limit) = (Instant::now(), options.time_limit.map(|it| it.min(CENTURY)));
+            let mut answer =
+                answer(self.check_with_stateright(settings, limit), Resource::Time, Width::Narrow);
+            answer.report.elapsed = started.elapsed();
+            answer
+        };
+        answer.report.cpu = cpu_since(before);
+        answer
+    }
+
+    fn situations(&self) -> Vec<&'static str> {
+        self.model.named(&Expectation::Sometimes).map(|it| it.1).collect()
+    }
+
+    fn is_example(&self, trace: &Trace) -> bool {
+        self.rerun(trace).is_ok_and(|it| it.is_example)
+    }
+
+    fn parameters(&self) -> Vec<Parameter> {
+        let mut parameters = Parameters::default();
+        drop(self.remake.as_ref().map(|remake| remake(&mut parameters)));
+        parameters.read()
+    }
+
+    fn adjusted(&self, choices: &[(String, u64)]) -> Result<Box<dyn Listed>, String> {
+        let mut parameters = Parameters::new(choices);
+        let mut spec =
+            self.remake.as_ref().map_or_else(|| self.clone(), |remake| remake(&mut parameters));
+        parameters.finish_all()?;
+        (spec.expected, spec.served) = (self.expected, self.served);
+        Ok(Box::new(spec))
+    }
+
+    fn pinned_at(&self) -> Option<&'static Location<'static>> {
+        self.pinned_at
     }
 }

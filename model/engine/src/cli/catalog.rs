@@ -1,10 +1,12 @@
 //! The models that a command line offers.
 
+use super::bounds::{Chosen, split_name};
 use super::output::program;
 use crate::Tier;
 use crate::check::Listed;
 use anyhow::{Result, anyhow, ensure};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 /// Models by name, each in a tier.
 #[must_use]
@@ -12,6 +14,8 @@ pub struct Catalog {
     models: Vec<(Tier, Box<dyn Listed>)>,
     pub(super) invocation: String,
     pub(super) has_server: bool,
+    /// The file that pins the models' numbers of states, relative to the root of the source.
+    pub(super) pins: Option<PathBuf>,
 }
 
 impl Default for Catalog {
@@ -25,7 +29,7 @@ impl Catalog {
     pub fn new() -> Self {
         let is_under_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
         let invocation = if is_under_cargo { "cargo run --".to_owned() } else { program() };
-        Self { models: Vec::new(), invocation, has_server: false }
+        Self { models: Vec::new(), invocation, has_server: false, pins: None }
     }
 
     /// Adds a model in its own tier.
@@ -53,12 +57,36 @@ impl Catalog {
         Self { has_server: true, ..self }
     }
 
+    /// Names the file that `--repin` rewrites. Each of its lines holds a model's name and its number of states.
+    #[doc(hidden)]
+    pub fn pinned_in(self, file: impl Into<PathBuf>) -> Self {
+        Self { pins: Some(file.into()), ..self }
+    }
+
     pub(super) fn tier(&self, tier: Tier) -> Vec<&dyn Listed> {
         self.models.iter().filter(|it| it.0 == tier).map(|it| &*it.1).collect()
     }
 
+    /// The model of this name, with the bounds in its name and these further ones.
+    pub(super) fn choose(&self, name: &str, choices: &[(String, u64)]) -> Result<Chosen<'_>> {
+        // A model's own name may contain the separator.
+        if let Ok(model) = self.find(name) {
+            return Chosen::new(model, choices);
+        }
+        let (name, own) = split_name(name)?;
+        Chosen::new(self.find(name)?, &[&own, choices].concat())
+    }
+
+    /// Fails unless some model is of this protocol.
+    pub(super) fn check_protocol(&self, protocol: &str) -> Result<()> {
+        let known: BTreeSet<_> = self.models.iter().map(|it| it.1.subject()).collect();
+        let all = known.iter().copied().collect::<Vec<_>>().join(", ");
+        ensure!(known.contains(protocol), "no protocol is called {protocol:?}; there are {all}");
+        Ok(())
+    }
+
     /// The model of this name.
-    pub(super) fn find(&self, name: &str) -> Result<&dyn Listed> {
+    fn find(&self, name: &str) -> Result<&dyn Listed> {
         let models = self.models.iter().map(|it| &*it.1);
         models.clone().find(|it| it.name() == name).ok_or_else(|| {
             let known: Vec<_> = models.map(Listed::name).collect();

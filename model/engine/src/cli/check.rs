@@ -1,37 +1,52 @@
 //! The command `check`.
 
-use super::Catalog;
+use super::bounds::{Bounds, Chosen};
+use super::describe::{describe, write_trace};
 use super::list::{Tier, claimed, evaluated};
-use super::output::{Meter, grouped, program, remark, say};
-use super::verdicts::{
-    Checked, cpu_seconds, describe_cost, describe_sum, document, junit, length, overall,
-    verdict_label, verdict_name,
-};
-use crate::check::{Engine, Listed, Options, Report, Verdict};
+use super::output::{Meter, counted, remark, say};
+use super::repin::repin;
+use super::verdicts::{Checked, Shown, describe_sum, document, junit, overall, verdict_name};
+use super::{Catalog, selection};
+use crate::check::{Answer, Engine, Options, Query, Verdict};
 use crate::search::Checkpoint;
 use crate::search::fingerprint::Width;
-use crate::spec::LEFT_BOUNDARY;
+use crate::search::panics::message_of;
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
-use ringleader_trace::{Trace, diagram};
-use std::any::Any;
+use ringleader_trace::Trace;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 #[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub struct Check {
     /// Models to explore [default: all].
     names: Vec<String>,
+    /// Check only the models of this protocol. `list` names each model's protocol.
+    #[arg(long, value_name = "NAME")]
+    protocol: Option<String>,
     /// Which tier of models to check.
     #[arg(long, value_enum, default_value_t = Tier::Quick)]
     bounds: Tier,
-    /// Look for a violation of this property only.
+    /// Look for a violation of this property only. For a `sometimes` property, show an example.
     #[arg(long)]
     property: Option<String>,
+    /// Go on after a violation, and show a shortest counterexample to every property that fails.
+    #[arg(long, conflicts_with = "property")]
+    all_violations: bool,
+    /// Show a shortest path to each `sometimes` property.
+    #[arg(long)]
+    examples: bool,
+    /// Visit no state beyond this depth; an initial state has the depth 1. If there are deeper states and nothing is
+    /// violated, the verdict is `cut`.
+    #[arg(long, value_name = "DEPTH", value_parser = clap::value_parser!(u32).range(1..))]
+    max_depth: Option<u32>,
+    /// Rewrite the pinned number of states of each model whose properties hold.
+    #[arg(long, conflicts_with_all = ["property", "max_depth", "distrust_hash"])]
+    repin: bool,
     /// Give up after this many seconds per model.
     #[arg(long, value_name = "SECONDS")]
     time_limit: Option<u64>,
@@ -49,6 +64,9 @@ pub struct Check {
     /// Use 128-bit fingerprints instead of 64-bit: 16 bytes per state, and negligible collision odds.
     #[arg(long)]
     wide: bool,
+    /// Tell all states of a `Spec` apart by their `Debug` forms as well as by their `Hash`. This is slower.
+    #[arg(long)]
+    distrust_hash: bool,
     /// Symmetry reduction: merge states that differ only in replica names. Off gives up to n! times as many.
     #[arg(long, value_enum, default_value_t = Symmetry::On)]
     symmetry: Symmetry,
@@ -67,6 +85,8 @@ pub struct Check {
     /// Also print how often each kind of step was taken, and what else was reached.
     #[arg(long)]
     coverage: bool,
+    #[command(flatten)]
+    changes: Bounds,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -97,96 +117,20 @@ fn bytes(text: &str) -> Result<usize, String> {
     number.checked_mul(1 << unit).ok_or_else(|| "the number is too large".to_owned())
 }
 
-/// Writes a counterexample into a directory, `target/model` if none is given; where it is. If it cannot, it says
-/// so: verdict and diagram, which may have taken hours, are still to be shown.
-pub(super) fn write_trace(directory: Option<&Path>, trace: &Trace) -> Option<PathBuf> {
-    let directory = directory.unwrap_or(Path::new("target/model"));
-    let path =
-        directory.join(format!("{}.trace", trace.model.replace(std::path::is_separator, "-")));
-    let write = || {
-        std::fs::create_dir_all(directory)?;
-        std::fs::write(&path, trace.to_json())
-    };
-    if let Err(error) = write() {
-        remark(&format!("{}: cannot write {}: {error}\n", program(), path.display()));
-        return None;
-    }
-    Some(path)
-}
-
-/// A counterexample as a diagram, and how to replay it if it is `kept` in a file.
-pub(super) fn describe_violation(
-    catalog: &Catalog,
-    model: &dyn Listed,
-    trace: &Trace,
-    kept: Option<&Path>,
-) -> String {
-    let diagram = diagram::counterexample(trace, &model.initial_state(trace));
-    let mut text = format!("{} is violated:\n\n{diagram}\n", trace.property);
-    if let Some(path) = kept {
-        let _ = writeln!(text, "{}", how_to_replay(catalog, path));
-    }
-    text
-}
-
-fn how_to_replay(catalog: &Catalog, trace: &Path) -> String {
-    format!("replay: {} replay {}", catalog.invocation, trace.display())
-}
-
-/// The report of a model whose check panicked.
-fn report_panic(panic: &(dyn Any + Send)) -> Report {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-    Report::empty(Verdict::undecided(&format!("the model panicked: {text}")))
-}
-
-/// Says how many steps left the model's boundary, if any did. A pass says nothing about their targets.
-fn describe_boundary(report: &Report) -> Option<String> {
-    let (_, count) = report.coverage.iter().find(|it| it.0 == LEFT_BOUNDARY)?;
-    let steps = count_steps(usize::try_from(*count).unwrap_or(usize::MAX));
-    Some(format!("{steps} left `within_boundary`; nothing beyond it was checked"))
-}
-
-fn count_steps(count: usize) -> String {
-    format!("{} step{}", grouped(count), if count == 1 { "" } else { "s" })
-}
-
 impl Check {
     pub(super) fn run(self, catalog: &Catalog) -> Result<ExitCode> {
-        let entries = if self.names.is_empty() {
-            self.bounds.models(catalog)
+        let (protocol, choices) = (self.protocol.as_deref(), self.changes.choices());
+        protocol.iter().try_for_each(|it| catalog.check_protocol(it))?;
+        let models = if self.names.is_empty() {
+            selection::by_tier(catalog, self.bounds, protocol, &choices)?
         } else {
-            self.names.iter().map(|name| catalog.find(name)).collect::<Result<_>>()?
+            selection::by_name(catalog, &self.names, protocol, &choices)?
         };
-        ensure!(!entries.is_empty(), "no model is in the tier {}", self.bounds.name());
-        if let Some(property) = &self.property {
-            for entry in &entries {
-                let known = evaluated(*entry);
-                if !known.contains(&property.as_str()) {
-                    let (name, known) = (entry.name(), known.join(", "));
-                    bail!("model {name} has no property {property:?}; it has {known}");
-                }
-            }
-        }
-        let options = self.options();
-        if self.engine == EngineName::Stateright {
-            ensure!(
-                !self.wide && self.max_memory.is_none(),
-                "stateright has no --wide or --max-memory"
-            );
-            let is_bound = self.time_limit.is_none() || options.threads > 1;
-            ensure!(is_bound, "stateright keeps a --time-limit only on several --threads");
-        }
-        if self.checkpoint.is_some() && (entries.len() != 1 || self.engine != EngineName::Own) {
-            bail!("--checkpoint is for one model and our own engine");
-        }
+        self.check_options(&models)?;
         let checked = if self.json && self.names.is_empty() {
-            self.check_by_protocol(catalog, entries, &options)?
+            self.check_by_protocol(catalog, &models)?
         } else {
-            entries
-                .into_iter()
-                .map(|it| self.check(catalog, it, options.clone()))
-                .collect::<Result<_>>()?
+            models.iter().map(|it| self.check(catalog, it)).collect::<Result<_>>()?
         };
         if self.json {
             say(&format!("{:#}\n", document(&checked, self.bounds)))?;
@@ -200,74 +144,200 @@ impl Check {
         Ok(ExitCode::from(overall(checked.iter().map(verdict_name)).1))
     }
 
+    /// Refuses options that do not fit each other or the models.
+    fn check_options(&self, models: &[Chosen<'_>]) -> Result<()> {
+        for (model, property) in
+            models.iter().filter_map(|it| Some((it, self.property.as_deref()?)))
+        {
+            let known = [evaluated(&**model), model.situations()].concat();
+            let (name, all) = (model.name(), known.join(", "));
+            ensure!(
+                known.contains(&property),
+                "model {name} has no property {property:?}; it has {all}"
+            );
+        }
+        if self.engine == EngineName::Stateright {
+            ensure!(
+                !self.wide && self.max_memory.is_none(),
+                "stateright has no --wide or --max-memory"
+            );
+            ensure!(self.max_depth.is_none(), "--max-depth needs the built-in engine");
+            let is_bound = self.time_limit.is_none() || self.options().threads > 1;
+            ensure!(is_bound, "stateright keeps a --time-limit only on several --threads");
+        }
+        if self.checkpoint.is_some() && (models.len() != 1 || self.engine != EngineName::Own) {
+            bail!("--checkpoint is for one model and our own engine");
+        }
+        if self.repin && (self.symmetry == Symmetry::Off || models.iter().any(Chosen::is_adjusted))
+        {
+            bail!(
+                "a pin counts the states of a model's own bounds with its symmetry, so --repin cannot change either"
+            );
+        }
+        Ok(())
+    }
+
     /// Checks the protocols with the fewest states first, and reports each protocol's verdict on standard error, because
-    /// the JSON document appears only at the end. Returns the results in the order of `entries`.
+    /// the JSON document appears only at the end. Returns the results in the order of `models`.
     fn check_by_protocol<'c>(
         &self,
         catalog: &Catalog,
-        entries: Vec<&'c dyn Listed>,
-        options: &Options,
+        models: &'c [Chosen<'c>],
     ) -> Result<Vec<Checked<'c>>> {
         let mut protocols: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (place, entry) in entries.into_iter().enumerate() {
-            protocols.entry(entry.subject()).or_default().push((place, entry));
+        for (place, model) in models.iter().enumerate() {
+            protocols.entry(model.subject()).or_default().push((place, model));
         }
         let mut protocols: Vec<_> = protocols.into_iter().collect();
         protocols.sort_by_key(|(_, models)| models.iter().map(|it| it.1.pinned()).sum::<usize>());
         let mut checked = BTreeMap::new();
         for (protocol, models) in protocols {
-            let (count, mut verdicts) = (models.len(), Vec::new());
-            for (place, entry) in models {
-                let result = self.check(catalog, entry, options.clone())?;
+            let (count, mut verdicts) = (counted(models.len(), "model"), Vec::new());
+            for (place, model) in models {
+                let result = self.check(catalog, model)?;
                 verdicts.push(verdict_name(&result));
                 checked.insert(place, result);
             }
-            let noun = if count == 1 { "model" } else { "models" };
-            remark(&format!("{protocol}: {}, {count} {noun}\n", overall(verdicts).0));
+            remark(&format!("{protocol}: {}, {count}\n", overall(verdicts).0));
         }
         Ok(checked.into_values().collect())
     }
 
-    fn check<'c>(
-        &self,
-        catalog: &Catalog,
-        entry: &'c dyn Listed,
-        options: Options,
-    ) -> Result<Checked<'c>> {
-        let mut meter = Meter::new(entry.name());
-        let check = || entry.check(self.property.as_deref(), options, &mut |it| meter.show(it));
-        // Models share no state, so the others can still be checked after a panic.
-        let result = catch_unwind(AssertUnwindSafe(check));
-        let has_panicked = result.is_err();
-        let report = result.unwrap_or_else(|panic| report_panic(&*panic));
-        meter.finish();
-        let trace = match &report.verdict {
-            Verdict::Violated { trace, .. } => write_trace(self.traces.as_deref(), trace),
-            Verdict::Unusable { why } if report.verdict.why_undecided().is_none() => {
-                bail!("{}: {why}", entry.name())
-            }
-            Verdict::Unusable { .. }
-            | Verdict::Holds
-            | Verdict::Vacuous { .. }
-            | Verdict::Incomplete { .. } => None,
-        };
-        // A search for one property alone may stop counting early only if it finds it. Pinned is
-        // the count with symmetry.
+    fn check<'c>(&self, catalog: &Catalog, model: &'c Chosen<'c>) -> Result<Checked<'c>> {
+        let evaluated = evaluated(&**model);
+        // A `sometimes` property cannot be violated by a state, so the model gets its usual check beside the example.
+        let property = self.property.as_deref().filter(|it| evaluated.contains(it));
+        let mut query = Query::new(property, self.options());
+        query.depth_max = self.max_depth.map(|it| it as usize);
+        query.distrusts_hash = self.distrust_hash;
+        let (Answer { mut report, notes }, has_panicked) = ask(model, &query)?;
+        let mut trace = None;
+        if let Verdict::Violated { trace: steps, .. } = &mut report.verdict {
+            steps.model.clone_from(&model.title);
+            trace = write_trace(self.traces.as_deref(), &model.title, steps);
+        }
+        // A pin is the count of the search for all properties, with symmetry.
         let expected_count = self.symmetry == Symmetry::Off
-            || self.property.is_some() && !entry.has_one_state_space()
+            || self.distrust_hash
+            || property.is_some() && !model.has_one_state_space()
             || !matches!(report.verdict, Verdict::Holds)
-            || [0, report.states].contains(&entry.pinned());
-        let properties = match self.property.as_deref() {
-            Some(alone) => evaluated(entry).into_iter().filter(|it| *it == alone).collect(),
-            None => claimed(entry),
+            || [0, report.states].contains(&model.pinned());
+        let properties = match property {
+            Some(alone) => evaluated.iter().copied().filter(|it| *it == alone).collect(),
+            None => claimed(&**model),
         };
-        let must_fail = entry.expected().filter(|it| properties.contains(it));
-        let checked =
-            Checked { entry, report, properties, must_fail, trace, expected_count, has_panicked };
+        let must_fail = model.expected().filter(|it| properties.contains(it));
+        let (further, examples) = (Vec::new(), Vec::new());
+        let mut checked = Checked {
+            model,
+            report,
+            notes,
+            properties,
+            must_fail,
+            trace,
+            further,
+            examples,
+            expected_count,
+            has_panicked,
+        };
+        // A checkpoint belongs to the first search.
+        query.options.checkpoint = None;
+        if self.all_violations {
+            self.find_further_violations(&mut checked, query.clone())?;
+        }
+        self.find_examples(&mut checked, query)?;
+        if self.repin
+            && has_new_count(&checked)
+            && let Some(file) = repin(catalog, &**model, checked.report.states)?
+        {
+            checked.expected_count = true;
+            checked
+                .notes
+                .push(format!("pinned in {}; the next build has the new count", file.display()));
+        }
         if !self.json {
-            say(&self.describe(catalog, &checked))?;
+            say(&describe(catalog, &checked, self.coverage))?;
         }
         Ok(checked)
+    }
+
+    /// Searches again and again, each time without the properties that are known to fail.
+    fn find_further_violations(
+        &self,
+        checked: &mut Checked<'_>,
+        mut query: Query<'_>,
+    ) -> Result<()> {
+        let Verdict::Violated { property: first, .. } = checked.report.verdict else {
+            return Ok(());
+        };
+        // A model that must fail judges only that property.
+        if checked.must_fail == Some(first) {
+            return Ok(());
+        }
+        query.ignored.push(first);
+        let rest = loop {
+            let (answer, _) = ask(checked.model, &query)?;
+            match answer.report.verdict {
+                Verdict::Violated { property, trace } if !query.ignored.contains(&property) => {
+                    query.ignored.push(property);
+                    checked.further.push(self.keep(checked.model, trace));
+                }
+                Verdict::Violated { property, .. } => {
+                    break format!("the search cannot go on past {property}");
+                }
+                Verdict::Holds | Verdict::Vacuous { .. } => {
+                    break "no other property is".to_owned();
+                }
+                Verdict::Incomplete { out_of } => {
+                    break format!("the search for others ran out of {out_of}");
+                }
+                Verdict::Unusable { why } => break format!("the others are {why}"),
+            }
+        };
+        checked.notes.push(format!("violated: {}; {rest}", query.ignored.join(", ")));
+        Ok(())
+    }
+
+    /// Looks for a shortest path to each `sometimes` property that the user has asked for.
+    fn find_examples(&self, checked: &mut Checked<'_>, query: Query<'_>) -> Result<()> {
+        let mut situations = checked.model.situations();
+        if !self.examples {
+            let is_alone = self.names.len() == 1 && self.property.is_none();
+            if is_alone && !self.json && !situations.is_empty() && verdict_name(checked) == "holds"
+            {
+                checked
+                    .notes
+                    .push(format!("--examples shows a path to: {}", situations.join("; ")));
+            }
+            situations
+                .retain(|it| query.property.is_none() && self.property.as_deref() == Some(it));
+        }
+        let mut query = Query { is_example: true, ..query };
+        for situation in situations {
+            query.property = Some(situation);
+            match ask(checked.model, &query)?.0.report.verdict {
+                Verdict::Violated { property, trace } if property == situation => {
+                    checked.examples.push(self.keep(checked.model, trace));
+                }
+                Verdict::Violated { .. }
+                | Verdict::Holds
+                | Verdict::Vacuous { .. }
+                | Verdict::Incomplete { .. }
+                | Verdict::Unusable { .. } => {
+                    checked.notes.push(format!("no example was found of: {situation}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a further trace of a model to a file that is named after its property.
+    fn keep(&self, model: &Chosen<'_>, mut trace: Trace) -> Shown {
+        trace.model.clone_from(&model.title);
+        let property = trace.property.replace(|it: char| !it.is_alphanumeric(), "-");
+        let file =
+            write_trace(self.traces.as_deref(), &format!("{}.{property}", model.title), &trace);
+        Shown { trace, file }
     }
 
     fn options(&self) -> Options {
@@ -286,82 +356,35 @@ impl Check {
             threads: self.threads.map_or_else(|| Options::default().threads, usize::from),
         }
     }
+}
 
-    fn describe(&self, catalog: &Catalog, checked: &Checked) -> String {
-        let Checked { entry, report, trace, .. } = checked;
-        let mut text = format!(
-            "{:<20} {:<13} {:>11} states {:>12} steps  depth {:>3} {:>7.1} s {:>7} CPU\n",
-            entry.name(),
-            verdict_label(checked),
-            grouped(report.states),
-            grouped(report.transitions),
-            report.depth,
-            report.elapsed.as_secs_f64(),
-            cpu_seconds(report).map_or_else(|| "-".to_owned(), |it| format!("{it:.1} s"))
-        );
-        let _ = writeln!(text, "{:<20} {}", "", entry.describe_bounds());
-        let _ = writeln!(text, "{:<20} {}", "", describe_cost(report));
-        if let Some(line) = describe_boundary(report) {
-            let _ = writeln!(text, "{:<20} {line}", "");
-        }
-        if self.coverage {
-            for (name, count) in &report.coverage {
-                let count = usize::try_from(*count).unwrap_or(usize::MAX);
-                let _ = writeln!(text, "{:<20} {:>12} {name}", "", grouped(count));
+/// Whether every property holds, and the number of states is not pinned yet.
+fn has_new_count(checked: &Checked<'_>) -> bool {
+    matches!(checked.report.verdict, Verdict::Holds)
+        && checked.must_fail.is_none()
+        && checked.report.states != checked.model.pinned()
+}
+
+/// Runs one search, and shows its progress. Also returns whether it ended in a panic that has no trace.
+fn ask(model: &Chosen<'_>, query: &Query<'_>) -> Result<(Answer, bool)> {
+    let mut meter = Meter::new(&model.title);
+    // Models share no state, so the others can still be checked after a panic.
+    let result = catch_unwind(AssertUnwindSafe(|| model.answer(query, &mut |it| meter.show(it))));
+    meter.finish();
+    match result {
+        Ok(answer) => match &answer.report.verdict {
+            unusable @ Verdict::Unusable { why } if unusable.why_undecided().is_none() => {
+                bail!("{}: {why}", model.title)
             }
-        }
-        match &report.verdict {
-            Verdict::Violated { property, trace: steps } => {
-                if checked.must_fail == Some(*property) {
-                    let count = count_steps(length(steps));
-                    let _ =
-                        writeln!(text, "{:<20} expected counterexample to {property}: {count}", "");
-                    if let Some(path) = trace {
-                        let _ = writeln!(text, "{:<20} {}", "", how_to_replay(catalog, path));
-                    }
-                    return text;
-                }
-                let _ = write!(
-                    text,
-                    "\n{}",
-                    describe_violation(catalog, *entry, steps, trace.as_deref())
-                );
-            }
-            Verdict::Vacuous { .. } => {
-                let (unexercised, unreached) = checked.missing();
-                let advice = entry.how_to_excuse(&unreached);
-                for (label, names) in [("not exercised", unexercised), ("never reached", unreached)]
-                {
-                    if !names.is_empty() {
-                        let _ = writeln!(text, "{:<20} {label}: {}", "", names.join("; "));
-                    }
-                }
-                if let Some(advice) = advice {
-                    let _ = writeln!(text, "{:<20} {advice}", "");
-                }
-            }
-            Verdict::Holds if checked.must_fail.is_some() => {
-                let _ = writeln!(text, "{:<20} the expected counterexample was not found", "");
-            }
-            Verdict::Holds if !checked.expected_count => {
-                let pinned = grouped(entry.pinned());
-                let _ = writeln!(
-                    text,
-                    "{:<20} expected {pinned} states: the protocol or the model changed",
-                    ""
-                );
-            }
-            Verdict::Incomplete { out_of } => {
-                let _ =
-                    writeln!(text, "{:<20} ran out of {out_of}; nothing is violated so far", "");
-            }
-            Verdict::Unusable { why } => {
-                let why =
-                    report.verdict.why_undecided().filter(|_| checked.has_panicked).unwrap_or(why);
-                let _ = writeln!(text, "{:<20} {why}", "");
-            }
-            Verdict::Holds => {}
-        }
-        text
+            Verdict::Unusable { .. }
+            | Verdict::Holds
+            | Verdict::Violated { .. }
+            | Verdict::Vacuous { .. }
+            | Verdict::Incomplete { .. } => Ok((answer, false)),
+        },
+        Err(panic) => Ok((
+            Verdict::undecided(&format!("the model panicked: {}", message_of(&*panic))).into(),
+            true,
+        )),
     }
 }

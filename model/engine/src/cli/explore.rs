@@ -1,6 +1,7 @@
 //! The command `explore`.
 
 use super::Catalog;
+use super::bounds::Bounds;
 use super::output::say;
 use anyhow::{Context, Result};
 use clap::Args;
@@ -14,15 +15,17 @@ pub struct Explore {
     /// The address on which to serve the explorer.
     #[arg(long, default_value = "127.0.0.1:3000")]
     address: SocketAddr,
+    #[command(flatten)]
+    changes: Bounds,
 }
 
 impl Explore {
     pub(super) fn run(self, catalog: &Catalog) -> Result<ExitCode> {
-        let model = catalog.find(&self.name)?;
+        let model = catalog.choose(&self.name, &self.changes.choices())?;
         // The explorer takes any failure to listen for a bug: say what is wrong before it does.
         let free = TcpListener::bind(self.address);
         drop(free.with_context(|| format!("cannot listen on {}", self.address))?);
-        say(&format!("explore {} at http://{}/\n", model.name(), self.address))?;
+        say(&format!("explore {} at http://{}/\n", model.title, self.address))?;
         model.explore(self.address);
         Ok(ExitCode::SUCCESS)
     }

@@ -1,8 +1,10 @@
 //! The command `list`.
 
 use super::Catalog;
-use super::output::{grouped, say};
+use super::bounds::describe_parameters;
+use super::output::{counted, say};
 use crate::check::Listed;
+use crate::spec::Parameter;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
@@ -11,6 +13,9 @@ use std::process::ExitCode;
 
 #[derive(Args)]
 pub struct List {
+    /// List only the models of this protocol.
+    #[arg(long, value_name = "NAME")]
+    protocol: Option<String>,
     /// Print one JSON document on standard output.
     #[arg(long)]
     json: bool,
@@ -46,15 +51,20 @@ impl Tier {
 
 impl List {
     pub(super) fn run(self, catalog: &Catalog) -> Result<ExitCode> {
-        let tiers = Tier::value_variants();
+        self.protocol.iter().try_for_each(|it| catalog.check_protocol(it))?;
+        let is_wanted =
+            |it: &&dyn Listed| self.protocol.as_ref().is_none_or(|wanted| wanted == it.subject());
+        let of_tier = |&tier: &Tier| {
+            (tier, tier.models(catalog).into_iter().filter(is_wanted).collect::<Vec<_>>())
+        };
+        let tiers = Tier::value_variants().iter().map(of_tier);
         if self.json {
-            let of_tier =
-                |&tier: &Tier| tier.models(catalog).into_iter().map(move |it| value(it, tier));
-            let models: Vec<_> = tiers.iter().flat_map(of_tier).collect();
-            say(&format!("{:#}\n", json!({ "version": 1, "models": models })))?;
+            let values =
+                tiers.flat_map(|(tier, models)| models.into_iter().map(move |it| value(it, tier)));
+            say(&format!("{:#}\n", json!({ "version": 1, "models": values.collect::<Vec<_>>() })))?;
         } else {
-            for tier in tiers.iter().filter(|it| !it.models(catalog).is_empty()) {
-                say(&format!("--bounds {}\n\n{}\n", tier.name(), describe_tier(catalog, *tier)))?;
+            for (tier, models) in tiers.filter(|it| !it.1.is_empty()) {
+                say(&format!("--bounds {}\n\n{}\n", tier.name(), describe(catalog, &models)))?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -73,16 +83,21 @@ fn value(entry: &dyn Listed, tier: Tier) -> Value {
         "not_exercised": entry.disclaimed(),
         "expected": entry.expected(),
         "pinned_states": entry.pinned(),
+        "parameters": entry.parameters().iter().map(parameter).collect::<Vec<_>>(),
     })
 }
 
-fn describe_tier(catalog: &Catalog, tier: Tier) -> String {
+fn parameter(it: &Parameter) -> Value {
+    json!({ "name": it.name, "value": it.value, "min": it.range.start(), "max": it.range.end() })
+}
+
+fn describe(catalog: &Catalog, models: &[&dyn Listed]) -> String {
     let mut text = String::new();
-    for entry in tier.models(catalog) {
+    for &entry in models {
         let states = match (entry.expected(), entry.pinned()) {
             (Some(property), _) => format!("expected counterexample to {property}"),
             (None, 0) => "states not counted".to_owned(),
-            (None, pinned) => format!("{} states", grouped(pinned)),
+            (None, pinned) => counted(pinned, "state"),
         };
         let served = if entry.is_served() || !catalog.has_server {
             ""
@@ -92,6 +107,19 @@ fn describe_tier(catalog: &Catalog, tier: Tier) -> String {
         let _ = writeln!(text, "{:<20} {}", entry.name(), entry.question());
         let _ = writeln!(text, "{:<20} {}; {states}{served}", "", entry.describe_bounds());
         let _ = writeln!(text, "{:<20} {}", "", claimed(entry).join(", "));
+        let parameters = describe_parameters(entry);
+        let options = [
+            (entry.subject() != "other").then(|| format!("protocol: {}", entry.subject())),
+            (!parameters.is_empty()).then(|| format!("bounds to set: {parameters}")),
+        ];
+        if options.iter().any(Option::is_some) {
+            let _ = writeln!(
+                text,
+                "{:<20} {}",
+                "",
+                options.into_iter().flatten().collect::<Vec<_>>().join("; ")
+            );
+        }
     }
     text
 }

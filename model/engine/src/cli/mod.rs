@@ -3,15 +3,19 @@
 //! [`main!`](crate::main) makes it the whole program. A program with commands of its own flattens [`Command`] into
 //! its subcommands, and calls [`Catalog::execute`].
 
+mod bounds;
 mod catalog;
 mod check;
+mod describe;
 mod explore;
 mod list;
 // For Ringleader's own commands. It is no part of the stable interface.
 #[doc(hidden)]
 pub mod output;
 mod random;
+mod repin;
 mod replay;
+mod selection;
 mod verdicts;
 
 pub use catalog::Catalog;
@@ -24,7 +28,8 @@ use std::process::ExitCode;
 #[derive(Parser)]
 #[command(
     after_help = "Exit codes: 0 as expected, 1 a property is violated or not exercised, 2 bad arguments or input,
-3 undecided (the report says why), 101 a model panicked."
+3 undecided or cut (the report says why), 4 every property holds but a pinned number of states has changed,
+101 a property panicked."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -32,6 +37,7 @@ struct Arguments {
 }
 
 #[derive(Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a program has one command")]
 enum Subcommands {
     #[command(flatten)]
     Shared(Command),

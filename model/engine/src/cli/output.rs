@@ -12,6 +12,8 @@ pub const VIOLATED: u8 = 1;
 pub const UNUSABLE: u8 = 2;
 /// The time or the memory ran out, or something was not judged.
 pub const UNDECIDED: u8 = 3;
+/// Every property holds, but a model no longer has its pinned number of states.
+pub const CHANGED: u8 = 4;
 /// The program is broken, or did not build.
 pub const BROKEN: u8 = 101;
 
@@ -72,26 +74,31 @@ pub fn grouped(number: usize) -> String {
     text
 }
 
+/// A number with its noun, which gets an `s` unless the number is 1.
+pub(super) fn counted(number: usize, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
+}
+
 /// How often a line of progress is written where it cannot be overwritten.
 const LINE_EVERY: Duration = Duration::from_secs(5);
 
 /// Shows on standard error how far a search is.
 pub(super) struct Meter {
-    name: &'static str,
+    name: String,
     started: Instant,
     written: Instant,
     terminal: bool,
 }
 
 impl Meter {
-    pub(super) fn new(name: &'static str) -> Self {
+    pub(super) fn new(name: &str) -> Self {
         let terminal = std::io::stderr().is_terminal();
-        Self { name, started: Instant::now(), written: Instant::now(), terminal }
+        Self { name: name.to_owned(), started: Instant::now(), written: Instant::now(), terminal }
     }
 
     pub(super) fn show(&mut self, progress: Progress) {
         let Progress { states, depth } = progress;
-        self.write(&format!("{} states, depth {depth}", grouped(states)));
+        self.write(&format!("{}, depth {depth}", counted(states, "state")));
     }
 
     /// Shows how far it is, in words.

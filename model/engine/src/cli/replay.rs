@@ -3,6 +3,7 @@
 use super::Catalog;
 use super::list::evaluated;
 use super::output::{UNDECIDED, VIOLATED, program, say};
+use crate::search::panics::NO_PROPERTY_PANIC;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use ringleader_trace::{Trace, diagram, html};
@@ -35,18 +36,25 @@ impl Replay {
             "{path}: longer than the {BYTES_MAX} bytes that are read"
         );
         let trace = Trace::from_json(&text).with_context(|| path.to_string())?;
-        let entry = catalog.find(&trace.model).with_context(|| path.to_string())?;
-        let (nodes, model) = (entry.nodes(), entry.name());
+        let entry = catalog.choose(&trace.model, &[]).with_context(|| path.to_string())?;
+        let (nodes, model) = (entry.nodes(), &entry.title);
         let named = trace.nodes;
-        ensure!(nodes == named, "{path}: {named} nodes, model {model} has {nodes}");
-        let (known, property) = (evaluated(entry), trace.property.as_str());
+        // Earlier releases recorded the traces of an `ActorModel` in one column.
+        ensure!(nodes == named || named == 1, "{path}: {named} nodes, model {model} has {nodes}");
+        let (known, property) =
+            ([evaluated(&*entry), entry.situations()].concat(), trace.property.as_str());
         let all = known.join(", ");
         ensure!(
-            known.contains(&property),
+            known.contains(&property) || property == NO_PROPERTY_PANIC,
             "{path}: model {model} has no {property:?}; it has {all}"
         );
         let replayed = entry.replay(&trace).with_context(|| path.to_string())?;
-        let (verdict, code) = if !entry.judges_states(property) && trace.lasso().is_none() {
+        let is_situation = !evaluated(&*entry).contains(&property) && property != NO_PROPERTY_PANIC;
+        let (verdict, code) = if is_situation && entry.is_example(&trace) {
+            (format!("reached here: {property}"), 0)
+        } else if is_situation {
+            (format!("the recorded example of {property} does not occur"), UNDECIDED)
+        } else if !entry.judges_states(property) && trace.lasso().is_none() {
             (
                 format!(
                     "{property} is a liveness property; `{} check {model}` decides it",

@@ -1,31 +1,55 @@
 //! The verdicts of `check`, and their summaries as text, JSON and JUnit XML.
 
+use super::bounds::Chosen;
 use super::list::Tier;
-use super::output::{BROKEN, UNDECIDED, VIOLATED, grouped};
-use crate::check::{Listed, Report, Verdict};
+use super::output::{BROKEN, CHANGED, UNDECIDED, VIOLATED, counted, grouped};
+use crate::check::{Report, Verdict};
+use crate::search::panics::{NO_PROPERTY_PANIC, PANICS};
 use ringleader_trace::html::escape_xml;
 use ringleader_trace::{Trace, diagram};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 /// What became of one model.
 pub(super) struct Checked<'c> {
-    pub(super) entry: &'c dyn Listed,
+    pub(super) model: &'c Chosen<'c>,
     pub(super) report: Report,
+    /// What the verdict assumes or leaves out, and what else the user should know.
+    pub(super) notes: Vec<String>,
     /// The properties that were looked at.
     pub(super) properties: Vec<&'static str>,
     /// The one of them that must fail.
     pub(super) must_fail: Option<&'static str>,
     /// Where its counterexample was written.
     pub(super) trace: Option<PathBuf>,
+    /// The counterexamples to other properties than the one in the report.
+    pub(super) further: Vec<Shown>,
+    /// The paths to `sometimes` properties.
+    pub(super) examples: Vec<Shown>,
     /// Whether the number of states is what it should be.
     pub(super) expected_count: bool,
-    /// Whether the check ended in a panic. The report is then undecided, with the panic's message.
+    /// Whether the check ended in a panic that has no trace. The report is then undecided, with the panic's message.
     pub(super) has_panicked: bool,
 }
 
+/// A trace, and the file to which it was written.
+pub(super) struct Shown {
+    pub(super) trace: Trace,
+    pub(super) file: Option<PathBuf>,
+}
+
 impl Checked<'_> {
+    /// Why the check is undecided, cut or an error.
+    fn why(&self) -> Option<String> {
+        let Verdict::Violated { property: NO_PROPERTY_PANIC, trace } = &self.report.verdict else {
+            return self.report.verdict.why_undecided().map(str::to_owned);
+        };
+        let message = trace.steps.last()?.notes.iter().find_map(|it| it.strip_prefix(PANICS))?;
+        Some(format!("the model panicked: {message}"))
+    }
+
     /// The properties that were not exercised although they should be, and what else never happened.
     pub(super) fn missing(&self) -> (Vec<&'static str>, Vec<&'static str>) {
         let Verdict::Vacuous { missing } = &self.report.verdict else { return Default::default() };
@@ -51,17 +75,30 @@ pub(super) fn describe_sum(checked: &[Checked]) -> String {
     let name = format!("{} models", checked.len());
     let (states, steps) = (grouped(states), grouped(steps));
     let cpu = cpu.map_or_else(|| "-".to_owned(), |it| format!("{it:.1} s"));
-    let verdict = if checked.iter().all(is_as_expected) { "as expected" } else { "FAILED" };
-    format!(
+    let verdict = match overall(checked.iter().map(verdict_name)).0 {
+        "holds" => "as expected",
+        "error" | "violated" => "FAILED",
+        other => other,
+    };
+    let sum = format!(
         "{name:<20} {verdict:<13} {states:>11} states {steps:>12} steps  {:>9} {wall:>7.1} s {cpu:>7} CPU\n",
         ""
-    )
+    );
+    // A long run scrolls the few models that matter out of sight.
+    let mut others: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for it in checked.iter().filter(|it| !is_as_expected(it)) {
+        others.entry(verdict_name(it)).or_default().push(&it.model.title);
+    }
+    let lines = others
+        .iter()
+        .map(|(verdict, names)| format!("{:<20} {verdict}: {}\n", "", names.join(", ")));
+    [sum].into_iter().chain(lines).collect()
 }
 
 /// How fast, in how much memory, and how sure.
 pub(super) fn describe_cost(report: &Report) -> String {
     let rate = rate(report.transitions, report);
-    let mut text = format!("{} steps per second", grouped(rate));
+    let mut text = format!("{} per second", counted(rate, "step"));
     if let Some(bytes) = bytes_per_state(report) {
         let _ = write!(text, ", {bytes:.1} bytes per state");
     }
@@ -90,6 +127,7 @@ pub(super) fn verdict_name(checked: &Checked) -> &'static str {
     let must_fail = checked.must_fail;
     match checked.report.verdict {
         Verdict::Violated { property, .. } if must_fail == Some(property) => "refuted",
+        Verdict::Violated { property: NO_PROPERTY_PANIC, .. } => "error",
         Verdict::Holds if must_fail.is_some() => "survived",
         Verdict::Holds if checked.expected_count => "holds",
         Verdict::Holds => "changed",
@@ -98,6 +136,7 @@ pub(super) fn verdict_name(checked: &Checked) -> &'static str {
         Verdict::Vacuous { .. } => "not exercised",
         Verdict::Incomplete { .. } => "incomplete",
         Verdict::Unusable { .. } if checked.has_panicked => "error",
+        Verdict::Unusable { .. } if checked.report.verdict.is_cut() => "cut",
         Verdict::Unusable { .. } => "undecided",
     }
 }
@@ -115,20 +154,25 @@ fn is_as_expected(checked: &Checked) -> bool {
     ["holds", "refuted"].contains(&verdict_name(checked))
 }
 
-/// The verdict on all of them, and its exit code. A panic counts most, and a failure more than what is undecided.
+/// The verdict on all of them, and its exit code. A panic counts most, then a failure, then what is undecided,
+/// and last a changed count.
 pub(super) fn overall(verdicts: impl IntoIterator<Item = &'static str>) -> (&'static str, u8) {
     let names: Vec<_> = verdicts.into_iter().collect();
     if names.contains(&"error") {
         ("error", BROKEN)
     } else if names
         .iter()
-        .any(|name| ["violated", "vacuous", "not exercised", "changed", "survived"].contains(name))
+        .any(|name| ["violated", "vacuous", "not exercised", "survived"].contains(name))
     {
         ("violated", VIOLATED)
     } else if names.contains(&"incomplete") {
         ("incomplete", UNDECIDED)
     } else if names.contains(&"undecided") {
         ("undecided", UNDECIDED)
+    } else if names.contains(&"cut") {
+        ("cut", UNDECIDED)
+    } else if names.contains(&"changed") {
+        ("changed", CHANGED)
     } else {
         ("holds", 0)
     }
@@ -141,9 +185,9 @@ pub(super) fn document(checked: &[Checked], bounds: Tier) -> Value {
 }
 
 fn model_value(checked: &Checked) -> Value {
-    let Checked { entry, report, trace, .. } = checked;
+    let Checked { model: entry, report, trace, .. } = checked;
     let mut value = json!({
-        "name": entry.name(),
+        "name": entry.title,
         "protocol": entry.subject(),
         "served": entry.is_served(),
         "bounds": entry.describe_bounds(),
@@ -158,30 +202,48 @@ fn model_value(checked: &Checked) -> Value {
         "bytes_per_state": bytes_per_state(report),
         "collision_odds": report.collision_odds,
         "verdict": verdict_name(checked),
+        "notes": checked.notes,
         "coverage": report.coverage.iter().map(|(name, count)| json!({ "name": name, "count": count })).collect::<Vec<_>>(),
     });
+    let shown = |it: &Shown| trace_value(entry, &it.trace, it.file.as_deref());
+    if !checked.examples.is_empty() {
+        value["examples"] = checked.examples.iter().map(shown).collect();
+    }
+    if let Some(why) = checked.why() {
+        value["why"] = json!(why);
+    }
     match &report.verdict {
-        Verdict::Violated { property, trace: steps } => {
-            value["property"] = json!(property);
-            value["steps"] = json!(length(steps));
-            value["cycle_steps"] = json!(steps.lasso().map(|it| it.1.len()));
-            value["diagram"] = json!(diagram::text(steps));
-            value["initial_state"] = json!(entry.initial_state(steps));
-            value["trace"] = json!(trace.as_deref().map(Path::to_string_lossy));
+        Verdict::Violated { trace: steps, .. } => {
+            let first = trace_value(entry, steps, trace.as_deref());
+            for (key, field) in first.as_object().into_iter().flatten() {
+                value[key] = field.clone();
+            }
+            value["violations"] =
+                [first].into_iter().chain(checked.further.iter().map(shown)).collect();
         }
         Verdict::Vacuous { missing } => {
             value["missing"] = json!(missing);
             value["not_exercised"] = json!(checked.missing().0);
         }
         Verdict::Incomplete { out_of } => value["out_of"] = json!(out_of.to_string()),
-        Verdict::Unusable { .. } => value["why"] = json!(report.verdict.why_undecided()),
-        Verdict::Holds => {}
+        Verdict::Unusable { .. } | Verdict::Holds => {}
     }
     value
 }
 
+fn trace_value(model: &Chosen<'_>, trace: &Trace, file: Option<&Path>) -> Value {
+    json!({
+        "property": trace.property,
+        "steps": length(trace),
+        "cycle_steps": trace.lasso().map(|it| it.1.len()),
+        "diagram": diagram::text(trace),
+        "initial_state": model.initial_state(trace),
+        "trace": file.map(Path::to_string_lossy),
+    })
+}
+
 pub(super) fn junit(checked: &[Checked]) -> String {
-    let errors = checked.iter().filter(|it| it.has_panicked).count();
+    let errors = checked.iter().filter(|it| verdict_name(it) == "error").count();
     let failures = checked.iter().filter(|it| !is_as_expected(it)).count() - errors;
     let errors = if errors == 0 { String::new() } else { format!(" errors=\"{errors}\"") };
     let count = checked.len();
@@ -191,20 +253,27 @@ pub(super) fn junit(checked: &[Checked]) -> String {
         "<testsuite name=\"model\" tests=\"{count}\" failures=\"{failures}\"{errors}>"
     );
     for it in checked {
-        let (name, seconds) = (escape_xml(it.entry.name()), it.report.elapsed.as_secs_f64());
+        let (name, seconds) = (escape_xml(&it.model.title), it.report.elapsed.as_secs_f64());
         let _ =
             write!(text, "  <testcase classname=\"model\" name=\"{name}\" time=\"{seconds:.3}\">");
         if !is_as_expected(it) {
-            let detail = match &it.report.verdict {
-                Verdict::Violated { property, .. } => (*property).to_owned(),
+            let detail = it.why().unwrap_or_else(|| match &it.report.verdict {
+                Verdict::Violated { property, .. } => {
+                    let further = it.further.iter().map(|it| it.trace.property.as_str());
+                    [*property].into_iter().chain(further).collect::<Vec<_>>().join("; ")
+                }
                 Verdict::Vacuous { missing } => missing.join("; "),
                 Verdict::Incomplete { out_of } => format!("ran out of {out_of}"),
-                Verdict::Unusable { .. } => {
-                    it.report.verdict.why_undecided().unwrap_or_default().to_owned()
+                Verdict::Holds if !it.expected_count => {
+                    format!(
+                        "{}, but the pin is {}",
+                        counted(it.report.states, "state"),
+                        grouped(it.model.pinned())
+                    )
                 }
-                Verdict::Holds => String::new(),
-            };
-            let tag = if it.has_panicked { "error" } else { "failure" };
+                Verdict::Holds | Verdict::Unusable { .. } => String::new(),
+            });
+            let tag = if verdict_name(it) == "error" { "error" } else { "failure" };
             let _ =
                 write!(text, "<{tag} message=\"{}: {}\"/>", verdict_name(it), escape_xml(&detail));
         }
@@ -222,8 +291,10 @@ mod tests {
         assert_eq!(overall(["holds", "refuted"]), ("holds", 0));
         assert_eq!(overall(["holds", "incomplete"]), ("incomplete", UNDECIDED));
         assert_eq!(overall(["undecided", "holds"]), ("undecided", UNDECIDED));
-        for failure in ["violated", "vacuous", "not exercised", "changed", "survived"] {
-            assert_eq!(overall(["incomplete", failure, "holds"]), ("violated", VIOLATED));
+        assert_eq!(overall(["changed", "cut"]), ("cut", UNDECIDED));
+        assert_eq!(overall(["holds", "changed"]), ("changed", CHANGED));
+        for failure in ["violated", "vacuous", "not exercised", "survived"] {
+            assert_eq!(overall(["incomplete", failure, "changed"]), ("violated", VIOLATED));
         }
     }
 }

@@ -6,7 +6,7 @@
 //! bits               u32   of a fingerprint: 64 or 128
 //! identity           text  what is explored
 //! program            u64   over the bytes of the program that explores it
-//! totals             states, transitions, depth, bytes, milliseconds
+//! totals             states, transitions, depth, bytes, milliseconds, and 1 if the depth limit has cut the search
 //! space              bytes what the space has found, and what gives its chunks their meaning again
 //! table              64 x (count, fingerprints)
 //! current, next      count, then chunks of states
@@ -28,7 +28,7 @@ use std::time::Duration;
 
 const MAGIC: [u8; 8] = *b"RLSEARCH";
 /// The version that this program writes, and the only one it reads.
-const VERSION: u32 = 5;
+const VERSION: u32 = 6;
 
 /// Why a checkpoint cannot be used.
 #[derive(Debug)]
@@ -238,7 +238,8 @@ fn put<S: Space>(search: &Search<S>, out: &mut Out<impl Write>) -> io::Result<()
     let progress = search.progress();
     let milliseconds = u64::try_from(search.elapsed().as_millis()).unwrap_or(u64::MAX);
     let (depth, bytes) = (progress.depth as u64, search.bytes_max as u64);
-    for number in [progress.states, progress.transitions, depth, bytes, milliseconds] {
+    let is_cut = u64::from(search.is_cut());
+    for number in [progress.states, progress.transitions, depth, bytes, milliseconds, is_cut] {
         out.number(number)?;
     }
     out.list(&search.space.save())?;
@@ -383,14 +384,14 @@ fn read_file(
 
 /// What a checkpoint holds besides the visited set.
 struct Body {
-    totals: [u64; 5],
+    totals: [u64; 6],
     space: Vec<u8>,
     levels: [Vec<Vec<u8>>; 2],
 }
 
 /// Reads what [`put`] wrote, and adds the fingerprints to `visited`.
 fn take(visited: &Visited, input: &mut In<impl Read>) -> Result<Body, Bad> {
-    let mut totals = [0; 5];
+    let mut totals = [0; 6];
     for total in &mut totals {
         *total = input.number()?;
     }
@@ -426,7 +427,8 @@ fn take_table<const W: usize>(table: &Table<W, W>, input: &mut In<impl Read>) ->
 
 /// Gives a search the totals, the findings and the frontier of a body whose checksum was right.
 fn restore<S: Space>(search: &mut Search<S>, body: Body) -> Result<(), Foreign> {
-    let Body { totals: [states, transitions, depth, bytes, milliseconds], space, levels } = body;
+    let Body { totals: [states, transitions, depth, bytes, milliseconds, is_cut], space, levels } =
+        body;
     let in_current = levels[0].len();
     let chunks = levels.into_iter().flatten().collect();
     let shared = &mut search.shared;
@@ -437,6 +439,7 @@ fn restore<S: Space>(search: &mut Search<S>, body: Body) -> Result<(), Foreign> 
         level.put(chunk);
     }
     (*shared.states.get_mut(), *shared.transitions.get_mut()) = (states, transitions);
+    *shared.is_cut.get_mut() = is_cut != 0;
     search.depth = usize::try_from(depth).unwrap_or(usize::MAX);
     search.bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
     search.earlier = Duration::from_millis(milliseconds);

@@ -4,7 +4,7 @@
 //! its [`Visit`] which successors are new.
 
 use super::fingerprint::Width;
-use super::found::Found;
+use super::found::{Entry, Found};
 use super::frontier::{Level, Waiting};
 use super::settings::Progress;
 use super::sieve::{Sieve, Visited};
@@ -33,6 +33,10 @@ pub(crate) trait Space: Sync {
     );
     /// Hands over whatever the worker has held back.
     fn flush(&self, worker: &mut Self::Worker, visit: &mut Visit<'_, Self::Chunk>);
+    /// The depth of the deepest states that the search may visit. An initial state has the depth 1.
+    fn depth_max(&self) -> Option<usize>;
+    /// Whether the steps of all the deepest states are needed, also once it is known that the search is cut there.
+    fn needs_last_steps(&self) -> bool;
     /// Whether a property was found violated.
     fn is_violated(&self) -> bool;
     /// The memory that the space needs besides the visited set and the frontier.
@@ -65,6 +69,10 @@ pub(super) struct Shared<C> {
     pub(super) next: Level<C>,
     pub(super) states: AtomicU64,
     pub(super) transitions: AtomicU64,
+    /// Whether the present level is the last that [`Space::depth_max`] allows.
+    is_last: bool,
+    /// Whether something lies beyond that level.
+    pub(super) is_cut: AtomicBool,
     /// Threads stop before they take another chunk.
     stop: AtomicBool,
 }
@@ -78,10 +86,29 @@ pub(crate) struct Visit<'s, C> {
 impl<C: Waiting> Visit<'_, C> {
     /// Counts a batch of successors, and returns the positions of those that are new.
     pub(crate) fn sift(&mut self, found: &Found) -> Vec<usize> {
+        if self.is_last() {
+            let is_known = |it: &&Entry| self.shared.visited.contains(it.fingerprint);
+            let known = found.entries.iter().filter(is_known).count();
+            self.shared.transitions.fetch_add(known as u64, Ordering::Relaxed);
+            if known < found.entries.len() {
+                self.cut();
+            }
+            return Vec::new();
+        }
         let fresh = self.sieve.sift(&self.shared.visited, found);
         self.shared.states.fetch_add(fresh.len() as u64, Ordering::Relaxed);
         self.shared.transitions.fetch_add(found.entries.len() as u64, Ordering::Relaxed);
         fresh
+    }
+
+    /// Whether the states that are being expanded are the deepest that the search may visit.
+    pub(crate) fn is_last(&self) -> bool {
+        self.shared.is_last
+    }
+
+    /// Records that the depth limit hides something.
+    pub(crate) fn cut(&self) {
+        self.shared.is_cut.store(true, Ordering::Relaxed);
     }
 
     /// The level to which new states go.
@@ -120,6 +147,8 @@ impl<S: Space> Search<S> {
             next: Level::default(),
             states: AtomicU64::new(0),
             transitions: AtomicU64::new(0),
+            is_last: false,
+            is_cut: AtomicBool::new(false),
             stop: AtomicBool::new(false),
         };
         Self {
@@ -158,6 +187,11 @@ impl<S: Space> Search<S> {
         self.shared.next.count() > 0
     }
 
+    /// Whether the depth limit has kept the search from a state or a step.
+    pub(crate) fn is_cut(&self) -> bool {
+        self.shared.is_cut.load(Ordering::Relaxed)
+    }
+
     /// The wall time, including that of earlier processes.
     pub(crate) fn elapsed(&self) -> Duration {
         self.earlier + self.started.elapsed()
@@ -169,8 +203,8 @@ impl<S: Space> Search<S> {
         let hand = || (self.space.worker(self.width), Sieve::default());
         self.hands.resize_with(self.threads, hand);
         let mut is_stopped = false;
-        while !self.space.is_violated() {
-            let Shared { current, next, stop, .. } = &mut self.shared;
+        while !self.space.is_violated() && !is_over(&self.space, &self.shared) {
+            let Shared { current, next, is_last, stop, .. } = &mut self.shared;
             if current.count() + next.count() == 0 {
                 break;
             }
@@ -181,6 +215,7 @@ impl<S: Space> Search<S> {
                 std::mem::swap(current, next);
                 self.depth += 1;
             }
+            *is_last = self.space.depth_max().is_some_and(|most| self.depth >= most);
             *stop.get_mut() = false;
             self.expand_level(&mut |progress, bytes| {
                 is_stopped = !proceed(progress, bytes);
@@ -215,6 +250,11 @@ impl<S: Space> Search<S> {
     }
 }
 
+/// Whether the search is cut, and the remaining steps of its last level could tell it nothing more.
+fn is_over<S: Space>(space: &S, shared: &Shared<S::Chunk>) -> bool {
+    shared.is_cut.load(Ordering::Relaxed) && !space.needs_last_steps()
+}
+
 fn expand_chunks<S: Space>(
     space: &S,
     shared: &Shared<S::Chunk>,
@@ -223,6 +263,7 @@ fn expand_chunks<S: Space>(
 ) {
     let mut visit = Visit { shared, sieve };
     while !shared.stop.load(Ordering::Relaxed)
+        && !is_over(space, shared)
         && let Some(chunk) = shared.current.take(S::IS_ORDERED)
     {
         space.expand(worker, chunk, &mut visit);

@@ -62,7 +62,7 @@ pub(crate) fn run<S: Space>(
 }
 
 /// Compares a search with its limits.
-struct Watch {
+pub(crate) struct Watch {
     limits: Limits,
     started: Instant,
     polled: Instant,
@@ -71,12 +71,12 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(limits: Limits) -> Self {
+    pub(crate) fn new(limits: Limits) -> Self {
         Self { limits, started: Instant::now(), polled: Instant::now(), depth: 0 }
     }
 
     /// Reports progress if that is due, and returns the limit that is reached.
-    fn look(
+    pub(crate) fn look(
         &mut self,
         now: Progress,
         bytes: usize,

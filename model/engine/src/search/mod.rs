@@ -18,7 +18,11 @@
 
 pub mod fingerprint;
 pub mod packed;
-// For `ringleader-world`. It is no part of the stable interface.
+// These three are for `ringleader-world`. They are no part of the stable interface.
+#[doc(hidden)]
+pub mod digest;
+#[doc(hidden)]
+pub mod panics;
 #[doc(hidden)]
 pub mod random;
 
@@ -40,6 +44,8 @@ mod visited;
 pub use checkpoint::CheckpointError;
 pub use found::Found;
 pub use packed_space::explore;
+#[doc(hidden)]
+pub use packed_space::explore_to_depth;
 pub use plain::{Plain, RefusedEventually};
 pub use random_walk::{RandomWalk, WalkReport, random_walk};
 // The names of version 0.1.0.

@@ -31,8 +31,24 @@ pub fn explore<E: Explore>(
     settings: &Settings,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Outcome, CheckpointError> {
-    let space = Packing { explore, always: always_bits(explore), findings: Mutex::default() };
+    explore_to_depth(explore, settings, None, progress).map(|it| it.0)
+}
+
+/// Like [`explore`], but visits no state beyond `depth_max`. Also returns whether that limit hid a state.
+///
+/// # Errors
+///
+/// As for [`explore`].
+pub fn explore_to_depth<E: Explore>(
+    explore: &E,
+    settings: &Settings,
+    depth_max: Option<usize>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<(Outcome, bool), CheckpointError> {
+    let space =
+        Packing { explore, always: always_bits(explore), depth_max, findings: Mutex::default() };
     let (search, out_of) = limits::run(space, settings, progress)?;
+    let is_cut = search.is_cut();
     let Findings { seen, coverage, violation } = std::mem::take(&mut *search.space.findings());
     let Progress { states, transitions, depth } = search.progress();
     let (elapsed, bytes_max, width) = (search.elapsed(), search.bytes_max, search.width);
@@ -49,13 +65,16 @@ pub fn explore<E: Explore>(
         (None, None) => Ending::Exhausted,
     };
     let elapsed = elapsed + started.elapsed();
-    Ok(Outcome { states, transitions, depth, elapsed, ending, seen, coverage, bytes_max, width })
+    let outcome =
+        Outcome { states, transitions, depth, elapsed, ending, seen, coverage, bytes_max, width };
+    Ok((outcome, is_cut))
 }
 
 struct Packing<'e, E> {
     explore: &'e E,
     /// The properties that must hold in every state, as bits.
     always: u32,
+    depth_max: Option<usize>,
     findings: Mutex<Findings>,
 }
 
@@ -135,6 +154,14 @@ impl<'e, E: Explore> Space for Packing<'e, E> {
         let totals = &mut self.findings().coverage;
         totals.resize(totals.len().max(counted.len()), 0);
         totals.iter_mut().zip(counted).for_each(|(total, more)| *total += more);
+    }
+
+    fn depth_max(&self) -> Option<usize> {
+        self.depth_max
+    }
+
+    fn needs_last_steps(&self) -> bool {
+        false
     }
 
     fn is_violated(&self) -> bool {

@@ -1,13 +1,15 @@
 //! Builds a [`Spec`]: the model's bounds, its properties, and how traces show it.
 
-use super::checks::{Checks, Demand, Liveness};
+use super::checks::{Checks, Demand, HashTrust, Liveness};
 use super::erased::{Erased, Named, PROPERTIES_MAX};
+use super::parameters::{Parameters, Remake};
 use super::typed::{Predicate, Rule, Typed};
-use super::{Fairness, Spec, Tier};
+use super::{Fairness, Spec, Tier, actors};
 use ringleader_trace::Step;
 use stateright::{Expectation, Model};
 use std::fmt::Debug;
 use std::hash::Hash;
+use std::panic::Location;
 use std::sync::Arc;
 
 impl Spec {
@@ -23,6 +25,8 @@ impl Spec {
             bounds: String::new(),
             tier: Tier::Quick,
             states: 0,
+            pinned_at: None,
+            remake: None,
             expected: None,
             nodes: 1,
             served: true,
@@ -46,6 +50,8 @@ pub struct Builder<M: Model> {
     bounds: String,
     tier: Tier,
     states: usize,
+    pinned_at: Option<&'static Location<'static>>,
+    remake: Option<Remake<Spec>>,
     expected: Option<&'static str>,
     nodes: u8,
     served: bool,
@@ -53,12 +59,12 @@ pub struct Builder<M: Model> {
     /// The conditions of all calls of [`Builder::deadlock_free`].
     finals: Vec<Predicate<M>>,
     judged: Option<usize>,
-    checks: Checks,
+    pub(super) checks: Checks,
     /// The `always` and `sometimes` properties that the entry adds to the model's.
     added: Vec<Named>,
     /// What [`Builder::for_each`] appends to the names of properties.
     suffix: String,
-    typed: Typed<M>,
+    pub(super) typed: Typed<M>,
 }
 
 impl<M> Builder<M>
@@ -80,9 +86,50 @@ where
         Self { tier, ..self }
     }
 
-    /// Pins the number of states, so that an unintended change to the protocol is noticed.
+    /// Pins the number of states, so that an unintended change to the protocol is noticed. `check --repin` rewrites
+    /// the number in this call.
+    #[track_caller]
     pub fn states(self, states: usize) -> Self {
-        Self { states, ..self }
+        Self { states, pinned_at: Some(Location::caller()), ..self }
+    }
+
+    /// Makes a depth part of the model's bounds, for a model whose runs have no end. An initial state has the depth 1,
+    /// and no state beyond `depth` is visited. The report says so if there are any.
+    ///
+    /// # Panics
+    ///
+    /// If `depth` is 0.
+    pub fn max_depth(mut self, depth: usize) -> Self {
+        assert!(
+            depth > 0,
+            "{}: an initial state has the depth 1, so `max_depth` takes at least 1",
+            self.name
+        );
+        self.checks.depth_max = Some(depth);
+        self
+    }
+
+    /// Declares that the `Hash` of the states leaves fields out on purpose, like a `VIEW` in TLC. The check then does
+    /// not compare the states that hash alike, and its report states the assumption.
+    pub fn trust_hash(mut self) -> Self {
+        self.checks.hash = HashTrust::Assumed;
+        self
+    }
+
+    /// Declares that the states are plain numbers with a derived `Hash`, so that no two of them hash alike.
+    #[doc(hidden)]
+    pub fn exact_hash(mut self) -> Self {
+        self.checks.hash = HashTrust::Exact;
+        self
+    }
+
+    /// Lets the command line change the bounds. `remake` must build this entry with all its properties.
+    #[doc(hidden)]
+    pub fn remade_by(
+        self,
+        remake: impl Fn(&mut Parameters) -> Spec + Send + Sync + 'static,
+    ) -> Self {
+        Self { remake: Some(Arc::new(remake)), ..self }
     }
 
     /// Declares that `property` must fail.
@@ -185,42 +232,14 @@ where
             }),
             initially: None,
             project: None,
+            abstract_steps: None,
         });
         self
     }
 
-    /// Demands that this model refines `other` under the refinement mapping `map`. Each initial state must map to an
-    /// initial state of `other`. Each step must map to a step of `other`, or leave the mapped state as it is.
-    ///
-    /// Every invariant of `other` then holds of the mapped states. Its liveness properties do not carry over.
-    pub fn refines<A>(
-        mut self,
-        name: &'static str,
-        other: A,
-        map: impl Fn(&M, &M::State) -> A::State + Send + Sync + 'static,
-    ) -> Self
-    where
-        A: Model<State: PartialEq + Debug> + Send + Sync + 'static,
-    {
-        let shared = Arc::new((other, map));
-        let (for_steps, for_start) = (Arc::clone(&shared), Arc::clone(&shared));
-        self.checks.rules.push(self.name(name));
-        self.typed.rules.push(Rule {
-            judge: Box::new(move |model, before, _, after| {
-                let (other, map) = &*for_steps;
-                let (before, after) = (map(model, before), map(model, after));
-                (before != after).then(|| other.next_states(&before).contains(&after))
-            }),
-            initially: Some(Box::new(move |model, state| {
-                for_start.0.init_states().contains(&for_start.1(model, state))
-            })),
-            project: Some(Box::new(move |model, state| format!("{:?}", shared.1(model, state)))),
-        });
-        self
-    }
-
-    /// Adds the property [`DEADLOCK`](super::DEADLOCK): every state satisfies `is_final`, or has a [reliable](Self::reliable) step
-    /// that changes it. After several calls, a state without such a step must satisfy every `is_final`.
+    /// Adds the property [`DEADLOCK`](super::DEADLOCK): every state satisfies `is_final`, or has a [reliable](Self::reliable) step.
+    /// As in TLC, a step that changes nothing counts, so an action that must wait should have no next state.
+    /// After several calls, a state without such a step must satisfy every `is_final`.
     pub fn deadlock_free(
         mut self,
         is_final: impl Fn(&M, &M::State) -> bool + Send + Sync + 'static,
@@ -340,6 +359,15 @@ where
         let Self { name, question, subject, bounds, tier, states, expected, nodes, served, .. } =
             self;
         let Self { goals, finals, judged, mut checks, added, mut typed, .. } = self;
+        let Self { pinned_at, remake, .. } = self;
+        let (mut bounds, mut nodes) = (bounds, nodes);
+        if let Some(depth) = checks.depth_max {
+            bounds = format!("{bounds}{}depth {depth}", if bounds.is_empty() { "" } else { ", " });
+        }
+        if nodes == 1 && typed.narrate.is_none() && actors::are_of_actors::<M::Action>() {
+            typed.actors = typed.model.init_states().first().and_then(|it| actors::count(it));
+            nodes = typed.actors.unwrap_or(1);
+        }
         let goal = goals.first().map(|it| it.0);
         checks.deadlock = (!finals.is_empty()).then(|| {
             typed.register(Box::new(move |model, state| finals.iter().all(|it| it(model, state))))
@@ -349,9 +377,21 @@ where
         let own = typed.model.properties().into_iter().enumerate();
         let properties = own.map(|(number, it)| (it.name, it.expectation, number)).chain(added);
         let model = Erased { properties: properties.collect(), inner: Arc::new(typed) };
-        let eventually = |(to, name)| Liveness { name, demand: Demand::Eventually, from: None, to };
+        let eventually = |(to, name)| Liveness {
+            name,
+            demand: Demand::Eventually,
+            from: None,
+            to,
+            needs_pending: true,
+        };
         checks.liveness.extend(model.named(&Expectation::Eventually).map(eventually));
-        let reachable = |(name, to)| Liveness { name, demand: Demand::Reachable, from: judged, to };
+        let reachable = |(name, to)| Liveness {
+            name,
+            demand: Demand::Reachable,
+            from: judged,
+            to,
+            needs_pending: true,
+        };
         checks.liveness.splice(..0, goals.into_iter().map(reachable));
         let most = model.properties.len().max(checks.rules.len()).max(checks.liveness.len());
         assert!(
@@ -380,6 +420,8 @@ where
             served,
             checks,
             journal: None,
+            pinned_at,
+            remake,
         }
     }
 
@@ -391,7 +433,7 @@ where
     }
 
     /// The name of a property that is added now. Reports hold `&'static str`, so a name with a suffix is leaked.
-    fn name(&self, name: &'static str) -> &'static str {
+    pub(super) fn name(&self, name: &'static str) -> &'static str {
         if self.suffix.is_empty() { name } else { format!("{name}{}", self.suffix).leak() }
     }
 
@@ -408,7 +450,9 @@ where
         to: Predicate<M>,
     ) -> Self {
         let (name, to) = (self.name(name), self.typed.register(to));
-        self.checks.liveness.push(Liveness { name, demand, from, to });
+        // `[]<>P` and `<>[]P` judge every state, so they say something also if P never fails.
+        let needs_pending = from.is_some() || demand == Demand::Eventually;
+        self.checks.liveness.push(Liveness { name, demand, from, to, needs_pending });
         self
     }
 }

@@ -1,7 +1,8 @@
 //! What a [`Spec`] demands of its model, and which of those demands one search checks.
 
-use super::typed::Mode;
+use super::typed::{Culprit, Mode};
 use super::{Settings, Spec};
+use crate::search::panics::{NO_PANIC, NO_PROPERTY_PANIC};
 use stateright::Expectation;
 use std::collections::BTreeSet;
 
@@ -21,6 +22,21 @@ pub(super) struct Checks {
     pub(super) is_symmetric: bool,
     /// Whether the entry says in its own words what a step changes.
     pub(super) is_described: bool,
+    pub(super) hash: HashTrust,
+    /// The depth at which the model's own bounds end.
+    pub(super) depth_max: Option<usize>,
+}
+
+/// How far a search relies on the `Hash` of the model's states.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum HashTrust {
+    /// The search compares a sample of the states that hash alike.
+    #[default]
+    Sampled,
+    /// The entry declares that states which hash alike are equivalent, and the report says so.
+    Assumed,
+    /// The states are plain numbers, so there is nothing to assume.
+    Exact,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,6 +49,8 @@ pub(super) enum Demand {
     Eventually,
     /// Every fair run ends up in `to` for good.
     Stabilizes,
+    /// Every fair run maps to a fair run of a refined model. `to` is the number of the refinement's rule.
+    Implements,
 }
 
 #[derive(Clone, Copy)]
@@ -42,6 +60,8 @@ pub(super) struct Liveness {
     /// `None` stands for every state.
     pub(super) from: Option<usize>,
     pub(super) to: usize,
+    /// Whether the property says nothing unless `to` is pending in some state.
+    pub(super) needs_pending: bool,
 }
 
 /// A predicate that some state must satisfy: a `sometimes` property, or the trigger of the named property.
@@ -62,35 +82,45 @@ pub(super) struct Selection {
     pub(super) rules: Vec<(usize, &'static str)>,
     /// See [`Checks::deadlock`].
     pub(super) deadlock: Option<usize>,
+    /// Whether the search looks for a state that satisfies its one invariant, as an example of a `sometimes` property.
+    pub(super) is_example: bool,
+    /// The properties that the search must not report, because an earlier search has.
+    ignored: Vec<&'static str>,
     /// Why the search would judge nothing.
     pub(super) unjudged: Option<String>,
 }
 
 impl Selection {
-    /// With `property`, no other property can be violated.
-    pub(super) fn new(spec: &Spec, property: Option<&str>) -> Self {
+    /// With a property in the settings, no other property can be violated, except that a panic is always reported.
+    pub(super) fn new(spec: &Spec, settings: Settings<'_>) -> Self {
         let Spec { model, checks, expected, .. } = spec;
+        let Settings { property, ignored, is_example, .. } = settings;
         let only = property.or(*expected);
-        let is_wanted = |name: &str| only.is_none_or(|only| only == name);
+        let is_wanted =
+            |name: &str| only.is_none_or(|only| only == name) && !ignored.contains(&name);
         let is_claimed = |name: &str| only.is_some() || !checks.disclaimed.contains(name);
         // A model that exists for its counterexample does not say what else happens in it.
-        let sometimes = model.named(&Expectation::Sometimes).filter(|_| expected.is_none());
+        let sometimes =
+            model.named(&Expectation::Sometimes).filter(|_| expected.is_none() && !is_example);
         let sometimes =
             sometimes.map(|(predicate, name)| Witness { name, predicate, is_trigger: false });
         let triggers = checks.triggers.iter().filter(|it| is_wanted(it.0) && is_claimed(it.0));
         let triggers =
             triggers.map(|&(name, predicate)| Witness { name, predicate, is_trigger: true });
+        let judged = if is_example { Expectation::Sometimes } else { Expectation::Always };
         let mut selection = Self {
-            invariants: model.named(&Expectation::Always).filter(|it| is_wanted(it.1)).collect(),
+            invariants: model.named(&judged).filter(|it| is_wanted(it.1)).collect(),
             witnesses: sometimes.chain(triggers).collect(),
             liveness: checks.liveness.iter().copied().filter(|it| is_wanted(it.name)).collect(),
             rules: checks.rules.iter().copied().enumerate().filter(|it| is_wanted(it.1)).collect(),
             deadlock: checks.deadlock.filter(|_| is_wanted(DEADLOCK)),
+            is_example,
+            ignored: ignored.to_vec(),
             unjudged: None,
         };
         if let Some(why) = repeated_property(&spec.all_properties()) {
             selection.unjudged = Some(why);
-        } else if selection.names().is_empty() {
+        } else if selection.names().is_empty() && ignored.is_empty() && only != Some(NO_PANIC) {
             selection.unjudged = match only {
                 Some(name) => Some(unknown_property(name, &spec.all_properties())),
                 None => selection.witnesses.is_empty().then(|| NO_PROPERTY.to_owned()),
@@ -106,12 +136,19 @@ impl Selection {
         safety.chain(self.deadlock.map(|_| DEADLOCK)).chain(liveness).collect()
     }
 
+    /// The property that a panic in this code violates, unless the search goes on past such panics.
+    pub(super) fn blame(&self, culprit: Culprit) -> Option<&'static str> {
+        Some(culprit.property()).filter(|it| !self.is_example && !self.ignored.contains(it))
+    }
+
     /// Every predicate that the search evaluates, with the name of its property.
     pub(super) fn predicates(&self) -> Vec<(usize, &'static str)> {
         let mut all = self.invariants.clone();
         all.extend(self.witnesses.iter().map(|it| (it.predicate, it.name)));
         all.extend(self.deadlock.map(|it| (it, DEADLOCK)));
-        for Liveness { name, from, to, .. } in &self.liveness {
+        for Liveness { name, from, to, .. } in
+            self.liveness.iter().filter(|it| it.demand != Demand::Implements)
+        {
             all.extend(from.iter().chain([to]).map(|&it| (it, *name)));
         }
         all
@@ -122,6 +159,8 @@ impl Selection {
         let fairness = self.liveness.iter().any(|it| it.demand != Demand::Reachable);
         Mode {
             symmetry: settings.symmetry && spec.checks.is_symmetric && !fairness,
+            by_debug: settings.by_debug && spec.checks.hash != HashTrust::Exact,
+            is_unbounded: false,
             fairness,
             changes: self.deadlock.is_some() || !self.rules.is_empty(),
             rules: self.rules.iter().fold(0, |bits, it| bits | 1 << it.0),
@@ -140,6 +179,16 @@ impl Selection {
         let mut names: Vec<_> = unseen.map(|it| it.1.name).collect();
         names.dedup();
         names
+    }
+}
+
+impl Culprit {
+    /// The property under which a panic in this code is reported.
+    pub(super) fn property(self) -> &'static str {
+        match self {
+            Self::Model => NO_PANIC,
+            Self::Property => NO_PROPERTY_PANIC,
+        }
     }
 }
 

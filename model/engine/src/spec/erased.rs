@@ -1,7 +1,9 @@
 //! A model without its types, one state at a time: for traces, and for stateright's checker and explorer.
 
-use super::typed::{Dynamic, Mode, Successors, Transition, Value};
+use super::typed::{Culprit, Dynamic, JUDGING, LISTING, Mode, Successors, Transition, Value};
 use crate::search::fingerprint::Fingerprint;
+use crate::search::panics::{EVALUATING_PROPERTIES, LISTING_ACTIONS, Panic, caught};
+use ringleader_trace::Step;
 use stateright::{Expectation, Model, Property};
 use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
@@ -42,7 +44,7 @@ impl Debug for State {
 #[non_exhaustive]
 pub struct Action {
     /// The action as a step of a trace.
-    pub step: ringleader_trace::Step,
+    pub step: Step,
     /// The state after it.
     pub next: State,
 }
@@ -59,7 +61,11 @@ pub struct Erased {
 
 impl Erased {
     pub(super) fn buffer(&self) -> Successors {
-        Successors { transitions: Vec::new(), states: self.inner.pile() }
+        Successors {
+            transitions: Vec::new(),
+            states: self.inner.pile(),
+            cursor: (LISTING, Culprit::Model),
+        }
     }
 
     /// The initial states within the boundary.
@@ -69,16 +75,75 @@ impl Erased {
         with_states(&mut out)
     }
 
+    /// Adds the transitions of a state to `out`. A step that panics becomes a transition without a target.
+    pub(super) fn expand(&self, state: &dyn Value, start: u32, mode: Mode, out: &mut Successors) {
+        let mut first = 0;
+        while caught(|| self.inner.expand(state, start, mode, first, out)).is_err() {
+            let (action, culprit) = out.cursor;
+            out.transitions
+                .push(Transition { panics: Some(culprit), ..Transition::new(action, start) });
+            if action == LISTING {
+                return;
+            }
+            first = action + 1;
+        }
+    }
+
+    /// The panic of the action at this position, if the action is known to panic.
+    pub(super) fn panic_of(&self, state: &State, action: u32, mode: Mode) -> Option<Panic> {
+        let first = if action == LISTING { 0 } else { action };
+        caught(|| self.inner.expand(&*state.value, state.start, mode, first, &mut self.buffer()))
+            .err()
+    }
+
     /// The transitions of a state, including those that leave the boundary.
     pub(super) fn transitions(&self, state: &State, mode: Mode) -> Successors {
         let mut out = self.buffer();
-        self.inner.expand(&*state.value, state.start, mode, &mut out);
+        self.expand(&*state.value, state.start, mode, &mut out);
         out
     }
 
-    /// The transitions of a state that stay within the boundary, each with its target.
+    /// The transitions of a state that stay within the boundary, each with its target. Those that panic come last,
+    /// and lead back to the state.
     pub(super) fn successors(&self, state: &State, mode: Mode) -> Vec<(Transition, State)> {
-        with_states(&mut self.transitions(state, mode))
+        let mut out = self.transitions(state, mode);
+        let mut all = with_states(&mut out);
+        let panicking = out.transitions.into_iter().filter(|it| it.panics.is_some());
+        all.extend(panicking.map(|it| (it, state.clone())));
+        all
+    }
+
+    /// The name of the action at this position. An entry's narration may take the step, so the name is the plain one
+    /// if that panics.
+    pub(super) fn step(&self, state: &State, action: u32, is_plain: bool) -> Step {
+        let told = |is_plain| {
+            caught(|| self.inner.steps(&*state.value, &|it| it == action, is_plain).pop())
+        };
+        let what = match action {
+            LISTING => LISTING_ACTIONS.to_owned(),
+            JUDGING => EVALUATING_PROPERTIES.to_owned(),
+            _ => match told(is_plain).or_else(|_| told(true)) {
+                Ok(Some(step)) => return step,
+                Ok(None) | Err(_) => format!("action {action}"),
+            },
+        };
+        Step { node: 0, from: None, what, notes: Vec::new() }
+    }
+
+    /// The names of these transitions of a state.
+    pub(super) fn steps(
+        &self,
+        state: &State,
+        of: &[(Transition, State)],
+        is_plain: bool,
+    ) -> Vec<Step> {
+        let all =
+            caught(|| self.inner.steps(&*state.value, &|_| true, is_plain)).unwrap_or_default();
+        let name = |action: u32| match all.get(action as usize) {
+            Some(step) => step.clone(),
+            None => self.step(state, action, is_plain),
+        };
+        of.iter().map(|it| name(it.0.action)).collect()
     }
 
     pub(super) fn holds(&self, state: &State, predicate: usize) -> bool {
@@ -138,9 +203,13 @@ impl Model for Erased {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let steps = self.inner.steps(&*state.value, &|_| true);
-        for (transition, next) in self.successors(state, Mode::PLAIN) {
-            let mut step = steps[transition.action as usize].clone();
+        let successors = self.successors(state, Mode::PLAIN);
+        let steps = self.steps(state, &successors, false);
+        for ((transition, next), mut step) in successors.into_iter().zip(steps) {
+            let panic = transition
+                .panics
+                .and_then(|_| self.panic_of(state, transition.action, Mode::PLAIN));
+            step.notes.extend(panic.iter().flat_map(Panic::notes));
             step.notes.extend(self.note(state, &next));
             actions.push(Action { step, next });
         }

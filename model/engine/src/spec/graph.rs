@@ -29,7 +29,7 @@ pub(super) struct Edge {
     pub(super) is_reliable: bool,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Graph {
     /// For each state, where its edges are.
     pub(super) spans: Vec<Range<usize>>,
@@ -62,7 +62,7 @@ impl Graph {
         self.spans[state] = first..self.edges.len();
     }
 
-    fn states(&self) -> impl Iterator<Item = u32> {
+    pub(super) fn states(&self) -> impl Iterator<Item = u32> {
         (0..).take(self.spans.len())
     }
 
@@ -72,6 +72,11 @@ impl Graph {
 
     fn enables(&self, state: u32, class: Fairness) -> bool {
         self.from(state).iter().any(|edge| edge.fairness == class)
+    }
+
+    /// Whether a reliable step leads from a state to one that was not explored.
+    pub(super) fn leaves(&self, state: u32) -> bool {
+        self.from(state).iter().any(|it| it.is_reliable && it.to == OUTSIDE)
     }
 
     /// The first judged state from which no reliable steps lead to the goal.
@@ -104,16 +109,25 @@ impl Graph {
         is_to: Set<'_>,
     ) -> Fate {
         match demand {
-            Demand::Reachable => unreachable!("a trap is not about fair runs"),
-            Demand::LeadsTo => self.lasso(initial, is_from, is_to, &|_| true),
-            Demand::Eventually => self.lasso(initial, &|it| it < initial, is_to, &|_| true),
-            Demand::Stabilizes => self.lasso(initial, &|_| true, &|_| false, &|it| !is_to(it)),
+            Demand::Reachable | Demand::Implements => unreachable!("another search decides it"),
+            Demand::LeadsTo => self.lasso(initial, (is_from, is_to), &|_| true, self),
+            Demand::Eventually => self.lasso(initial, (&|it| it < initial, is_to), &|_| true, self),
+            Demand::Stabilizes => {
+                self.lasso(initial, (&|_| true, &|_| false), &|it| !is_to(it), self)
+            }
         }
     }
 
     /// Looks for a fair run that meets a state of `begins`, no goal from then on, and a state of `recurs` again and
-    /// again. Its stem is as short as possible.
-    fn lasso(&self, initial: u32, begins: Set<'_>, is_goal: Set<'_>, recurs: Set<'_>) -> Fate {
+    /// again. Its stem is as short as possible. Its cycle lies in `cycles`, which is this graph or a copy with
+    /// more edges that lead outside.
+    pub(super) fn lasso(
+        &self,
+        initial: u32,
+        (begins, is_goal): (Set<'_>, Set<'_>),
+        recurs: Set<'_>,
+        cycles: &Self,
+    ) -> Fate {
         // The search runs on pairs of a state and whether the goal is pending there.
         let pair = |state, was_pending| (state, (was_pending || begins(state)) && !is_goal(state));
         let slot = |(state, is_pending): (u32, bool)| 2 * state as usize + usize::from(is_pending);
@@ -133,7 +147,7 @@ impl Graph {
                 }
             }
         }
-        let fair = self.fair_components(&pending);
+        let fair = cycles.fair_components(&pending);
         let Some(&entry) = pending.iter().find(|&&it| fair.contains_key(&it) && recurs(it)) else {
             let leaves = pending.iter().flat_map(|&it| self.from(it)).any(|it| it.to == OUTSIDE);
             return if leaves { Fate::Leaves } else { Fate::Holds };
@@ -144,7 +158,7 @@ impl Graph {
             at = parent;
         }
         stem.reverse();
-        let cycle = self.cycle(entry, &|it| fair.get(&it) == fair.get(&entry));
+        let cycle = cycles.cycle(entry, &|it| fair.get(&it) == fair.get(&entry));
         Fate::Fails(Lasso { start: at.0, stem, cycle })
     }
 

@@ -6,6 +6,7 @@
 use super::coverage::Kind;
 use super::fairness::Fairness;
 use super::graph::{Edge, Graph, OUTSIDE};
+use super::merges::Samples;
 use super::trails::{Trail, Trails};
 use crate::search::fingerprint::Fingerprint;
 use crate::search::words::{Reader, Writer, join, split};
@@ -36,6 +37,9 @@ pub(super) struct Ledger {
     pub(super) witnessed: Vec<u64>,
     /// One bit per rule: whether some step put it to the test.
     pub(super) tested: u64,
+    /// How many states are not final, but have only steps that change nothing.
+    pub(super) idle: u64,
+    pub(super) samples: Samples,
     pub(super) violation: Option<Violation>,
 }
 
@@ -43,7 +47,14 @@ impl Ledger {
     pub(super) fn bytes(&self) -> usize {
         let numbers = self.numbers.capacity() * size_of::<(Fingerprint, u32)>();
         let graph = size_of_val(&self.graph.edges[..]) + size_of_val(&self.graph.spans[..]);
-        self.trails.bytes() + numbers + graph + size_of_val(&self.marks[..])
+        self.trails.bytes() + numbers + graph + size_of_val(&self.marks[..]) + self.samples.bytes()
+    }
+
+    /// The position of an initial state, followed by the actions that lead from there to `from`, and by `action`.
+    pub(super) fn path(&self, from: Option<u32>, action: Option<u32>) -> Vec<u32> {
+        let mut path = from.map_or_else(Vec::new, |state| self.trails.path(state));
+        path.extend(action);
+        path
     }
 
     /// Encodes the ledger, followed by the model's journal.
@@ -64,6 +75,8 @@ impl Ledger {
         out.rows(self.kinds.iter().map(kind));
         out.rows(self.witnessed.iter().map(|&count| [count]));
         out.word(self.tested);
+        out.word(self.idle);
+        self.samples.save(&mut out);
         out.list(self.violation.map_or("", |it| it.property).as_bytes());
         out.rows(self.violation.iter().map(place));
         out.list(journal);
@@ -96,6 +109,8 @@ impl Ledger {
         ledger.kinds = input.rows()?.map(kind).collect::<Option<_>>()?;
         ledger.witnessed = input.rows()?.map(|[count]| count).collect();
         ledger.tested = input.word()?;
+        ledger.idle = input.word()?;
+        ledger.samples = Samples::load(&mut input)?;
         let name = input.list()?;
         if let Some([place]) = input.rows()?.next() {
             let property = properties.iter().find(|it| it.as_bytes() == name)?;

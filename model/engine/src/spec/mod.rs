@@ -29,6 +29,7 @@
 //!     .assert();
 //! ```
 
+mod actors;
 mod builder;
 mod checks;
 mod coverage;
@@ -36,26 +37,37 @@ mod erased;
 mod fairness;
 mod graph;
 mod ledger;
+mod merges;
 mod narrate;
+mod owed;
+mod parameters;
 mod reference;
+mod refinement;
 mod replay;
 mod search;
 mod space;
 mod trails;
 mod typed;
+mod verdict;
 mod walk;
 
+pub use crate::search::panics::NO_PANIC;
 pub use builder::Builder;
 pub use checks::{DEADLOCK, NO_PROPERTY, repeated_property, unknown_property};
 pub(crate) use coverage::LEFT_BOUNDARY;
 pub use erased::{Action, Erased, State};
 pub use fairness::Fairness;
-pub use search::{Ending, Outcome, ResumeError, Search, Settings};
+pub(crate) use parameters::Remake;
+pub use parameters::{Parameter, Parameters};
+pub use refinement::liveness_of_refinement;
+pub(crate) use search::{CUT, Limited};
+pub use search::{Ending, Outcome, ResumeError, Search, Settings, cut_at, wrong_symmetry};
 
 use crate::search::JournalError;
 use checks::{Checks, Demand};
 use ringleader_trace::diagram;
 use stateright::Expectation;
+use std::panic::Location;
 use std::sync::Arc;
 
 /// When a model is checked.
@@ -98,6 +110,9 @@ pub struct Spec {
     pub served: bool,
     checks: Checks,
     journal: Option<Arc<dyn Journal>>,
+    /// The call that pinned the number of states.
+    pub(crate) pinned_at: Option<&'static Location<'static>>,
+    pub(crate) remake: Option<Remake<Self>>,
 }
 
 /// Saves and restores the meaning of a model's states, if they hold numbers that the model assigns as it runs.

@@ -1,9 +1,14 @@
 //! Tells a path of a [`Spec`] as a trace, with what each step changed.
 
-use super::typed::Mode;
+use super::checks::Demand;
+use super::typed::{Culprit, JUDGING, Mode, Transition};
 use super::{Spec, State};
 use crate::changes;
+use crate::search::panics::{Panic, caught};
 use ringleader_trace::{Step, Trace, VERSION};
+
+/// The states of a run from an initial one on, each with the transition that led to it.
+pub(super) type Path = Vec<(Transition, State)>;
 
 impl Spec {
     /// A trace of this model that has these steps.
@@ -13,27 +18,70 @@ impl Spec {
         Trace { version: VERSION, model, nodes: self.nodes, property, steps }
     }
 
-    /// The initial state at this position.
-    pub(super) fn initial(&self, position: u32) -> State {
-        self.model.initial(Mode::PLAIN).swap_remove(position as usize).1
+    /// Takes the actions at these positions, after choosing the initial state at the first position. Returns `None` if
+    /// one of the actions is not possible.
+    pub(super) fn follow(&self, positions: &[u32], mode: Mode) -> Option<Path> {
+        let (start, actions) = positions.split_first()?;
+        let mut path = vec![self.model.initial(mode).into_iter().find(|it| it.0.action == *start)?];
+        for &action in actions {
+            let state = &path[path.len() - 1].1;
+            let next = match action {
+                JUDGING => self.judging(state),
+                _ => {
+                    self.model.successors(state, mode).into_iter().find(|it| it.0.action == action)
+                }
+            };
+            path.push(next?);
+        }
+        Some(path)
     }
 
-    /// The trace of the actions at these positions.
-    pub(super) fn narrate(&self, property: &str, mut state: State, actions: &[u32]) -> Trace {
-        let rule = self.checks.rules.iter().position(|it| *it == property);
-        let mut steps = Vec::new();
-        for &number in actions {
-            let mut successors = self.model.successors(&state, Mode::PLAIN).into_iter();
-            let found = successors.find(|it| it.0.action == number);
-            let step = self.model.inner.steps(&*state.value, &|it| it == number).pop();
-            let ((_, next), mut step) = found.zip(step).expect("the model is deterministic");
-            step.notes.extend(self.changes(&state, &next));
-            step.notes
-                .extend(rule.into_iter().flat_map(|it| self.abstract_changes(it, &state, &next)));
+    /// The step that evaluates the properties of a state, if one of them panics there.
+    pub(super) fn judging(&self, state: &State) -> Option<(Transition, State)> {
+        let panics = self.panic_in_properties(state).map(|_| Culprit::Property);
+        panics.is_some().then(|| {
+            (Transition { panics, ..Transition::new(JUDGING, state.start) }, state.clone())
+        })
+    }
+
+    fn panic_in_properties(&self, state: &State) -> Option<Panic> {
+        let (own, checks) = (self.model.properties.iter().map(|it| it.2), &self.checks);
+        let liveness = checks.liveness.iter().filter(|it| it.demand != Demand::Implements);
+        let all = own
+            .chain(liveness.flat_map(|it| it.from.into_iter().chain([it.to])))
+            .chain(checks.triggers.iter().map(|it| it.1))
+            .chain(checks.deadlock);
+        caught(|| all.for_each(|predicate| _ = self.model.holds(state, predicate))).err()
+    }
+
+    /// The trace of a path.
+    pub(super) fn narrate(&self, property: &str, path: &[(Transition, State)]) -> Trace {
+        let liveness = self.checks.liveness.iter().find(|it| it.name == property);
+        let owed = liveness.filter(|it| it.demand == Demand::Implements).map(|it| it.to);
+        let rule = self.checks.rules.iter().position(|it| *it == property).or(owed);
+        let mut steps: Vec<Step> = Vec::new();
+        for ((_, state), (transition, next)) in path.iter().zip(&path[1..]) {
+            let mut step = self.model.step(state, transition.action, false);
+            if transition.panics.is_some() {
+                step.notes.extend(self.panic_of(state, transition).iter().flat_map(Panic::notes));
+            } else {
+                step.notes.extend(self.changes(state, next));
+                step.notes
+                    .extend(rule.into_iter().flat_map(|it| self.abstract_changes(it, state, next)));
+            }
             steps.push(step);
-            state = next;
+        }
+        if let Some((rule, last)) = owed.zip(steps.last_mut()) {
+            last.notes.extend(self.describe_owed(rule, &path[path.len() - 1].1));
         }
         self.trace(property, steps)
+    }
+
+    fn panic_of(&self, state: &State, transition: &Transition) -> Option<Panic> {
+        match transition.action {
+            JUDGING => self.panic_in_properties(state),
+            action => self.model.panic_of(state, action, Mode::FULL),
+        }
     }
 
     fn changes(&self, state: &State, next: &State) -> Vec<String> {

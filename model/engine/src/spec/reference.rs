@@ -4,11 +4,15 @@ use super::checks::{NO_INITIAL_STATE, Selection};
 use super::erased::{Erased, Slots, slots};
 use super::typed::Mode;
 use super::{Ending, Outcome, Settings, Spec, State};
+use crate::search::panics::caught;
 use stateright::{Checker, Expectation, HasDiscoveries, Model, Property};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-const SLOTS: Slots<Reference> =
-    slots!(|it, state, slot| it.model.holds(state, it.predicates[slot]));
+const SLOTS: Slots<Reference> = slots!(|it, state, slot| it.holds(state, slot));
+/// In so many states, the built-in search looks for states that only hash alike.
+const SAMPLED_STATES: usize = 10_000;
 
 /// A model with the invariants and witnesses of one selection.
 #[derive(Clone)]
@@ -19,6 +23,17 @@ struct Reference {
     /// The invariants, and then the witnesses.
     predicates: Vec<usize>,
     invariants: usize,
+    /// Whether a step or a property has panicked. Stateright cannot show the way there.
+    has_panicked: Arc<AtomicBool>,
+}
+
+impl Reference {
+    fn holds(&self, state: &State, slot: usize) -> bool {
+        caught(|| self.model.holds(state, self.predicates[slot])).unwrap_or_else(|_| {
+            self.has_panicked.store(true, Ordering::Relaxed);
+            false
+        })
+    }
 }
 
 impl Model for Reference {
@@ -31,8 +46,11 @@ impl Model for Reference {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Self::Action>) {
-        let successors = self.model.successors(state, self.mode).into_iter();
-        actions.extend(successors.map(|(it, next)| (it.action, next)));
+        let successors = self.model.successors(state, self.mode);
+        if successors.last().is_some_and(|it| it.0.panics.is_some()) {
+            self.has_panicked.store(true, Ordering::Relaxed);
+        }
+        actions.extend(successors.into_iter().map(|(it, next)| (it.action, next)));
     }
 
     fn next_state(&self, _: &State, action: Self::Action) -> Option<State> {
@@ -79,15 +97,23 @@ impl Spec {
     /// reports no coverage, and keeps a time limit only on several threads.
     ///
     /// Stateright cannot decide liveness, deadlock or properties of steps. If all else holds, the built-in search decides those properties.
+    /// It also takes over if the model panics, has a depth limit, or has states that only hash alike.
     #[must_use]
     pub fn check_with_stateright(
         &self,
         settings: Settings<'_>,
         limit: Option<Duration>,
     ) -> Outcome {
-        let (started, selection) = (Instant::now(), Selection::new(self, settings.property));
+        let (started, selection) = (Instant::now(), Selection::new(self, settings));
         let limit = limit.filter(|_| settings.threads > 1);
         let is_late = || limit.is_some_and(|limit| started.elapsed() > limit);
+        let mut own = self.search(settings);
+        let has_depth_limit = settings.depth_max.or(self.checks.depth_max).is_some();
+        own.run(&mut |states, _| states < SAMPLED_STATES && !is_late());
+        if has_depth_limit || own.has_merged() {
+            return own.run(&mut |_, _| !is_late());
+        }
+        let has_panicked = Arc::new(AtomicBool::new(false));
         let mode = Mode { symmetry: selection.mode(self, settings).symmetry, ..Mode::PLAIN };
         let invariants = selection.invariants.len();
         let witnesses = selection.witnesses.iter().map(|it| it.predicate);
@@ -99,6 +125,7 @@ impl Spec {
             depth: 0,
             ending: Ending::Stopped,
             coverage: vec![],
+            notes: vec![],
         };
         let initial: Vec<_> = self.model.initial(mode).into_iter().map(|it| it.1).collect();
         let unjudged =
@@ -114,7 +141,14 @@ impl Spec {
             let initial: Vec<_> =
                 initial.iter().filter(|it| seen.insert(it.fingerprint)).cloned().collect();
             let (model, predicates) = (self.model.clone(), predicates.clone());
-            let reference = Reference { model, mode, initial, predicates, invariants };
+            let reference = Reference {
+                model,
+                mode,
+                initial,
+                predicates,
+                invariants,
+                has_panicked: Arc::clone(&has_panicked),
+            };
             let mut builder = reference.checker().threads(settings.threads.max(1));
             if let Some(limit) = limit {
                 builder = builder.timeout(limit.saturating_sub(started.elapsed()));
@@ -124,10 +158,26 @@ impl Spec {
             outcome.states += checker.unique_state_count();
             outcome.transitions += checker.state_count() - reference.initial.len();
             outcome.depth = outcome.depth.max(checker.max_depth());
+            if has_panicked.load(Ordering::Relaxed) {
+                return own.run(&mut |_, _| !is_late());
+            }
             if let Some(failure) = shortest_failure(&checker) {
                 let (slot, start, actions) = shorten(reference, failure);
                 let property = selection.invariants[slot].1;
-                let trace = self.narrate(property, start, &actions);
+                let start = self
+                    .model
+                    .initial(mode)
+                    .into_iter()
+                    .find(|it| it.1 == start)
+                    .map(|it| it.0.action);
+                let positions: Vec<_> = start.into_iter().chain(actions).collect();
+                let path = self.follow(&positions, Mode::PLAIN).filter(|path| {
+                    path.last().is_some_and(|(step, last)| {
+                        self.violated_by(step, last).contains(&property)
+                    })
+                });
+                let Some(path) = path else { return own.run(&mut |_, _| !is_late()) };
+                let trace = self.narrate(property, &path);
                 return Outcome { ending: Ending::Violated { property, trace }, ..outcome };
             }
             if is_late() {
@@ -141,9 +191,10 @@ impl Spec {
         outcome.ending = if !missing.is_empty() {
             Ending::Vacuous { missing }
         } else if selection.names().len() == invariants && !mode.symmetry {
+            outcome.notes.push("assumes that states with the same `Hash` are equal".to_owned());
             Ending::Holds
         } else {
-            self.search(settings).run(&mut |_, _| !is_late()).ending
+            own.run(&mut |_, _| !is_late()).ending
         };
         outcome
     }

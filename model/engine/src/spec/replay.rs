@@ -2,13 +2,17 @@
 
 use super::checks::{DEADLOCK, Demand};
 use super::graph::{Edge, Fate, Graph, OUTSIDE};
+use super::narrate::Path;
+use super::owed::Owed;
 use super::space::is_stuck;
-use super::typed::{Mode, Transition};
+use super::typed::{Culprit, Mode, Transition};
 use super::{Spec, State};
+use crate::search::panics::{EVALUATING_PROPERTIES, caught};
 use ringleader_trace::{Step, Trace};
+use stateright::Expectation;
 
-/// One way to take the steps of a trace: the states from an initial one on, each with the transition that led to it.
-type Path = Vec<(Transition, State)>;
+/// The position of an impossible step, and the steps that are possible there.
+type Impossible = (usize, Vec<Step>);
 
 /// A trace that was taken again.
 pub(crate) struct Rerun {
@@ -17,74 +21,104 @@ pub(crate) struct Rerun {
     /// The same steps, described anew.
     pub(crate) trace: Trace,
     pub(crate) violated: Vec<&'static str>,
+    /// Whether the trace's property is a `sometimes` property that the last state satisfies.
+    pub(crate) is_example: bool,
+}
+
+impl Rerun {
+    /// Whether the steps show what they were recorded for.
+    fn is_confirmed(&self) -> bool {
+        self.is_example || self.violated.contains(&&*self.trace.property)
+    }
 }
 
 impl Spec {
     /// Whether `trace` is a [lasso](Trace::lasso) of this model that closes, is fair, and violates its property.
     #[must_use]
     pub fn is_refuted_by(&self, trace: &Trace) -> bool {
-        self.paths(trace)
-            .is_ok_and(|paths| paths.iter().any(|it| self.refutes(it, trace).is_some()))
+        self.is_liveness(&trace.property) && self.rerun(trace).is_ok_and(|it| it.is_confirmed())
     }
 
     /// Takes the steps of a trace from every initial state that allows them, and prefers a way that violates the
-    /// trace's property. An error holds the position of an impossible step, and the steps that are possible there.
-    pub(crate) fn rerun(&self, trace: &Trace) -> Result<Rerun, (usize, Vec<Step>)> {
-        let judge = |path: Path| {
-            let (transition, state) = &path[path.len() - 1];
-            let mut violated = self.violated_by(transition.broken, state);
-            violated.extend(self.refutes(&path, trace));
-            violated.sort_unstable();
-            violated.dedup();
-            (path, violated)
-        };
-        let judged = self.paths(trace)?.into_iter().map(judge);
-        let best = judged.min_by_key(|(_, it)| (!it.contains(&&*trace.property), it.is_empty()));
-        let (path, violated) = best.ok_or((0, Vec::new()))?;
-        let actions: Vec<_> = path[1..].iter().map(|it| it.0.action).collect();
-        let mut steps = self.narrate(&trace.property, path[0].1.clone(), &actions).steps;
-        steps.extend(trace.lasso().and(trace.steps.last()).cloned());
-        Ok(Rerun {
-            initial: self.describe(&path[0].1),
-            trace: Trace { steps, ..trace.clone() },
-            violated,
-        })
+    /// trace's property. States count as equal if their hashes are, unless only their `Debug` forms show the violation.
+    pub(crate) fn rerun(&self, trace: &Trace) -> Result<Rerun, Impossible> {
+        let by_hash = self.rerun_in(trace, Mode::FULL);
+        if by_hash.as_ref().is_ok_and(Rerun::is_confirmed) {
+            return by_hash;
+        }
+        self.rerun_in(trace, Mode { by_debug: true, ..Mode::FULL })
     }
 
-    /// The properties that a state violates, and those among the rules that the step to it broke.
-    pub(super) fn violated_by(&self, broken: u64, state: &State) -> Vec<&'static str> {
-        let mut violated = self.model.violated(state);
+    fn rerun_in(&self, trace: &Trace, mode: Mode) -> Result<Rerun, Impossible> {
+        let stem = trace.lasso().map(|it| it.0.len());
+        let judge = |path: Path| {
+            let (transition, state) = &path[path.len() - 1];
+            let mut violated = self.violated_by(transition, state);
+            violated.extend(stem.and_then(|stem| self.refutes(&path, &trace.property, stem, mode)));
+            violated.sort_unstable();
+            violated.dedup();
+            let mut situations = self.model.named(&Expectation::Sometimes);
+            let is_example =
+                situations.any(|it| it.1 == trace.property && self.model.holds(state, it.0));
+            let is_confirmed = is_example || violated.contains(&&*trace.property);
+            ((!is_confirmed, violated.is_empty()), path, violated, is_example)
+        };
+        let best = self.paths(trace, mode)?.into_iter().map(judge).min_by_key(|it| it.0);
+        let (_, path, violated, is_example) = best.ok_or((0, Vec::new()))?;
+        let mut steps = self.narrate(&trace.property, &path).steps;
+        steps.extend(trace.lasso().and(trace.steps.last()).cloned());
+        let trace = Trace { steps, nodes: self.nodes, ..trace.clone() };
+        Ok(Rerun { initial: self.describe(&path[0].1), trace, violated, is_example })
+    }
+
+    /// The properties that a state violates, and those that the step to it broke. A property that panics is left out.
+    pub(super) fn violated_by(&self, transition: &Transition, state: &State) -> Vec<&'static str> {
+        let fails = |predicate| caught(|| !self.model.holds(state, predicate)).unwrap_or(false);
+        let invariants = self.model.named(&Expectation::Always);
+        let mut violated: Vec<_> = invariants.filter(|it| fails(it.0)).map(|it| it.1).collect();
         let rules = self.checks.rules.iter().enumerate();
-        violated.extend(rules.filter(|it| broken >> it.0 & 1 == 1).map(|it| *it.1));
+        violated.extend(rules.filter(|it| transition.broken >> it.0 & 1 == 1).map(|it| *it.1));
         let is_deadlock = self.checks.deadlock.is_some_and(|is_final| {
-            !self.model.holds(state, is_final)
-                && is_stuck(&self.model.transitions(state, Mode::FULL).transitions)
+            fails(is_final) && is_stuck(&self.model.transitions(state, Mode::FULL).transitions)
         });
         violated.extend(is_deadlock.then_some(DEADLOCK));
+        violated.extend(transition.panics.map(Culprit::property));
         violated
     }
 
     /// The ways to take a trace's steps. Of those that meet in a state, one is kept for each initial state.
-    fn paths(&self, trace: &Trace) -> Result<Vec<Path>, (usize, Vec<Step>)> {
+    fn paths(&self, trace: &Trace, mode: Mode) -> Result<Vec<Path>, Impossible> {
         let (stem, cycle) = trace.lasso().unwrap_or((&trace.steps, &[]));
+        // Earlier releases recorded the traces of an `ActorModel` in one column, under their plain names.
+        let is_plain = trace.nodes == 1 && self.nodes > 1;
         let mut paths: Vec<Path> =
-            self.model.initial(Mode::FULL).into_iter().map(|it| vec![it]).collect();
+            self.model.initial(mode).into_iter().map(|it| vec![it]).collect();
         for (at, wanted) in stem.iter().chain(cycle).enumerate() {
             let (mut longer, mut possible) = (Vec::<Path>::new(), Vec::new());
-            for path in paths {
-                let offered = self.model.inner.steps(&*path[at].1.value, &|_| true);
-                for (transition, next) in self.model.successors(&path[at].1, Mode::FULL) {
-                    let name = &offered[transition.action as usize];
+            for mut path in paths {
+                let (first, state) = (path[0].1.clone(), path[at].1.clone());
+                let mut offered = self.model.successors(&state, mode);
+                if wanted.what == EVALUATING_PROPERTIES {
+                    offered.extend(self.judging(&state));
+                }
+                let names = self.model.steps(&state, &offered, is_plain);
+                let (fitting, others): (Vec<_>, Vec<_>) =
+                    offered.into_iter().zip(names).partition(|(_, it)| {
+                        (it.node, it.from, &it.what) == (wanted.node, wanted.from, &wanted.what)
+                    });
+                possible.extend(others.into_iter().map(|it| it.1));
+                for (left, ((transition, next), _)) in fitting.into_iter().rev().enumerate().rev() {
                     let is_known = |it: &Path| {
-                        let last = &it[at + 1];
-                        (&it[0].1, last.0.broken, &last.1) == (&path[0].1, transition.broken, &next)
+                        let (known, last) = &it[at + 1];
+                        (&it[0].1, known.broken, known.panics, last)
+                            == (&first, transition.broken, transition.panics, &next)
                     };
-                    if (name.node, name.from, &name.what)
-                        != (wanted.node, wanted.from, &wanted.what)
-                    {
-                        possible.push(name.clone());
-                    } else if !longer.iter().any(is_known) {
-                        longer.push([&path[..], &[(transition, next)]].concat());
+                    if !longer.iter().any(is_known) {
+                        // The last way takes the path itself, so that a long trace is not copied at each step.
+                        let mut way =
+                            if left == 0 { std::mem::take(&mut path) } else { path.clone() };
+                        way.push((transition, next));
+                        longer.push(way);
                     }
                 }
             }
@@ -96,20 +130,37 @@ impl Spec {
         Ok(paths)
     }
 
-    /// Returns the trace's property if it is one of liveness, and the path is a fair lasso that violates it.
-    fn refutes(&self, path: &Path, trace: &Trace) -> Option<&'static str> {
-        let liveness = self.checks.liveness.iter().find(|it| it.name == trace.property);
+    /// Returns the property if it is one of liveness, and the path is a fair lasso that violates it. The cycle
+    /// begins after `stem` steps.
+    pub(super) fn refutes(
+        &self,
+        path: &Path,
+        property: &str,
+        stem: usize,
+        mode: Mode,
+    ) -> Option<&'static str> {
+        let liveness = self.checks.liveness.iter().find(|it| it.name == property);
         let liveness = liveness.filter(|it| it.demand != Demand::Reachable)?;
-        let graph = self.unroll(path, trace.lasso()?.0.len())?;
-        let holds = |at: u32, predicate| self.model.holds(&path[at as usize].1, predicate);
-        let is_from = |at| liveness.from.is_none_or(|it| holds(at, it));
-        let fate = graph.fate(1, liveness.demand, &is_from, &|at| holds(at, liveness.to));
+        let graph = self.unroll(path, stem, mode)?;
+        let fate = if liveness.demand == Demand::Implements {
+            let mut owed = Owed::default();
+            for (number, (_, state)) in graph.states().zip(path) {
+                let next =
+                    path.get(number as usize + 1).map(|(it, next)| (it.action, next.clone()));
+                self.note_owed((&mut owed, liveness.to), (&graph, number, state), next.as_slice());
+            }
+            owed.fate(&graph, 1)
+        } else {
+            let holds = |at: u32, predicate| self.model.holds(&path[at as usize].1, predicate);
+            let is_from = |at| liveness.from.is_none_or(|it| holds(at, it));
+            graph.fate(1, liveness.demand, &is_from, &|at| holds(at, liveness.to))
+        };
         matches!(fate, Fate::Fails(_)).then_some(liveness.name)
     }
 
     /// The graph of a lasso's states by position, in which every other step leads outside. Returns `None` if the
     /// cycle does not close.
-    fn unroll(&self, path: &Path, stem: usize) -> Option<Graph> {
+    fn unroll(&self, path: &Path, stem: usize, mode: Mode) -> Option<Graph> {
         let count = (path.len() - 1).max(stem + 1);
         if path[path.len() - 1].1 != path[stem].1 {
             return None;
@@ -122,7 +173,7 @@ impl Spec {
                 let to = if taken == Some(action) { next } else { OUTSIDE };
                 Edge { to, action, fairness, is_reliable: true }
             };
-            let transitions = self.model.transitions(state, Mode::FULL).transitions;
+            let transitions = self.model.transitions(state, mode).transitions;
             graph.set(
                 u32::try_from(at).ok()?,
                 transitions.iter().filter(|it| it.is_change).map(edge),

@@ -1,16 +1,40 @@
 //! The check of one [`Spec`]: invariants and steps during the search, then liveness on the whole graph.
+//!
+//! If the search has merged states that differ, or its counterexample does not replay, a second search follows. That one
+//! tells states apart by their `Debug` forms too.
 
 use super::Spec;
-use super::checks::{Demand, Liveness, NO_INITIAL_STATE, Selection};
-use super::graph::Fate;
-use super::ledger::{Ledger, Violation};
+use super::checks::{HashTrust, Selection};
+use super::ledger::Ledger;
+use super::merges::difference;
 use super::space::Values;
+use super::typed::Mode;
+use super::verdict::Finding;
 use crate::search::fingerprint::Width;
-use crate::search::limits::{self, Resource};
+use crate::search::limits::{self, Resource, Watch};
 use crate::search::{self, CheckpointError, Progress, checkpoint, levels};
 use ringleader_trace::Trace;
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// Begins the reason why a search with a depth limit is undecided.
+pub(crate) const CUT: &str = "the search was cut at depth ";
+
+/// Says that a search found no violation before its depth limit, and that there are deeper states.
+#[doc(hidden)]
+#[must_use]
+pub fn cut_at(depth: usize) -> String {
+    format!("{CUT}{depth}: nothing is violated up to there, and nothing beyond it was checked")
+}
+
+/// Why a counterexample is not reported.
+#[doc(hidden)]
+#[must_use]
+pub fn wrong_symmetry(property: &str) -> String {
+    format!(
+        "the symmetry is wrong: it shows a violation of {property} that no run without the symmetry has"
+    )
+}
 
 /// How a search is run.
 #[derive(Clone, Copy, Debug)]
@@ -25,11 +49,29 @@ pub struct Settings<'a> {
     pub symmetry: bool,
     /// How long fingerprints are. The default is 64 bits.
     pub width: Width,
+    /// Visit no state beyond this depth. An initial state has the depth 1. If deeper states exist and nothing is
+    /// violated, the search is undecided.
+    pub depth_max: Option<usize>,
+    /// Whether all states are told apart by their `Debug` forms as well as by their `Hash`.
+    pub(crate) by_debug: bool,
+    /// The properties that are not judged.
+    pub(crate) ignored: &'a [&'static str],
+    /// Whether `property` is a `sometimes` property, whose first example counts as its violation.
+    pub(crate) is_example: bool,
 }
 
 impl Default for Settings<'_> {
     fn default() -> Self {
-        Self { property: None, threads: 1, symmetry: true, width: Width::Narrow }
+        Self {
+            property: None,
+            threads: 1,
+            symmetry: true,
+            width: Width::Narrow,
+            depth_max: None,
+            by_debug: false,
+            ignored: &[],
+            is_example: false,
+        }
     }
 }
 
@@ -49,6 +91,8 @@ pub struct Outcome {
     /// how many states satisfy each `sometimes` property, and the
     /// trigger of each property that has one.
     pub coverage: Vec<(&'static str, u64)>,
+    /// What the verdict assumes or leaves out, besides the model's bounds.
+    pub notes: Vec<String>,
 }
 
 /// How a search ended.
@@ -92,7 +136,25 @@ impl std::fmt::Display for ResumeError {
 impl std::error::Error for ResumeError {}
 
 /// A search that can be stopped, continued, and [saved](Search::save).
-pub struct Search<'s>(levels::Search<Values<'s>>);
+pub struct Search<'s> {
+    first: Levels<'s>,
+    /// The search that tells states apart by `Debug`, once that has begun.
+    second: Option<Levels<'s>>,
+}
+
+type Levels<'s> = levels::Search<Values<'s>>;
+/// Gets the progress and the bytes in use, and may stop a search.
+type Proceed<'p> = &'p mut dyn FnMut(Progress, usize) -> bool;
+
+/// The result of [`Spec::search_within`].
+pub(crate) struct Limited {
+    pub(crate) outcome: Outcome,
+    /// The limit that stopped the search.
+    pub(crate) out_of: Option<Resource>,
+    /// The wall time, including that of earlier processes.
+    pub(crate) elapsed: Duration,
+    pub(crate) bytes_max: usize,
+}
 
 impl Spec {
     /// Explores the model. With `property`, looks for a violation of that one alone. `proceed` is
@@ -112,38 +174,48 @@ impl Spec {
         let mut search =
             levels::Search::new(self.space(settings), settings.threads, settings.width);
         search.start();
-        Search(search)
+        Search { first: search, second: None }
     }
 
-    /// Searches within limits, from and to a checkpoint. Returns the search, and the limit that stopped it.
+    /// Searches within limits, from and to a checkpoint. A second search keeps the limits, but has no checkpoint.
     pub(crate) fn search_within(
         &self,
         settings: Settings<'_>,
         how: &search::Settings,
         progress: &mut dyn FnMut(Progress),
-    ) -> Result<(Search<'_>, Option<Resource>), CheckpointError> {
-        limits::run(self.space(settings), how, progress).map(|(it, out_of)| (Search(it), out_of))
+    ) -> Result<Limited, CheckpointError> {
+        let mut watch = Watch::new(how.limits);
+        let (first, mut out_of) = limits::run(self.space(settings), how, progress)?;
+        let mut search = Search { first, second: None };
+        let outcome = search.conclude(out_of.is_none(), &mut |now, bytes| {
+            out_of = watch.look(now, bytes, progress);
+            out_of.is_none()
+        });
+        let bytes_max = search.first.bytes_max + search.second.map_or(0, |it| it.bytes_max);
+        Ok(Limited { outcome, out_of, elapsed: search.first.elapsed(), bytes_max })
     }
 
     fn space(&self, settings: Settings<'_>) -> Values<'_> {
-        let selection = Selection::new(self, settings.property);
+        let selection = Selection::new(self, settings);
         let mode = selection.mode(self, settings);
-        Values::new(self, selection, mode)
+        let depth_max = settings.depth_max.into_iter().chain(self.checks.depth_max).min();
+        Values::new(self, selection, mode, depth_max)
     }
 }
 
-impl Search<'_> {
+impl<'s> Search<'s> {
     /// Searches until there is a verdict, or until `proceed` returns false. It is told the number of states and
     /// the depth now and then. A search that was stopped continues with the next call.
     pub fn run(&mut self, proceed: &mut dyn FnMut(usize, usize) -> bool) -> Outcome {
-        let has_ended = self.0.run(&mut |now, _| proceed(whole(now.states), now.depth));
-        self.outcome(has_ended)
+        let proceed = &mut |now: Progress, _| proceed(whole(now.states), now.depth);
+        let has_ended = self.first.run(proceed);
+        self.conclude(has_ended, proceed)
     }
 
     /// The progress so far, for [`Self::resume`]. The format may change with any release.
     #[must_use]
     pub fn save(&self) -> Vec<u8> {
-        checkpoint::to_bytes(&self.0, &self.identity())
+        checkpoint::to_bytes(&self.first, &self.identity())
     }
 
     /// Replaces the progress by what [`Self::save`] returned. The rules of the model must not have changed since:
@@ -153,36 +225,155 @@ impl Search<'_> {
     ///
     /// If the bytes are damaged or belong to another search. This one is then unchanged.
     pub fn resume(&mut self, saved: &[u8]) -> Result<(), ResumeError> {
-        let Values { spec, selection, mode, .. } = &self.0.space;
-        let space = Values::new(spec, selection.clone(), *mode);
-        let mut search = levels::Search::new(space, self.0.threads(), mode.width);
+        let mut search = self.anew(self.first.space.mode);
         checkpoint::from_bytes(&mut search, &self.identity(), saved).ok_or(ResumeError)?;
-        self.0 = search;
+        *self = Self { first: search, second: None };
         Ok(())
     }
 
     /// Identifies the model and the settings.
     fn identity(&self) -> String {
-        let Values { spec, selection, mode, .. } = &self.0.space;
+        let Values { spec, selection, mode, depth_max, .. } = &self.first.space;
         let properties = (selection.names(), selection.predicates());
-        format!("{:?}", (spec.name, &spec.bounds, mode.symmetry, mode.width, properties))
+        format!("{:?}", (spec.name, &spec.bounds, mode.symmetry, mode.width, depth_max, properties))
     }
 
-    /// The wall time, including that of earlier processes, and the most bytes that were in use.
-    pub(crate) fn cost(&self) -> (Duration, usize) {
-        (self.0.elapsed(), self.0.bytes_max)
+    /// A search for the same properties that has visited nothing.
+    fn anew(&self, mode: Mode) -> Levels<'s> {
+        let Values { spec, selection, depth_max, .. } = &self.first.space;
+        let space = Values::new(spec, selection.clone(), mode, *depth_max);
+        levels::Search::new(space, self.first.threads(), mode.width)
     }
 
-    pub(crate) fn outcome(&self, has_ended: bool) -> Outcome {
-        let (space, Progress { states, transitions, depth }) = (&self.0.space, self.0.progress());
-        let ledger = space.ledger();
-        Outcome {
-            states: whole(states),
-            transitions: whole(transitions),
-            depth: depth + usize::from(self.0.has_deeper_states()),
-            ending: if has_ended { space.verdict(&ledger) } else { Ending::Stopped },
-            coverage: space.coverage(&ledger),
+    /// Whether the search has met states that differ although they hash alike.
+    pub(super) fn has_merged(&self) -> bool {
+        !self.first.space.ledger().samples.merges.is_empty()
+    }
+
+    /// Turns the end of the first search into an outcome, with a second search if the first cannot be trusted.
+    fn conclude(&mut self, has_ended: bool, proceed: Proceed<'_>) -> Outcome {
+        if !has_ended {
+            return outcome(&self.first, Ending::Stopped);
         }
+        let (space, states) = (&self.first.space, whole(self.first.progress().states));
+        // A `Hash` that leaves out a harmless counter can make the second search endless.
+        let states_max = states.saturating_mul(10).max(200_000);
+        let is_trusted = space.spec.checks.hash != HashTrust::Sampled && !space.mode.by_debug;
+        let finding = space.finding(&space.ledger(), self.first.is_cut());
+        let (ending, unconfirmed) = match finding {
+            Finding::Other(ending) => (Some(ending), None),
+            Finding::Violation(claim) => match space.replay(&claim, !is_trusted, states_max) {
+                Some(violated) => return outcome(&self.first, violated),
+                None => (space.replay(&claim, false, states_max), Some(claim.property)),
+            },
+        };
+        let (difference, is_harmful) = space.merged_states().unzip();
+        let is_wrong = ending.is_none() || is_harmful == Some(true);
+        let Some(ending) = ending.or_else(|| unconfirmed.map(|it| space.blame(it))) else {
+            unreachable!("a finding is an ending or a claim")
+        };
+        if unconfirmed.is_none() && difference.is_none() {
+            return outcome(&self.first, ending);
+        }
+        // Without a sign of merged states, a counterexample that does not replay is the fault of the symmetry.
+        let blames_symmetry = is_wrong && space.mode.symmetry && difference.is_none();
+        let symmetry = space.mode.symmetry && !blames_symmetry;
+        let mode = Mode { by_debug: !is_trusted, symmetry, ..space.mode };
+        let second = self.second.take().unwrap_or_else(|| {
+            let mut second = self.anew(mode);
+            second.start();
+            second
+        });
+        let second = self.second.insert(second);
+        let mut is_capped = false;
+        let has_ended = second.run(&mut |now, bytes| {
+            is_capped = !is_wrong && whole(now.states) > states_max;
+            !is_capped && proceed(now, bytes)
+        });
+        let (mut outcome, remedy) = match has_ended.then(|| ending_of(second)) {
+            None if is_capped => (
+                outcome(&self.first, ending),
+                format!(
+                    "that made no difference in the first {states_max} states, and the verdict assumes that it never does"
+                ),
+            ),
+            None => return outcome(second, Ending::Stopped),
+            Some(Ending::Holds | Ending::Vacuous { .. }) if blames_symmetry => {
+                return outcome(second, ending);
+            }
+            // The count stays that of the first search, because a program may have pinned it.
+            Some(Ending::Holds) if !is_wrong && matches!(ending, Ending::Holds) => (
+                outcome(&self.first, ending),
+                "a second search that tells them apart by `Debug` has the same verdict".to_owned(),
+            ),
+            Some(ending) => {
+                (outcome(second, ending), "so this search told them apart by `Debug`".to_owned())
+            }
+        };
+        if let Some(difference) = difference {
+            outcome.notes.retain(|it| it != SAMPLED);
+            outcome
+                .notes
+                .push(format!("`Hash` merges states that differ ({difference}); {remedy}"));
+        }
+        outcome
+    }
+}
+
+/// The ending of a finished search that no other search will follow.
+fn ending_of(search: &Levels<'_>) -> Ending {
+    let space = &search.space;
+    let finding = space.finding(&space.ledger(), search.is_cut());
+    match finding {
+        Finding::Other(ending) => ending,
+        Finding::Violation(claim) => space
+            .replay(&claim, space.mode.by_debug, usize::MAX)
+            .unwrap_or_else(|| space.blame(claim.property)),
+    }
+}
+
+/// The note of a search that has not compared all the states that share a fingerprint.
+const SAMPLED: &str =
+    "assumes that states with the same `Hash` are equal; a sample of them was compared";
+
+/// Adds a search's counts and notes to its ending.
+fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
+    let (space, Progress { states, transitions, depth }) = (&search.space, search.progress());
+    let (ledger, mut notes) = (space.ledger(), Vec::new());
+    let has_passed = matches!(ending, Ending::Holds | Ending::Vacuous { .. });
+    if let Some(depth) = space.depth_max.filter(|_| search.is_cut()) {
+        let is_open =
+            matches!(&ending, Ending::Undecided { why } if why.contains("the depth limit"));
+        if space.spec.checks.depth_max == Some(depth) {
+            notes.push(format!(
+                "{CUT}{depth}, where the model's bounds end; nothing beyond it was checked"
+            ));
+        } else if has_passed || is_open {
+            ending = Ending::Undecided { why: cut_at(depth) };
+        }
+    }
+    if has_passed && !space.mode.by_debug {
+        match space.spec.checks.hash {
+            HashTrust::Sampled if ledger.samples.is_partial => notes.push(SAMPLED.to_owned()),
+            HashTrust::Assumed => {
+                notes.push("assumes that states with the same `Hash` are equivalent".to_owned());
+            }
+            HashTrust::Sampled | HashTrust::Exact => {}
+        }
+    }
+    if has_passed && ledger.idle > 0 {
+        notes.push(format!(
+            "states that are not final and have only steps that change nothing: {}; as in TLC, these are no deadlocks",
+            ledger.idle
+        ));
+    }
+    Outcome {
+        states: whole(states),
+        transitions: whole(transitions),
+        depth: depth + usize::from(search.has_deeper_states()),
+        ending,
+        coverage: space.coverage(&ledger),
+        notes,
     }
 }
 
@@ -198,66 +389,35 @@ impl Values<'_> {
         kinds.into_iter().chain(witnesses).collect()
     }
 
-    /// The verdict once a property is violated or every state is visited.
-    fn verdict(&self, ledger: &Ledger) -> Ending {
-        if let Some(violation) = ledger.violation {
-            return self.counterexample(ledger, violation);
-        }
-        if ledger.initial == 0 {
-            let why = self.selection.unjudged.as_deref().unwrap_or(NO_INITIAL_STATE);
-            return Ending::Undecided { why: why.to_owned() };
-        }
-        let mut missing = self.selection.missing(&ledger.witnessed);
-        let untested = self.selection.rules.iter().filter(|it| ledger.tested >> it.0 & 1 == 0);
-        missing.extend(untested.map(|it| it.1));
-        let mut doubt = None;
-        for (bit, &Liveness { name, demand, .. }) in self.selection.liveness.iter().enumerate() {
-            let is_from = |state: u32| ledger.marks[state as usize][0] >> bit & 1 == 1;
-            let is_to = |state: u32| ledger.marks[state as usize][1] >> bit & 1 == 1;
-            let count =
-                if demand == Demand::Eventually { ledger.initial } else { ledger.trails.count() };
-            if !(0..count).any(|it| is_from(it) && !is_to(it)) {
-                missing.push(name);
-            } else if demand == Demand::Reachable {
-                if let from @ Some(_) = ledger.graph.trap(&is_from, &is_to) {
-                    return self
-                        .counterexample(ledger, Violation { property: name, from, action: None });
-                }
-            } else {
-                match ledger.graph.fate(ledger.initial, demand, &is_from, &is_to) {
-                    Fate::Holds => {}
-                    Fate::Leaves => doubt = doubt.or(Some(leaves_boundary(name))),
-                    Fate::Fails(lasso) => {
-                        let start = self.spec.initial(ledger.trails.get(lasso.start).action);
-                        let actions = [&lasso.stem[..], &lasso.cycle].concat();
-                        let mut trace = self.spec.narrate(name, start, &actions);
-                        trace.close_lasso(lasso.stem.len());
-                        return Ending::Violated { property: name, trace };
-                    }
-                }
-            }
-        }
-        if !missing.is_empty() {
-            return Ending::Vacuous { missing };
-        }
-        let symmetry = || self.mode.symmetry.then(|| self.spec.doubt_symmetry(&self.selection))?;
-        doubt.or_else(symmetry).map_or(Ending::Holds, |why| Ending::Undecided { why })
+    /// If the search has merged states that differ, says in what, and whether a property or a step tells them apart.
+    fn merged_states(&self) -> Option<(String, bool)> {
+        let ledger = self.ledger();
+        let state = |(from, action)| {
+            Some(self.spec.follow(&ledger.path(from, Some(action)), Mode::PLAIN)?.pop()?.1)
+        };
+        let pairs = ledger
+            .samples
+            .merges
+            .iter()
+            .filter_map(|&[one, other]| Some([state(one)?, state(other)?]));
+        let judged =
+            pairs.map(|it| (self.spec.behave_differently(&self.selection, self.mode, &it), it));
+        let (is_harmful, pair) = judged.min_by_key(|it| !it.0)?;
+        Some((difference(&pair), is_harmful))
     }
 
-    fn counterexample(&self, ledger: &Ledger, violation: Violation) -> Ending {
-        let Violation { property, from, action } = violation;
-        let mut path = from.map_or_else(Vec::new, |state| ledger.trails.path(state));
-        path.extend(action);
-        let trace = self.spec.narrate(property, self.spec.initial(path[0]), &path[1..]);
-        Ending::Violated { property, trace }
+    /// The ending of a search whose counterexample does not replay.
+    fn blame(&self, property: &str) -> Ending {
+        let why = if self.mode.symmetry {
+            wrong_symmetry(property)
+        } else {
+            format!(
+                "the counterexample to {property} does not replay: the model is not deterministic, or its `Hash` merges \
+                 states that behave differently"
+            )
+        };
+        Ending::Undecided { why }
     }
-}
-
-fn leaves_boundary(property: &str) -> String {
-    format!(
-        "a run leaves the model's boundary before {property} is decided; for liveness, bound the actions \
-         instead of using `within_boundary`"
-    )
 }
 
 /// Counts are kept in 64 bits; no search visits more states than there are addresses.

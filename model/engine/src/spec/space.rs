@@ -3,16 +3,19 @@
 //! A visited state costs its fingerprint and its [trail](super::trails). Edges are kept only for a liveness property.
 
 use super::Spec;
-use super::checks::{DEADLOCK, Selection};
+use super::checks::{DEADLOCK, Demand, HashTrust, Selection};
 use super::coverage::Kind;
 use super::graph::{Edge, OUTSIDE};
 use super::ledger::{Ledger, Violation};
+use super::merges::Sampler;
 use super::trails::Trail;
-use super::typed::{Mode, Pile, Successors, Transition, Value};
+use super::typed::{Culprit, JUDGING, Mode, Pile, Successors, Transition, Value};
 use crate::search::Found;
+use crate::search::digest::Digest;
 use crate::search::fingerprint::Width;
 use crate::search::frontier::Waiting;
 use crate::search::levels::{Foreign, Space, Visit};
+use crate::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, caught};
 use crate::search::sieve::Visited;
 use rustc_hash::FxHashMap;
 use std::sync::{Mutex, MutexGuard};
@@ -29,6 +32,9 @@ pub(super) struct Values<'s> {
     pub(super) spec: &'s Spec,
     pub(super) selection: Selection,
     pub(super) mode: Mode,
+    pub(super) depth_max: Option<usize>,
+    /// `None` if the states that share a fingerprint need no comparison.
+    sampler: Option<Sampler>,
     ledger: Mutex<Ledger>,
 }
 
@@ -67,8 +73,15 @@ pub(super) struct Worker {
 }
 
 impl<'s> Values<'s> {
-    pub(super) fn new(spec: &'s Spec, selection: Selection, mode: Mode) -> Self {
-        Self { spec, selection, mode, ledger: Mutex::default() }
+    pub(super) fn new(
+        spec: &'s Spec,
+        selection: Selection,
+        mode: Mode,
+        depth_max: Option<usize>,
+    ) -> Self {
+        let sampler =
+            (spec.checks.hash == HashTrust::Sampled && !mode.by_debug).then(Sampler::default);
+        Self { spec, selection, mode, depth_max, sampler, ledger: Mutex::default() }
     }
 
     pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -88,9 +101,97 @@ impl<'s> Values<'s> {
         visit.stop();
     }
 
+    /// Evaluates properties in the state with this number. A panic among them is reported, and gives the default.
+    fn guarded<T: Default>(
+        &self,
+        number: u32,
+        visit: &Visit<'_, Chunk>,
+        judge: impl FnOnce() -> T,
+    ) -> T {
+        caught(judge).unwrap_or_else(|_| {
+            if let Some(property) = self.selection.blame(Culprit::Property) {
+                self.report(
+                    Violation { property, from: Some(number), action: Some(JUDGING) },
+                    visit,
+                );
+            }
+            T::default()
+        })
+    }
+
+    /// The property that a step violates, if it panics or breaks a rule.
+    fn broken_by(&self, transition: &Transition) -> Option<&'static str> {
+        match transition.panics {
+            Some(culprit) => self.selection.blame(culprit),
+            None if transition.broken == 0 => None,
+            None => Some(self.spec.checks.rules[transition.broken.trailing_zeros() as usize]),
+        }
+    }
+
+    /// Reports the first step of a batch that violates a property. A step beyond the depth limit only cuts the search.
+    fn judge_steps(
+        &self,
+        parents: &[Parent],
+        transitions: &[Transition],
+        visit: &Visit<'_, Chunk>,
+    ) {
+        let Some((at, property)) =
+            transitions.iter().enumerate().find_map(|(at, it)| Some((at, self.broken_by(it)?)))
+        else {
+            return;
+        };
+        if visit.is_last() {
+            return visit.cut();
+        }
+        let from = parents[parents.partition_point(|it| it.end <= at)].number;
+        self.report(Violation { property, from, action: Some(transitions[at].action) }, visit);
+    }
+
+    /// Compares some states of a batch with the earlier states of their fingerprints.
+    fn sample(&self, origins: &[(Option<u32>, &Transition)], states: &dyn Pile) {
+        let Some(sampler) = &self.sampler else { return };
+        let mut digests = Vec::new();
+        for (at, &(from, transition)) in origins.iter().enumerate() {
+            if let Some(to) = transition.to.filter(|&it| sampler.wants(it)) {
+                let state = states.get(at);
+                let merged =
+                    self.mode.symmetry.then(|| self.spec.model.inner.representative(state));
+                let digest = Digest::of(merged.flatten().as_deref().unwrap_or(state));
+                sampler.charge(digest);
+                digests.push((to, digest, (from, transition.action)));
+            }
+        }
+        let compared = &mut self.ledger().samples;
+        compared.is_partial |= digests.len() < origins.len();
+        for (to, digest, arrival) in digests {
+            compared.add(to, digest, arrival);
+        }
+    }
+
+    /// Reports a deadlock if a state that is not final has no reliable step. As in TLC, a step that changes nothing counts.
+    fn judge_deadlock(
+        &self,
+        (number, state): (u32, &dyn Value),
+        steps: &[Transition],
+        visit: &Visit<'_, Chunk>,
+    ) {
+        let Some(is_final) = self.selection.deadlock else { return };
+        if steps.iter().any(|it| it.is_change && it.is_reliable)
+            || !self.guarded(number, visit, || !self.holds(state, is_final))
+        {
+            return;
+        }
+        if is_stuck(steps) {
+            self.report(Violation { property: DEADLOCK, from: Some(number), action: None }, visit);
+        } else {
+            self.ledger().idle += 1;
+        }
+    }
+
     fn marks(&self, state: &dyn Value) -> [u64; 2] {
         let mut marks = [0; 2];
-        for (bit, liveness) in self.selection.liveness.iter().enumerate() {
+        let all = self.selection.liveness.iter().enumerate();
+        for (bit, liveness) in all.filter(|it| it.1.demand != Demand::Implements) {
             marks[0] |= u64::from(liveness.from.is_none_or(|it| self.holds(state, it))) << bit;
             marks[1] |= u64::from(self.holds(state, liveness.to)) << bit;
         }
@@ -109,7 +210,7 @@ impl<'s> Values<'s> {
                     found.push(to);
                     origins.push((parent.number, transition));
                 }
-                if parent.number.is_some() {
+                if parent.number.is_some() && transition.panics.is_none() {
                     *kinds.entry(transition.kind).or_default() +=
                         u64::from(transition.to.is_some());
                     if transition.to.is_none() {
@@ -118,6 +219,7 @@ impl<'s> Values<'s> {
                 }
             }
         }
+        self.sample(&origins, &*batch.states);
         // An edge needs the number of its target. So for a graph, no other thread may see a state before it has one.
         let has_graph = !self.selection.liveness.is_empty();
         let early = has_graph.then(|| self.ledger());
@@ -137,16 +239,11 @@ impl<'s> Values<'s> {
         }
         ledger.tested |= batch.transitions.iter().fold(0, |bits, it| bits | it.tested);
         drop(ledger);
-        if let Some((from, transition)) = origins.iter().find(|it| it.1.broken != 0) {
-            let property = self.spec.checks.rules[transition.broken.trailing_zeros() as usize];
-            self.report(
-                Violation { property, from: *from, action: Some(transition.action) },
-                visit,
-            );
-        }
+        self.judge_steps(parents, &batch.transitions, visit);
         for (number, &at) in numbers.zip(&fresh) {
             let start = origins[at].1.start;
-            if let Some(property) = self.judge(batch.states.get(at), start, witnessed) {
+            let judge = || self.judge(batch.states.get(at), start, witnessed);
+            if let Some(property) = self.guarded(number, visit, judge) {
                 self.report(Violation { property, from: Some(number), action: None }, visit);
             }
             open.places.push((number, start));
@@ -168,7 +265,8 @@ impl<'s> Values<'s> {
             let transitions = &transitions[std::mem::replace(&mut first, parent.end)..parent.end];
             let Some(from) = parent.number else { continue };
             let edge = |&Transition { action, fairness, is_reliable, to, .. }: &Transition| Edge {
-                to: to.map_or(OUTSIDE, |to| numbers[&to]),
+                // A target has no number if it lies beyond the depth limit.
+                to: to.and_then(|to| numbers.get(&to).copied()).unwrap_or(OUTSIDE),
                 action,
                 fairness,
                 is_reliable,
@@ -186,13 +284,13 @@ impl<'s> Values<'s> {
         start: u32,
         witnessed: &mut Vec<u64>,
     ) -> Option<&'static str> {
-        let Selection { witnesses, invariants, .. } = &self.selection;
+        let Selection { witnesses, invariants, is_example, .. } = &self.selection;
         let row = start as usize * witnesses.len();
         witnessed.resize(witnessed.len().max(row + witnesses.len()), 0);
         for (count, witness) in witnessed[row..].iter_mut().zip(witnesses) {
             *count += u64::from(self.holds(state, witness.predicate));
         }
-        invariants.iter().find(|it| !self.holds(state, it.0)).map(|it| it.1)
+        invariants.iter().find(|it| self.holds(state, it.0) == *is_example).map(|it| it.1)
     }
 
     /// Whether a saved search can have taken these transitions: it knows their targets, and has not overlooked
@@ -228,7 +326,7 @@ impl<'s> Values<'s> {
         let mut out = model.buffer();
         for (number, trail) in (0..).zip(&trails).filter(|it| is_needed[it.0 as usize]) {
             match states.get(&trail.parent) {
-                Some((pile, start)) => model.inner.expand(pile.get(0), *start, self.mode, &mut out),
+                Some((pile, start)) => model.expand(pile.get(0), *start, self.mode, &mut out),
                 None => model.inner.start(self.mode, &mut out),
             }
             self.agrees(ledger, &out, visited).then_some(())?;
@@ -278,18 +376,11 @@ impl Space for Values<'_> {
     fn expand(&self, worker: &mut Worker, chunk: Chunk, visit: &mut Visit<'_, Chunk>) {
         for (at, &(number, start)) in chunk.places.iter().enumerate() {
             let (state, first) = (chunk.states.get(at), worker.batch.transitions.len());
-            self.spec.model.inner.expand(state, start, self.mode, &mut worker.batch);
+            self.spec.model.expand(state, start, self.mode, &mut worker.batch);
             let transitions = &worker.batch.transitions;
-            if let Some(is_final) = self.selection.deadlock
-                && is_stuck(&transitions[first..])
-                && !self.holds(state, is_final)
-            {
-                self.report(
-                    Violation { property: DEADLOCK, from: Some(number), action: None },
-                    visit,
-                );
-            }
-            let (end, marks) = (transitions.len(), self.marks(state));
+            self.judge_deadlock((number, state), &transitions[first..], visit);
+            let (end, marks) =
+                (transitions.len(), self.guarded(number, visit, || self.marks(state)));
             worker.parents.push(Parent { number: Some(number), end, marks });
             if end >= BATCH {
                 self.settle(worker, visit);
@@ -308,6 +399,14 @@ impl Space for Values<'_> {
         }
         witnessed.resize(witnessed.len().max(worker.witnessed.len()), 0);
         witnessed.iter_mut().zip(worker.witnessed.drain(..)).for_each(|(sum, more)| *sum += more);
+    }
+
+    fn depth_max(&self) -> Option<usize> {
+        self.depth_max
+    }
+
+    fn needs_last_steps(&self) -> bool {
+        self.selection.deadlock.is_some() || !self.selection.liveness.is_empty()
     }
 
     fn is_violated(&self) -> bool {
@@ -333,8 +432,8 @@ impl Space for Values<'_> {
         chunks: Vec<Vec<u8>>,
         visited: &Visited,
     ) -> Result<Vec<Chunk>, Foreign> {
-        let (ledger, journal) =
-            Ledger::load(saved, &self.spec.all_properties()).ok_or(Foreign::State)?;
+        let properties = [self.spec.all_properties(), vec![NO_PANIC, NO_PROPERTY_PANIC]].concat();
+        let (ledger, journal) = Ledger::load(saved, &properties).ok_or(Foreign::State)?;
         if let Some(it) = &self.spec.journal {
             it.repeat(journal).map_err(Foreign::Journal)?;
         }
@@ -347,7 +446,7 @@ impl Space for Values<'_> {
     }
 }
 
-/// Whether none of a state's transitions is a reliable step that changes it.
+/// Whether none of a state's transitions is a reliable step.
 pub(super) fn is_stuck(transitions: &[Transition]) -> bool {
-    !transitions.iter().any(|it| it.is_change && it.is_reliable)
+    !transitions.iter().any(|it| it.is_reliable)
 }

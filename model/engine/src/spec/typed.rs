@@ -1,7 +1,9 @@
 //! The only code that is compiled for each model. It hides the model's types from the search.
 
+use super::actors;
 use super::coverage::Kind;
 use super::fairness::Fairness;
+use crate::search::digest::refined;
 use crate::search::fingerprint::{Fingerprint, Width, of_value};
 use ringleader_trace::Step;
 use stateright::Model;
@@ -60,9 +62,14 @@ fn typed<T: Value>(state: &dyn Value) -> &T {
 
 /// What a search wants computed with each step.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "the switches are independent")]
 pub(super) struct Mode {
     /// Symmetric states get the same fingerprint.
     pub(super) symmetry: bool,
+    /// States that hash alike get different fingerprints if their `Debug` forms differ.
+    pub(super) by_debug: bool,
+    /// Steps may leave the model's boundary.
+    pub(super) is_unbounded: bool,
     pub(super) fairness: bool,
     /// Whether [`Transition::is_change`] is needed.
     pub(super) changes: bool,
@@ -73,11 +80,30 @@ pub(super) struct Mode {
 
 impl Mode {
     /// Tells all states apart, and judges nothing.
-    pub(super) const PLAIN: Self =
-        Self { symmetry: false, fairness: false, changes: false, rules: 0, width: Width::Wide };
+    pub(super) const PLAIN: Self = Self {
+        symmetry: false,
+        by_debug: false,
+        is_unbounded: false,
+        fairness: false,
+        changes: false,
+        rules: 0,
+        width: Width::Wide,
+    };
     /// Tells all states apart, and judges everything.
     pub(super) const FULL: Self =
         Self { fairness: true, changes: true, rules: u64::MAX, ..Self::PLAIN };
+}
+
+/// Stands in the place of an action for the listing of a state's actions, which can panic too.
+pub(super) const LISTING: u32 = u32::MAX - 1;
+/// Stands in the place of an action for the evaluation of a state's properties.
+pub(super) const JUDGING: u32 = u32::MAX - 2;
+
+/// The code that panics in a step.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Culprit {
+    Model,
+    Property,
 }
 
 /// A step to a state, or the choice of an initial state.
@@ -91,7 +117,8 @@ pub(super) struct Transition {
     pub(super) is_reliable: bool,
     pub(super) is_change: bool,
     pub(super) fairness: Fairness,
-    /// `None` outside the model's boundary.
+    pub(super) panics: Option<Culprit>,
+    /// `None` outside the model's boundary, and if the step panics.
     pub(super) to: Option<Fingerprint>,
     /// The rules that it puts to the test, and those that it breaks.
     pub(super) tested: u64,
@@ -102,16 +129,27 @@ pub(super) struct Transition {
 pub(super) struct Successors {
     pub(super) transitions: Vec<Transition>,
     pub(super) states: Box<dyn Pile>,
+    /// The action that is being taken, and whose code is running. After a panic, these say where it happened.
+    pub(super) cursor: (u32, Culprit),
 }
 
 /// What the search needs from a model.
 pub(super) trait Dynamic: Send + Sync {
     fn pile(&self) -> Box<dyn Pile>;
     fn start(&self, mode: Mode, out: &mut Successors);
-    fn expand(&self, state: &dyn Value, start: u32, mode: Mode, out: &mut Successors);
+    /// Takes the actions of a state from the position `first` on.
+    fn expand(&self, state: &dyn Value, start: u32, mode: Mode, first: u32, out: &mut Successors);
     fn holds(&self, state: &dyn Value, predicate: usize) -> bool;
-    /// The names of the actions whose positions are `wanted`.
-    fn steps(&self, state: &dyn Value, wanted: &dyn Fn(u32) -> bool) -> Vec<Step>;
+    /// The names of the actions whose positions are `wanted`. Plain names come from [`Model::format_action`] alone.
+    fn steps(&self, state: &dyn Value, wanted: &dyn Fn(u32) -> bool, is_plain: bool) -> Vec<Step>;
+    /// See [`Rule::abstract_steps`].
+    fn abstract_steps(
+        &self,
+        rule: usize,
+        state: &dyn Value,
+        next: Option<&dyn Value>,
+        each: EachStep<'_>,
+    );
     /// The state in the words of the catalog entry, if that has any.
     fn describe(&self, state: &dyn Value) -> Option<String>;
     /// What a rule sees of a state, if it judges something other than the state itself.
@@ -126,6 +164,9 @@ type Action<M> = <M as Model>::Action;
 pub(super) type Predicate<M> = Box<dyn Fn(&M, &State<M>) -> bool + Send + Sync>;
 type Judge<M> = Box<dyn Fn(&M, &State<M>, &Action<M>, &State<M>) -> Option<bool> + Send + Sync>;
 type Project<M> = Box<dyn Fn(&M, &State<M>) -> String + Send + Sync>;
+/// Receives an action of an abstract model with its class.
+pub(super) type EachStep<'e> = &'e mut dyn FnMut(Fairness, &dyn Debug);
+type AbstractSteps<M> = Box<dyn Fn(&M, &State<M>, Option<&State<M>>, EachStep<'_>) + Send + Sync>;
 type Classify<M> = Box<dyn Fn(&Action<M>) -> Fairness + Send + Sync>;
 type Condition<M> = fn(&M, &State<M>) -> bool;
 type Representative<M> = fn(&State<M>) -> State<M>;
@@ -139,6 +180,9 @@ pub(super) struct Rule<M: Model> {
     /// What each initial state must satisfy.
     pub(super) initially: Option<Predicate<M>>,
     pub(super) project: Option<Project<M>>,
+    /// Lists the actions of the refined model that change the image of a state. If a second state is given, it lists
+    /// only those that lead to the image of the second.
+    pub(super) abstract_steps: Option<AbstractSteps<M>>,
 }
 
 /// A model with the functions that its catalog entry adds.
@@ -150,6 +194,8 @@ pub(super) struct Typed<M: Model> {
     pub(super) rules: Vec<Rule<M>>,
     pub(super) place: fn(&M::Action) -> (u8, Option<u8>),
     pub(super) narrate: Option<Narrate<M>>,
+    /// The number of actors, if the model is an `ActorModel` whose entry does not place its steps.
+    pub(super) actors: Option<u8>,
     pub(super) reliable: fn(&M::Action) -> bool,
     pub(super) fairness: Option<Classify<M>>,
     pub(super) representative: Option<Representative<M>>,
@@ -166,6 +212,7 @@ impl<M: Model> Typed<M> {
             rules: Vec::new(),
             place: |_| (0, None),
             narrate: None,
+            actors: None,
             reliable: |_| true,
             fairness: None,
             representative: None,
@@ -193,16 +240,18 @@ impl<M: Model> Typed<M> {
     }
 }
 
-impl<M: Model<State: Hash>> Typed<M> {
+impl<M: Model<State: Hash + Debug>> Typed<M> {
     /// Under symmetry the search keeps the state itself, so that a trace needs no renaming.
     fn fingerprint(&self, state: &M::State, start: u32, mode: Mode) -> Fingerprint {
         let representative = self.representative.filter(|_| mode.symmetry).map(|it| it(state));
-        of_value(&(start, representative.as_ref().unwrap_or(state)), mode.width)
+        let state = representative.as_ref().unwrap_or(state);
+        let fingerprint = of_value(&(start, state), mode.width);
+        if mode.by_debug { refined(fingerprint, state, mode.width) } else { fingerprint }
     }
 }
 
 impl Transition {
-    fn new(action: u32, start: u32) -> Self {
+    pub(super) fn new(action: u32, start: u32) -> Self {
         Self {
             action,
             start,
@@ -210,6 +259,7 @@ impl Transition {
             is_reliable: true,
             is_change: true,
             fairness: Fairness::PROGRESS,
+            panics: None,
             to: None,
             tested: 0,
             broken: 0,
@@ -240,26 +290,29 @@ where
         }
     }
 
-    fn expand(&self, state: &dyn Value, start: u32, mode: Mode, out: &mut Successors) {
+    fn expand(&self, state: &dyn Value, start: u32, mode: Mode, first: u32, out: &mut Successors) {
+        out.cursor = (LISTING, Culprit::Model);
         let (state, states) = (typed(state), typed_pile(&mut *out.states));
         let plain = Mode { symmetry: false, ..mode };
         let is_reduced = mode.symmetry && self.representative.is_some();
         let before = mode.changes.then(|| self.fingerprint(state, start, plain));
         // A step consumes its action, and actions need not be `Clone`, so the rules get a second list.
         let copies = if self.rules(mode).next().is_some() { self.actions(state) } else { vec![] };
-        for (number, action) in (0..).zip(self.actions(state)) {
+        for (number, action) in (0..).zip(self.actions(state)).skip(first as usize) {
+            out.cursor = (number, Culprit::Model);
             let mut it = Transition::new(number, start);
             (it.kind, it.is_reliable) = (Kind::of(&action), (self.reliable)(&action));
             if let Some(fairness) = self.fairness.as_ref().filter(|_| mode.fairness) {
                 it.fairness = fairness(&action);
             }
             let Some(next) = self.model.next_state(state, action) else { continue };
-            if self.model.within_boundary(&next) {
+            if mode.is_unbounded || self.model.within_boundary(&next) {
                 it.to = Some(self.fingerprint(&next, start, mode));
                 it.is_change = match before {
                     Some(before) if is_reduced => before != self.fingerprint(&next, start, plain),
                     _ => before != it.to,
                 };
+                out.cursor.1 = Culprit::Property;
                 for (bit, rule) in self.rules(mode).filter(|_| it.is_change) {
                     let obeys = (rule.judge)(&self.model, state, &copies[number as usize], &next);
                     it.tested |= if obeys.is_some() { bit } else { 0 };
@@ -278,17 +331,34 @@ where
         }
     }
 
-    fn steps(&self, state: &dyn Value, wanted: &dyn Fn(u32) -> bool) -> Vec<Step> {
+    fn steps(&self, state: &dyn Value, wanted: &dyn Fn(u32) -> bool, is_plain: bool) -> Vec<Step> {
         let mut steps = Vec::new();
         for (_, action) in (0..).zip(self.actions(typed(state))).filter(|it| wanted(it.0)) {
-            steps.push(if let Some(narrate) = self.narrate {
-                narrate(&self.model, typed(state), &action)
-            } else {
+            let told = match (self.narrate, self.actors) {
+                (Some(narrate), _) if !is_plain => {
+                    Some(narrate(&self.model, typed(state), &action))
+                }
+                (None, Some(actors)) if !is_plain => actors::step(&action, actors),
+                _ => None,
+            };
+            steps.push(told.unwrap_or_else(|| {
                 let (node, from) = (self.place)(&action);
                 Step { node, from, what: self.model.format_action(&action), notes: Vec::new() }
-            });
+            }));
         }
         steps
+    }
+
+    fn abstract_steps(
+        &self,
+        rule: usize,
+        state: &dyn Value,
+        next: Option<&dyn Value>,
+        each: EachStep<'_>,
+    ) {
+        if let Some(list) = &self.rules[rule].abstract_steps {
+            list(&self.model, typed(state), next.map(typed), each);
+        }
     }
 
     fn describe(&self, state: &dyn Value) -> Option<String> {

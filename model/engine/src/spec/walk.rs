@@ -1,6 +1,7 @@
 //! Random walks through a [`Spec`], without symmetry: to look for violations, and to test the model's symmetry.
 
 use super::checks::Selection;
+use super::narrate::Path;
 use super::typed::{Mode, Transition};
 use super::{Spec, State};
 use crate::search::fingerprint::{Fingerprint, Width, of_value};
@@ -14,8 +15,7 @@ const SAMPLE_STEPS_MAX: usize = 100;
 
 /// A random run.
 pub(crate) struct Walk {
-    /// The states from an initial one on, each with the transition that led to it.
-    path: Vec<(Transition, State)>,
+    path: Path,
     /// The properties that its last state or its last step violates.
     pub(crate) violated: Vec<&'static str>,
 }
@@ -35,8 +35,11 @@ impl Spec {
         let mut path = vec![pick(self.model.initial(Mode::FULL))?];
         loop {
             let (transition, state) = &path[path.len() - 1];
-            let violated = self.violated_by(transition.broken, state);
-            let mut successors = self.model.successors(state, Mode::FULL);
+            let violated = self.violated_by(transition, state);
+            let mut successors = match self.judging(state) {
+                Some(panic) => vec![panic],
+                None => self.model.successors(state, Mode::FULL),
+            };
             successors.retain(|it| it.0.is_change);
             match pick(successors) {
                 Some(next) if violated.is_empty() && path.len() <= steps_max => path.push(next),
@@ -46,22 +49,28 @@ impl Spec {
     }
 
     pub(crate) fn narrate_walk(&self, property: &str, walk: &Walk) -> Trace {
-        let actions: Vec<_> = walk.path[1..].iter().map(|it| it.0.action).collect();
-        self.narrate(property, walk.path[0].1.clone(), &actions)
+        self.narrate(property, &walk.path)
     }
 
     /// Compares sampled states with their representatives. Returns why the symmetry is wrong, if a sample shows it.
-    pub(super) fn doubt_symmetry(&self, selection: &Selection) -> Option<String> {
+    pub(super) fn doubt_symmetry(
+        &self,
+        selection: &Selection,
+        depth_max: Option<usize>,
+    ) -> Option<String> {
         let (mut random, mut sampled) = (Random::new(1), 0);
+        // A violation beyond the depth limit would be no fault of the symmetry.
+        let steps_max =
+            depth_max.map_or(SAMPLE_STEPS_MAX, |it| SAMPLE_STEPS_MAX.min(it.saturating_sub(1)));
         while sampled < SAMPLES {
-            let walk = self.walk(&mut random, SAMPLE_STEPS_MAX)?;
+            let walk = self.walk(&mut random, steps_max)?;
             sampled += walk.path.len();
             if let Some(property) = walk.violated.iter().find(|it| selection.names().contains(it)) {
                 return Some(format!(
                     "the symmetry is wrong: a run without it violates {property}"
                 ));
             }
-            for (_, state) in &walk.path {
+            for (_, state) in walk.path.iter().filter(|it| self.judging(&it.1).is_none()) {
                 let value = self.model.inner.representative(&*state.value)?;
                 let other = State { value, ..state.clone() };
                 if let Some(what) = self.tells_apart(selection, state, &other) {

@@ -1,5 +1,6 @@
 //! A check that has judged nothing, or has relied on a false claim, is undecided.
 
+use crate::causes::walk;
 use crate::search::{grid, verdict};
 use clap::{FromArgMatches, Subcommand};
 use ringleader_engine::spec::{Builder, Ending, Settings};
@@ -51,6 +52,31 @@ fn a_run_that_leaves_the_boundary_decides_no_liveness_property() {
     assert_undecided(&count(&[0]).eventually_always("P", |_, it| *it > 3).build(), None, leaves);
     let in_time = count(&[0]).eventually("P", |_, it| *it == 9).build();
     assert_eq!(verdict(&in_time, None), "holds in 10 states, 9 steps");
+}
+
+#[test]
+fn a_goal_beyond_the_boundary_is_no_trap() {
+    assert_undecided(
+        &count(&[0]).goal("G", |_, it| *it == 12).build(),
+        None,
+        "leaves the model's boundary before G",
+    );
+}
+
+#[test]
+fn a_condition_that_always_holds_does_so_for_ever_and_again_and_again() {
+    let spec =
+        grid(4).eventually_always("STAYS", |_, _| true).always_eventually("RECURS", |_, _| true);
+    assert_undecided(&spec.build(), None, "leaves the model's boundary before STAYS");
+    let spec =
+        walk(3).eventually_always("STAYS", |_, _| true).always_eventually("RECURS", |_, _| true);
+    assert_eq!(verdict(&spec.build(), None), "holds in 4 states, 3 steps");
+}
+
+#[test]
+fn a_trap_that_only_the_symmetry_makes_is_undecided() {
+    let spec = walk(5).goal("END", |_, it| *it == 5).symmetry(|it| it % 2);
+    assert_undecided(&spec.build(), None, "the symmetry is wrong");
 }
 
 #[test]

@@ -62,6 +62,14 @@ impl Model for Random {
     }
 }
 
+fn fairness_of(class: u8) -> Fairness {
+    match class {
+        0 => Fairness::NONE,
+        1 | 2 => Fairness::weak(class),
+        _ => Fairness::strong(class),
+    }
+}
+
 impl Random {
     fn new(seed: u32) -> Self {
         let byte = |what: (u8, u8)| of_value(&(seed, what), Width::Narrow).0[0].to_le_bytes()[0];
@@ -82,11 +90,7 @@ impl Random {
                 |it, state| has(it.goals, *state),
             )
             .eventually_always("STAYS", |it, state| has(it.begins, *state))
-            .fairness(|edge| match edge.class {
-                0 => Fairness::NONE,
-                class @ (1 | 2) => Fairness::weak(class),
-                class => Fairness::strong(class),
-            })
+            .fairness(|edge| fairness_of(edge.class))
             .build()
     }
 
@@ -113,17 +117,23 @@ impl Random {
     /// Tries every state in which a run could stop, and every set of edges that it could repeat.
     /// The run must stay in `pending`, and visit a state of `recurring` again and again.
     fn has_fair_run(&self, pending: u8, recurring: u8) -> bool {
+        self.has_fair_run_that(pending, &|states, _| states & recurring != 0)
+    }
+
+    /// The same for any condition on the states and the edges that the run repeats.
+    fn has_fair_run_that(&self, pending: u8, is_wanted: &dyn Fn(u8, &[Edge]) -> bool) -> bool {
         let all = (1 << STATES) - 1;
         let repeats = |set: u16| {
             let taken: Vec<_> =
                 self.edges.iter().copied().filter(|it| set >> it.number & 1 == 1).collect();
             let states = taken.iter().fold(0, |states, it| states | 1 << it.from | 1 << it.to);
             states & !pending == 0
-                && states & recurring != 0
+                && is_wanted(states, &taken)
                 && taken.iter().all(|it| Self::reach(&taken, 1 << it.to, all) == states)
                 && self.is_fair(states, &taken)
         };
-        (0..STATES).any(|it| has(pending & recurring, it) && self.is_fair(1 << it, &[]))
+        (0..STATES)
+            .any(|it| has(pending, it) && is_wanted(1 << it, &[]) && self.is_fair(1 << it, &[]))
             || (1..1 << EDGES).any(repeats)
     }
 
@@ -200,6 +210,47 @@ fn eventually_always_agrees_with_brute_force_on_random_graphs() {
         refuted += usize::from(expected);
     }
     assert!((100..900).contains(&refuted), "{refuted}");
+}
+
+impl Random {
+    /// Whether a run that repeats `taken` among `states` neglects a class of the same graph with other classes.
+    fn is_abstractly_unfair(&self, states: u8, taken: &[Edge]) -> bool {
+        let other = |it: &Edge| Edge { class: it.number % CLASSES, ..*it };
+        let edges: Vec<_> = self.edges.iter().map(other).collect();
+        // The mapping sees only states, so a step stands for every edge with the same ends.
+        let is_taken = |it: &&Edge| taken.iter().any(|own| (own.from, own.to) == (it.from, it.to));
+        let taken: Vec<_> = edges.iter().filter(is_taken).copied().collect();
+        !Self { edges, ..*self }.is_fair(states, &taken)
+    }
+}
+
+#[test]
+fn the_fairness_of_a_refined_model_agrees_with_brute_force_on_random_graphs() {
+    let (mut refuted, mut kept) = (0, 0);
+    for seed in 0..600 {
+        let graph = Random::new(seed);
+        let builder = Spec::new("random", "", graph.clone()).fairness(|it| fairness_of(it.class));
+        let spec = builder
+            .refines_fairly(
+                "SAME",
+                graph.clone(),
+                |_, it| *it,
+                |it| fairness_of(it.number % CLASSES),
+            )
+            .build();
+        let is_unfair = |states, taken: &[Edge]| graph.is_abstractly_unfair(states, taken);
+        let expected = graph.has_fair_run_that(graph.pending(1, 0), &is_unfair);
+        let found = counterexample(&spec, "SAME/FAIRNESS");
+        assert_eq!(found.is_some(), expected, "{graph:?}");
+        assert!(found.iter().all(|it| spec.is_refuted_by(it)), "{graph:?}");
+        // The abstract model's own `eventually` is checked on the mapped states.
+        assert_eq!(
+            counterexample(&spec, "SAME/EVENTUALLY").is_some(),
+            counterexample(&spec, "EVENTUALLY").is_some()
+        );
+        *(if expected { &mut refuted } else { &mut kept }) += 1;
+    }
+    assert!(refuted > 100 && kept > 100, "{refuted}, {kept}");
 }
 
 /// A ring of four states, with an exit to the goal from state 1 in this class.

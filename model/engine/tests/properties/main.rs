@@ -2,7 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod causes;
+mod command_line;
 mod guards;
 mod liveness;
+mod merges;
 mod search;
 mod steps;

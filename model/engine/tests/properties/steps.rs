@@ -29,13 +29,14 @@ impl Model for Locks {
         actions.extend([0, 1]);
     }
 
-    /// A process that must wait takes a step that changes nothing.
+    /// A process that must wait has no step, and one that is done takes a step that changes nothing.
     fn next_state(&self, state: &State, process: usize) -> Option<State> {
         let mut next = state.clone();
         match self.0[process].get(state.steps[process]) {
             Some(&lock) if state.owners[lock].is_none() => next.owners[lock] = Some(process),
             None if state.steps[process] == 2 => next.owners = [None; 2],
-            _ => return Some(next),
+            Some(_) => return None,
+            None => return Some(next),
         }
         next.steps[process] += 1;
         Some(next)
@@ -82,10 +83,14 @@ after 2 steps: NO-DEADLOCK is violated
     let walked =
         specs::random_walk(&spec, RandomWalk { steps: 100, seed: 1, threads: 1 }, &mut |_| ());
     assert_eq!(walked.1.unwrap().0, DEADLOCK);
-    assert_eq!(
-        verdict(&locks([0, 1]).deadlock_free(|_, _| false).build(), None),
-        "NO-DEADLOCK in 6"
-    );
+}
+
+#[test]
+fn as_in_tlc_a_step_that_changes_nothing_is_no_deadlock() {
+    let spec = locks([0, 1]).deadlock_free(|_, _| false).build();
+    let outcome = spec.check(None, 1, &mut |_, _| true);
+    assert!(matches!(outcome.ending, Ending::Holds), "{outcome:?}");
+    assert!(outcome.notes[0].contains("only steps that change nothing: 1;"), "{outcome:?}");
 }
 
 #[test]
@@ -105,7 +110,7 @@ fn a_property_of_steps_judges_steps_to_known_states_but_no_stuttering() {
     assert!(verdict(&advances.build(), None).starts_with("holds"));
     let still = Spec::new("still", "", Locks([[0, 0], [0, 0]]))
         .always_step("STEP", |_, it, _, _| it.steps == [0, 0]);
-    assert_eq!(verdict(&still.build(), None), "holds in 3 states, 6 steps");
+    assert_eq!(verdict(&still.build(), None), "holds in 3 states, 2 steps");
 }
 
 /// Counts up in steps of one.

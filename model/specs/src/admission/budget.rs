@@ -14,7 +14,7 @@ const BURST_SECONDS: u64 = 2;
 const SECONDS: u64 = 2;
 
 pub(super) fn specs() -> Vec<Spec> {
-    let spec = |name, question, mode, states| {
+    let spec = |name, question, mode| {
         Spec::new(name, question, Table { mode })
             .subject(SUBJECT)
             .trigger("ADMIT-5", |_, it| it.is_split())
@@ -22,19 +22,13 @@ pub(super) fn specs() -> Vec<Spec> {
                 "{RATE} tokens a second, 2 partitions of at most {PARTITION_LIMIT}, 1 split, \
                  {BURST_SECONDS} s of burst, {SECONDS} s, 1 jump back of the clock"
             ))
-            .states(states)
             .build()
     };
     vec![
-        spec("admit-uniform", "whether equal shares keep a table's rate", Mode::Uniform, 7_316),
-        spec("admit-burst", "whether burst spends only unused capacity", Mode::Burst, 42_124),
-        spec(
-            "admit-adaptive",
-            "whether boosts and splits keep a table's rate",
-            Mode::Split,
-            49_940,
-        ),
-        spec("admit-global", "whether one bucket serves any skew", Mode::Global, 58_025),
+        spec("admit-uniform", "whether equal shares keep a table's rate", Mode::Uniform),
+        spec("admit-burst", "whether burst spends only unused capacity", Mode::Burst),
+        spec("admit-adaptive", "whether boosts and splits keep a table's rate", Mode::Split),
+        spec("admit-global", "whether one bucket serves any skew", Mode::Global),
     ]
 }
 

@@ -41,11 +41,9 @@ pub(super) fn specs() -> Vec<Spec> {
     let three = Limits { servers: 3, ..once };
     let failover = "whether a failover neither over-admits nor starves";
     vec![
-        spec("admit-failover", failover, once).states(25_131).build(),
-        spec("admit-failback", "whether a second takeover starts empty again", twice)
-            .states(37_481)
-            .build(),
-        spec("admit-failover-s3", failover, three).tier(Tier::Standard).states(40_274).build(),
+        spec("admit-failover", failover, once).build(),
+        spec("admit-failback", "whether a second takeover starts empty again", twice).build(),
+        spec("admit-failover-s3", failover, three).tier(Tier::Standard).build(),
     ]
 }
 

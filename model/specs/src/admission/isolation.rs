@@ -23,7 +23,6 @@ pub(super) fn specs() -> Vec<Spec> {
         Spec::new("admit-isolation", question, Node { seconds: SECONDS })
             .subject(SUBJECT)
             .bounds(bounds)
-            .states(4_738)
             .build(),
     ]
 }

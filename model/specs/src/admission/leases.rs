@@ -22,8 +22,8 @@ pub(super) fn specs() -> Vec<Spec> {
             ))
     };
     vec![
-        spec("admit-leases", 2, 4, 1).states(10_657).build(),
-        spec("admit-leases-r3", 3, 5, 2).tier(Tier::Standard).states(1_989_016).build(),
+        spec("admit-leases", 2, 4, 1).build(),
+        spec("admit-leases-r3", 3, 5, 2).tier(Tier::Standard).build(),
     ]
 }
 

@@ -23,7 +23,6 @@ pub(super) fn spec() -> Spec {
         .trigger("BACKUP-4", |_, state: &State| state.is_gone && state.request == Request::Confirmed)
         .trigger("BACKUP-5", |_, state: &State| state.is_gone && state.is_protected)
         .bounds("2 groups, 1 write, 1 backup, 1 deletion, 2 crashes of the coordinator, 1 damaged file or gap")
-        .states(690_246)
         .tier(Tier::Standard)
         .build()
 }

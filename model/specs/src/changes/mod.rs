@@ -37,16 +37,12 @@ pub(crate) fn specs() -> Vec<Spec> {
     let one_item = Indexes { items: &[2], writes: 2, splits: 2, batches: 2 };
     let two_items = Indexes { items: &[0, 2], writes: 1, splits: 1, batches: 2 };
     vec![
-        streams("stream-order", Streams { writes: 2, splits: 2 }).states(11_794).build(),
-        streams("stream-order-long", Streams { writes: 4, splits: 2 })
-            .tier(Tier::Standard)
-            .states(347_940)
-            .build(),
-        indexes("index-one-item", one_item).states(61_800).build(),
-        indexes("index-two-items", two_items).states(95_916).build(),
+        streams("stream-order", Streams { writes: 2, splits: 2 }).build(),
+        streams("stream-order-long", Streams { writes: 4, splits: 2 }).tier(Tier::Standard).build(),
+        indexes("index-one-item", one_item).build(),
+        indexes("index-two-items", two_items).build(),
         indexes("index-long", Indexes { writes: 2, batches: 1, ..two_items })
             .tier(Tier::Standard)
-            .states(175_367)
             .build(),
     ]
 }

@@ -27,7 +27,6 @@ pub(super) fn spec() -> Spec {
         .bounds(bounds)
         .trigger("CLOCK-1", |_, state| state.has_followed)
         .trigger("CLOCK-5", |_, state| state.has_followed && state.restarts > 0)
-        .states(42_660)
         .build()
 }
 

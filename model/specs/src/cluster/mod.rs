@@ -15,7 +15,7 @@ pub(crate) use copy_on_write::Shared;
 pub(crate) use network::{Letter, Network};
 pub(crate) use raft::{Raft, config};
 
-use crate::spec::{Builder, Fairness, Spec};
+use crate::spec::{Builder, Fairness, Parameters, Spec};
 use stateright::{Model, Property};
 use std::fmt::{self, Debug, Display};
 use std::hash::Hash;
@@ -110,6 +110,18 @@ pub(crate) enum Bound {
     Deviations(u8),
     /// So many faults of nodes, at any moment, and no other deviation.
     Faults(u8),
+}
+
+impl Bound {
+    /// The same kind of bound, with the count that the user has chosen.
+    pub(crate) fn chosen(self, parameters: &mut Parameters) -> Self {
+        match self {
+            Self::Deviations(count) => {
+                Self::Deviations(parameters.get("deviations", count, 0..=u8::MAX))
+            }
+            Self::Faults(count) => Self::Faults(parameters.get("faults", count, 0..=u8::MAX)),
+        }
+    }
 }
 
 impl Display for Bound {

@@ -248,10 +248,9 @@ fn spec(
     name: &'static str,
     question: &'static str,
     bounds: &str,
-    states: usize,
     model: Control,
 ) -> Builder<Control> {
-    model.spec(name, question, bounds).states(states)
+    model.spec(name, question, bounds)
 }
 
 fn model(start: Start, victims: &'static [u64], budget: Budget) -> Control {
@@ -272,7 +271,6 @@ fn with_rebalancing() -> Vec<Spec> {
             "control-rebalance",
             "whether moves of replicas and leaders come to an end",
             "5 nodes, 2 partitions, 1 node killed",
-            146,
             two(Rebalancing::Restarting, &[0, 3], kill),
         )
         .build(),
@@ -280,7 +278,6 @@ fn with_rebalancing() -> Vec<Spec> {
             "control-hot",
             "whether a partition that would overload any node stays where it is",
             "4 nodes, 2 partitions that load a node by 90% and 30%, 1 node drained",
-            107,
             Control { zones: &[""; 4], loads: &[90, 30], ..two(Rebalancing::Restarting, &[0, 1], drain) },
         )
         .build(),
@@ -288,7 +285,6 @@ fn with_rebalancing() -> Vec<Spec> {
             "control-zones",
             "whether replicas spread over the zones, also when a node dies during a move",
             "5 nodes in 3 zones, 2 partitions, 1 node killed",
-            333,
             Control { zones: &["a", "a", "b", "c", "c"], ..two(Rebalancing::On, &[0, 2, 3], kill) },
         )
         .build(),
@@ -296,7 +292,6 @@ fn with_rebalancing() -> Vec<Spec> {
             "control-split-moves",
             "whether both halves of a split move to emptier nodes, and only once the child has a leader",
             "5 nodes, 1 split, the child's election stalled, 1 control failover",
-            309,
             Control { rebalancing: Rebalancing::On, ..model(Start::Split, &[], Budget { stalls: 1, failovers: 1, ..none }) },
         )
         .build(),
@@ -310,7 +305,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-heal",
             "whether a dead node is replaced while a deposed planner keeps running",
             "5 nodes, 1 partition, 1 node killed, 1 control failover",
-            756,
             model(Start::Partition, &[0], Budget { kills: 1, failovers: 1, revivals: 1, ..none }),
         )
         .build(),
@@ -318,7 +312,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-wipe",
             "whether a replica is replaced on its own node after the node lost its store",
             "3 nodes, 1 split, 1 store lost, 1 round of orders delayed",
-            547,
             Control { zones: &[""; 3], ..model(Start::Split, &[0], Budget { wipes: 1, delays: 1, ..none }) },
         )
         .build(),
@@ -326,7 +319,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-fork",
             "whether a late or repeated fork leaves a partition that the map lacks",
             "5 nodes, 1 split, 1 round of orders delayed, 2 elections",
-            375,
             model(Start::Split, &[0, 1], Budget { delays: 1, elections: 2, ..none }),
         )
         .build(),
@@ -334,7 +326,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-drain",
             "whether a parent keeps its members until its child has a leader",
             "5 nodes, 1 split, 1 node drained, the child's election stalled",
-            329,
             model(Start::Split, &[0, 1], Budget { drains: 1, stalls: 1, ..none }),
         )
         .build(),
@@ -342,7 +333,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-cancel",
             "whether a late step adds a voter that the peer list has dropped",
             "5 nodes, 1 partition, a member and its replacement drained, 2 rounds of orders delayed",
-            15_080,
             model(Start::Partition, &[1, 3], Budget { drains: 2, delays: 2, ..none }),
         )
         .tier(Tier::Standard)
@@ -351,7 +341,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-slots",
             "whether a slot is reused while a member still knows its previous holder",
             "5 nodes, 1 partition of 4 slots, 2 nodes drained, 1 paused",
-            84_291,
             Control {
                 slots: 4,
                 ..model(Start::Partition, &[1, 2], Budget { drains: 2, pauses: 1, ..none })
@@ -363,7 +352,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-refusal",
             "whether healing goes on when Raft refuses a removal for lack of copies",
             "5 nodes, 1 partition, 1 node paused and 1 killed",
-            13_356,
             model(Start::Partition, &[1, 2], Budget { pauses: 1, kills: 1, ..none }),
         )
         .tier(Tier::Standard)
@@ -372,7 +360,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-drop",
             "whether a deposed leader of a home group can have a table's partitions deleted",
             "5 nodes, 1 table detached and dropped, 1 control failover, 1 late report",
-            578,
             model(Start::Home, &[0], Budget { drops: 1, failovers: 1, mutes: 1, ..none }),
         )
         .build(),
@@ -380,7 +367,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-recreate",
             "whether an index that is created again loses its old partitions and keeps its new ones",
             "5 nodes, 1 index detached, created again and detached, 1 election, 1 control failover, 1 late report",
-            3_066,
             model(Start::Home, &[1], Budget { recreations: 1, elections: 1, failovers: 1, mutes: 1, ..none }),
         )
         .build(),
@@ -388,7 +374,6 @@ fn without_rebalancing() -> Vec<Spec> {
             "control-home",
             "whether a home group gets a peer list and is healed",
             "5 nodes, 1 table detached, 1 node killed, 1 control failover",
-            2_151,
             model(Start::Home, &[0], Budget { kills: 1, failovers: 1, revivals: 1, ..none }),
         )
         .build(),

@@ -51,12 +51,10 @@ fn guarantees() -> Vec<Spec> {
     vec![
         write_then_read(all)
             .spec("dynamo-guarantee", "whether each setting keeps the guarantee that the API names")
-            .states(13_921)
             .build(),
         every(Siblings, &overwrite)
             .spec("dynamo-guarantee-causal", "whether each causal setting reflects an overwrite")
             .tier(Tier::Standard)
-            .states(29_640)
             .build(),
         every(Strong, &two_reads)
             .spec(
@@ -64,24 +62,20 @@ fn guarantees() -> Vec<Spec> {
                 "whether each strong setting is linearizable for two reads",
             )
             .tier(Tier::Standard)
-            .states(361_464)
             .build(),
         Scenario::new(3, majority, &two_reads)
             .spec("dynamo-abd", "whether reads that overlap a strong write are linearizable")
             .tier(Tier::Standard)
-            .states(208_694)
             .build(),
         Scenario::new(3, setting((2, 1, 2), Strong, false), &two_writers)
             .spec(
                 "dynamo-abd-writers",
                 "whether a strong write outranks an earlier one from another node",
             )
-            .states(104)
             .build(),
         Scenario::new(2, setting((2, 1, 2), Strong, false), &racing)
             .spec("dynamo-abd-racing", "whether two clients that write and read are linearizable")
             .tier(Tier::Standard)
-            .states(8_751)
             .build(),
         stale
             .spec(
@@ -147,14 +141,14 @@ fn conflicts() -> Vec<Spec> {
         )
     };
     vec![
-        siblings.spec("dynamo-siblings", "whether concurrent writes survive as siblings, and only those").states(2_022).build(),
-        crash.spec("dynamo-crash", "whether a coordinator that crashes can reuse a dot").states(91).build(),
-        remote.spec("dynamo-crash-issuer", "whether an owner that crashes can issue a dot twice").states(783).build(),
-        twice.spec("dynamo-durable", "whether W counts distinct nodes and durable copies").states(747).build(),
-        shown.spec("dynamo-crash-read", "whether a read can return what a crash then undoes").states(978).build(),
+        siblings.spec("dynamo-siblings", "whether concurrent writes survive as siblings, and only those").build(),
+        crash.spec("dynamo-crash", "whether a coordinator that crashes can reuse a dot").build(),
+        remote.spec("dynamo-crash-issuer", "whether an owner that crashes can issue a dot twice").build(),
+        twice.spec("dynamo-durable", "whether W counts distinct nodes and durable copies").build(),
+        shown.spec("dynamo-crash-read", "whether a read can return what a crash then undoes").build(),
         cart.spec("dynamo-lww-cart", "how last-write-wins loses an item that was added to a cart").expect("KV-1").build(),
-        ordered.spec("dynamo-lww", "whether a write outranks its context despite clock skew, and read repair converges").states(119).build(),
-        session(true).spec("dynamo-session", "whether a session token gives monotonic reads and read-your-writes").states(8_311).build(),
+        ordered.spec("dynamo-lww", "whether a write outranks its context despite clock skew, and read repair converges").build(),
+        session(true).spec("dynamo-session", "whether a session token gives monotonic reads and read-your-writes").build(),
         session(false).spec("dynamo-no-session", "how a read without a token goes back in time").expect("KV-6").build(),
     ]
 }
@@ -191,22 +185,20 @@ fn handoffs() -> Vec<Spec> {
     };
 
     vec![
-        hints.spec("dynamo-hints", "whether hinted writes reach their owner").states(391).build(),
+        hints.spec("dynamo-hints", "whether hinted writes reach their owner").build(),
         durable
             .spec(
                 "dynamo-hints-crash",
                 "whether a hint survives a crash of its holder or its owner",
             )
-            .states(32)
             .build(),
-        full.spec("dynamo-hints-full", "whether hints stay within their bound").states(6).build(),
+        full.spec("dynamo-hints-full", "whether hints stay within their bound").build(),
         left.spec(
             "dynamo-hints-coordinator",
             "whether a coordinator's hints repair the owners that it did not wait for",
         )
-        .states(45)
         .build(),
-        sloppy.spec("dynamo-sloppy", "whether a sloppy write has W copies").states(478).build(),
+        sloppy.spec("dynamo-sloppy", "whether a sloppy write has W copies").build(),
     ]
 }
 
@@ -253,28 +245,21 @@ fn repairs() -> Vec<Spec> {
     vec![
         merkle
             .spec("dynamo-merkle", "whether anti-entropy alone converges, deletions included")
-            .states(3_374)
             .build(),
         collect
             .spec(
                 "dynamo-tombstones",
                 "whether a hint can revive a value after its tombstone is collected",
             )
-            .states(752)
             .build(),
         late.spec("dynamo-tombstones-late", "whether a delayed write can revive a deleted value")
-            .states(470)
             .build(),
-        removed
-            .spec("dynamo-removed", "whether a removed node can revive a deleted value")
-            .states(360)
-            .build(),
+        removed.spec("dynamo-removed", "whether a removed node can revive a deleted value").build(),
         floor
             .spec(
                 "dynamo-tombstones-strong",
                 "whether a strong write outranks a partly collected tombstone",
             )
-            .states(1_059)
             .build(),
     ]
 }
@@ -304,12 +289,8 @@ fn transfers() -> Vec<Spec> {
                 "dynamo-transfer",
                 "whether a strong table stays linearizable while its key moves",
             )
-            .states(7_332)
             .build(),
-        swept
-            .spec("dynamo-transfer-cleanup", "whether the old owner hands off its copy")
-            .states(4_540)
-            .build(),
+        swept.spec("dynamo-transfer-cleanup", "whether the old owner hands off its copy").build(),
         wide.spec(
             "dynamo-transfer-two",
             "whether a key with two replicas stays linearizable while one moves",
@@ -336,16 +317,14 @@ fn suspicions() -> Vec<Spec> {
         ..Scenario::default()
     };
     vec![
-        down.spec("dynamo-suspected", "whether a sloppy quorum avoids the nodes that are down")
-            .goal("KV-10", |scenario, world| world.have_all_succeeded(scenario))
-            .states(10)
+        Scenario { promises_success: true, ..down }
+            .spec("dynamo-suspected", "whether a sloppy quorum avoids the nodes that are down")
             .build(),
         wrong
             .spec(
                 "dynamo-suspected-wrongly",
                 "whether a node that is wrongly suspected gets a write",
             )
-            .states(178)
             .build(),
     ]
 }
@@ -373,15 +352,14 @@ fn disks() -> Vec<Spec> {
     };
     let pending = "whether a pending read is mistaken for a missing record or a finished write";
     vec![
-        requests.spec("dynamo-pending", pending).states(29).build(),
-        hints.spec("dynamo-pending-hints", pending).states(14).build(),
-        transfer.spec("dynamo-pending-transfer", pending).states(14_380).build(),
+        requests.spec("dynamo-pending", pending).build(),
+        hints.spec("dynamo-pending-hints", pending).build(),
+        transfer.spec("dynamo-pending-transfer", pending).build(),
         wiped
             .spec(
                 "dynamo-wiped",
                 "whether a node that has lost its disk counts before it is refilled",
             )
-            .states(3_592)
             .build(),
     ]
 }
@@ -404,15 +382,12 @@ fn healing() -> Vec<Spec> {
     vec![
         Scenario { down: &[0], ..heal(3, (2, 2, 2)) }
             .spec("dynamo-heal", "whether a transfer ends without a dead owner")
-            .states(6_910)
             .build(),
         heal(2, (1, 1, 1))
             .spec("dynamo-heal-only-copy", "whether a transfer waits for the only owner")
-            .states(2_044)
             .build(),
         returned
             .spec("dynamo-return", "whether a node that was given up revives a deleted value")
-            .states(570)
             .build(),
     ]
 }

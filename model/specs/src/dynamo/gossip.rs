@@ -128,6 +128,5 @@ pub(super) fn spec() -> Spec {
     )
     .subject("dynamo")
     .bounds("nodes: 3, rounds: 3, one stop and one restart")
-    .states(29_193)
     .build()
 }

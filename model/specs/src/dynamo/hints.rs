@@ -180,7 +180,7 @@ fn builder() -> Builder<Hints> {
 }
 
 pub(super) fn spec() -> Spec {
-    builder().fairness(|&step| fairness(step, Fairness::strong)).states(660).build()
+    builder().fairness(|&step| fairness(step, Fairness::strong)).build()
 }
 
 #[cfg(test)]

@@ -165,6 +165,5 @@ pub(super) fn spec() -> Spec {
             "nodes: 2 of 3, N=2, 4 keys in every placement or 330 on one node, lost messages: 1",
         )
         .trigger("KV-3", |_, state| state.is_over())
-        .states(5_280)
         .build()
 }

@@ -1,7 +1,7 @@
 //! The bounds of a model: the cluster, what its clients do, and which timers and faults may occur.
 
 use super::world::{Step, triggers};
-use crate::spec::Builder;
+use crate::spec::{Builder, Parameters};
 use ringleader_core::dynamo::{Conflicts, Guarantee, Member, Quorums, Ring, Table, Timer};
 use ringleader_core::host::NodeId;
 
@@ -99,6 +99,8 @@ pub(super) struct Scenario {
     pub(super) promises_sessions: bool,
     /// Check that no write is lost even in a table without siblings.
     pub(super) promises_no_loss: bool,
+    /// Check that every request can still succeed, from every state.
+    pub(super) promises_success: bool,
     pub(super) hint_bytes_max: Option<u64>,
 }
 
@@ -121,6 +123,21 @@ impl Scenario {
             }
         }
         ring
+    }
+
+    /// This scenario with the bounds that the user has chosen.
+    fn chosen(mut self, parameters: &mut Parameters) -> Self {
+        self.crashes = parameters.get("crashes", self.crashes, 0..=u8::MAX);
+        self.duplicates = parameters.get("duplicates", self.duplicates, 0..=u8::MAX);
+        // A call of the setup is answered by the nodes that it names, so its quorums are fixed.
+        if let [(table, quorums)] = &mut self.settings[..]
+            && self.calls.iter().all(|it| it.reaching.is_none())
+        {
+            quorums.r = parameters.get("r", quorums.r, 1..=table.n);
+            quorums.w = parameters.get("w", quorums.w, 1..=table.n);
+            (table.r, table.w) = (quorums.r, quorums.w);
+        }
+        self
     }
 
     pub(super) fn spec(self, name: &'static str, question: &'static str) -> Builder<Self> {
@@ -146,10 +163,13 @@ impl Scenario {
             counts.iter().filter(|it| it.0 > 0).map(|(count, what)| format!("{what}: {count}"));
         let bounds =
             format!("nodes: {}, {setting}, {}", self.nodes, counts.collect::<Vec<_>>().join(", "));
-        let nodes = self.nodes;
-        triggers::spec(name, question, self)
-            .subject("dynamo")
-            .bounds(bounds)
-            .nodes(nodes, Step::place)
+        let (nodes, original) = (self.nodes, self.clone());
+        let mut spec = triggers::spec(name, question, self);
+        if original.promises_success {
+            spec = spec.goal("KV-10", |scenario, world| world.have_all_succeeded(scenario));
+        }
+        spec.subject("dynamo").bounds(bounds).nodes(nodes, Step::place).remade_by(
+            move |parameters| original.clone().chosen(parameters).spec(name, question).build(),
+        )
     }
 }

@@ -78,8 +78,7 @@ fn writes() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Put(0, 0, 5), Delete(0, 0, 2)], &[Put(1, 0, 5), Put(1, 0, 1)]],
                 ..TWO
             },
-        )
-        .states(711),
+        ),
         spec(
             "global-three",
             "whether three regions converge",
@@ -89,8 +88,7 @@ fn writes() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Put(0, 0, 3)], &[Delete(1, 0, 3)], &[Put(2, 0, 1)]],
                 ..TWO
             },
-        )
-        .states(4_637),
+        ),
         spec(
             "global-shed",
             "whether a resend replaces a dropped backlog",
@@ -100,8 +98,7 @@ fn writes() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Put(0, 1, 2), Delete(0, 0, 3), Put(0, 0, 4)], &[Shed(0), Shed(0)]],
                 ..TWO
             },
-        )
-        .states(923),
+        ),
         spec(
             "global-shed-in-turn",
             "whether a resend that waits for the running one replaces a dropped backlog",
@@ -115,8 +112,7 @@ fn writes() -> Vec<Builder<Scenario>> {
                 ..TWO
             },
         )
-        .tier(Tier::Standard)
-        .states(5_589),
+        .tier(Tier::Standard),
         spec(
             "global-split",
             "whether a split loses a backlog or a pass",
@@ -131,8 +127,7 @@ fn writes() -> Vec<Builder<Scenario>> {
                 ],
                 ..TWO
             },
-        )
-        .states(6_342),
+        ),
         spec(
             "global-expiry",
             "whether a renewal outranks a concurrent expiry",
@@ -143,8 +138,7 @@ fn writes() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Expire(1, 0)], &[Put(0, 0, 5)]],
                 ..TWO
             },
-        )
-        .states(33),
+        ),
     ]
 }
 
@@ -158,8 +152,7 @@ fn rounds() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Delete(0, 0, 3)], &[Put(1, 0, 2)], &[Shed(1)], &[Collect(0, 5)]],
                 ..TWO
             },
-        )
-        .states(3_054),
+        ),
         spec(
             "global-round-twice",
             "whether a round for an earlier time undoes a later one",
@@ -171,8 +164,7 @@ fn rounds() -> Vec<Builder<Scenario>> {
                 ],
                 ..TWO
             },
-        )
-        .states(3_195),
+        ),
         spec(
             "global-round-both",
             "whether two regions can run rounds at once",
@@ -181,14 +173,12 @@ fn rounds() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Delete(0, 0, 3)], &[Put(1, 0, 2)], &[Collect(0, 5)], &[Collect(1, 3)]],
                 ..TWO
             },
-        )
-        .states(11_431),
+        ),
         spec(
             "global-round-three",
             "whether a round waits for the slower of two peers",
             Scenario { replicas: 3, scripts: &[&[Delete(1, 0, 3)], &[Collect(0, 5)]], ..TWO },
-        )
-        .states(90),
+        ),
         spec(
             "global-round-split",
             "whether a round covers a group that splits",
@@ -196,8 +186,7 @@ fn rounds() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Delete(0, 0, 3)], &[Put(1, 0, 2)], &[Split(1)], &[Collect(0, 5)]],
                 ..TWO
             },
-        )
-        .states(934),
+        ),
         spec(
             "global-round-add",
             "whether a region that is added during a round misses a delete",
@@ -207,8 +196,7 @@ fn rounds() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Invite(1, 2)]],
                 ..TWO
             },
-        )
-        .states(6_356),
+        ),
         spec(
             "global-add-skewed",
             "whether a new region's slow clock dates a write below the floor",
@@ -218,8 +206,7 @@ fn rounds() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Invite(1, 2), Put(2, 0, 1)]],
                 ..TWO
             },
-        )
-        .states(523),
+        ),
         spec(
             "global-round-remove",
             "whether a round waits for a removed region's last write",
@@ -230,8 +217,7 @@ fn rounds() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Cut(2), Remove(0, 2), Collect(0, 5)]],
                 ..TWO
             },
-        )
-        .states(20_639),
+        ),
     ]
 }
 
@@ -246,8 +232,7 @@ fn additions() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Invite(0, 1), Delete(1, 0, 3)], &[Put(0, 0, 2)], &[Split(0)]],
                 ..TWO
             },
-        )
-        .states(2_666),
+        ),
         spec(
             "global-add-late-copy",
             "whether a late copy revives a deleted item",
@@ -257,14 +242,12 @@ fn additions() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Invite(0, 1), Delete(0, 0, 3), Collect(1, 5)]],
                 ..TWO
             },
-        )
-        .states(3_800),
+        ),
         spec(
             "global-add-third",
             "whether a third region that is added under writes ends equal",
             Scenario { scripts: &[&[Invite(0, 2)], &[Delete(1, 0, 3)]], ..TWO },
-        )
-        .states(2_030),
+        ),
         spec(
             "global-add-again",
             "whether a table can become global again",
@@ -274,8 +257,7 @@ fn additions() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Invite(0, 2), Put(2, 0, 1)]],
                 ..TWO
             },
-        )
-        .states(1_733),
+        ),
         spec(
             "global-add-two",
             "whether two new regions end equal if their sponsor dies",
@@ -287,8 +269,7 @@ fn additions() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Cut(2), Remove(0, 2)]],
                 ..TWO
             },
-        )
-        .states(15_256),
+        ),
         spec(
             "global-add-abandoned",
             "whether an invitation ends if its sponsor dies",
@@ -297,8 +278,7 @@ fn additions() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Cut(1), Remove(0, 1)]],
                 ..TWO
             },
-        )
-        .states(4_911),
+        ),
     ]
 }
 
@@ -312,8 +292,7 @@ fn removals() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Put(2, 0, 2), Delete(2, 0, 4), Cut(2)], &[Put(1, 0, 3)]],
                 ..TWO
             },
-        )
-        .states(818),
+        ),
         spec(
             "global-remove",
             "whether two regions converge if they remove the third, which returns",
@@ -322,8 +301,7 @@ fn removals() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Delete(2, 0, 3), Cut(2), Remove(0, 2), Restore(2)]],
                 ..TWO
             },
-        )
-        .states(6_227),
+        ),
         spec(
             "global-orphan",
             "whether a removed region can bring in another",
@@ -343,8 +321,7 @@ fn removals() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Restore(2), Invite(2, 3)]],
                 ..TWO
             },
-        )
-        .states(83),
+        ),
         spec(
             "global-leave",
             "whether a region that leaves delivers all its writes",
@@ -359,8 +336,7 @@ fn removals() -> Vec<Builder<Scenario>> {
                 ],
                 ..TWO
             },
-        )
-        .states(818),
+        ),
         spec(
             "global-leave-two",
             "whether a write is lost if two regions leave at once",
@@ -370,8 +346,7 @@ fn removals() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Put(1, 0, 2), Remove(1, 1)], &[Remove(2, 2)]],
                 ..TWO
             },
-        )
-        .states(2_260),
+        ),
         spec(
             "global-leave-all",
             "whether all regions can leave at once",
@@ -380,8 +355,7 @@ fn removals() -> Vec<Builder<Scenario>> {
                 scripts: &[],
                 ..TWO
             },
-        )
-        .states(12),
+        ),
     ]
 }
 
@@ -432,8 +406,7 @@ fn larger() -> Vec<Builder<Scenario>> {
             "global-add-conflict",
             "whether a third region ends equal under conflicting writes",
             Scenario { scripts: &[&[Invite(0, 2), Put(2, 0, 2)], &[Delete(1, 0, 3)]], ..TWO },
-        )
-        .states(16_026),
+        ),
         spec(
             "global-add-in-round",
             "whether a region that is added during a round may write at once",
@@ -443,8 +416,7 @@ fn larger() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Invite(1, 2), Put(2, 0, 1)]],
                 ..TWO
             },
-        )
-        .states(50_654),
+        ),
         spec(
             "global-leave-add",
             "whether a new region gets the writes of one that leaves",
@@ -453,7 +425,6 @@ fn larger() -> Vec<Builder<Scenario>> {
                 scripts: &[&[Put(1, 0, 2), Remove(1, 1)], &[Invite(0, 2)]],
                 ..TWO
             },
-        )
-        .states(4_742),
+        ),
     ]
 }

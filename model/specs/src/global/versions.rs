@@ -18,7 +18,6 @@ pub(super) fn spec() -> Spec {
         .trigger("GLOBAL-12", |_, state| {
             state.is_rebuilding && state.regions[0].write < state.regions[1].write
         })
-        .states(62_662)
         .build()
 }
 

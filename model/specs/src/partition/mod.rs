@@ -12,6 +12,7 @@ mod world;
 use crate::Tier::{Quick, Standard};
 use crate::cluster::Bound::{self, Deviations, Faults};
 use crate::cluster::Bounded;
+use crate::spec::Builder;
 use crate::{Spec, Tier};
 use client::Operation::{Get, Put};
 use control::Step::{self, List, Split, Unlist};
@@ -41,52 +42,49 @@ const PLAIN: Partitions = Partitions {
     witnesses: &[],
 };
 
-/// A scenario, and the name, bound, tier and number of states of each model of it.
+/// A scenario, and the name, bound and tier of each model of it.
 struct Family {
-    names: &'static [(&'static str, Bound, Tier, usize)],
+    names: &'static [(&'static str, Bound, Tier)],
     question: &'static str,
     model: Partitions,
 }
 
 const FAMILIES: &[Family] = &[
     Family {
-        names: &[
-            ("split", Deviations(0), Quick, 888),
-            ("split-1", Deviations(1), Standard, 75_619),
-        ],
+        names: &[("split", Deviations(0), Quick), ("split-1", Deviations(1), Standard)],
         question: "whether a split that races with a write and a stale reader loses or hides it",
         model: Partitions { clients: &[&[Put(20, 1)], &[Get(20)]], ..PLAIN },
     },
     Family {
-        names: &[("split-crash", Deviations(1), Quick, 3_589)],
+        names: &[("split-crash", Deviations(1), Quick)],
         question: "whether a split survives a restart or a lost disk at any point",
         model: Partitions { faults: &[Restart, Wipe], ..PLAIN },
     },
     Family {
-        names: &[("split-crash-client", Deviations(1), Standard, 87_004)],
+        names: &[("split-crash-client", Deviations(1), Standard)],
         question: "whether a write and a read survive a restart or a lost disk at any point of a split",
         model: Partitions { faults: &[Restart, Wipe], clients: &[&[Put(20, 1), Get(20)]], ..PLAIN },
     },
     Family {
-        names: &[("split-deposed", Faults(1), Standard, 62_756)],
+        names: &[("split-deposed", Faults(1), Standard)],
         question: "whether a deposed parent answers for keys that its child has changed",
         model: Partitions { faults: &[Depose], clients: &[&[Put(20, 1)], &[Get(20)]], ..PLAIN },
     },
     Family {
-        names: &[("split-log-replica", Deviations(1), Quick, 6_374)],
+        names: &[("split-log-replica", Deviations(1), Quick)],
         question: "whether the child of a group with a log replica survives the loss of a node",
         model: Partitions { has_log_replica: true, faults: &[Isolate], ..PLAIN },
     },
     Family {
         names: &[
-            ("split-skipped", Deviations(0), Quick, 335),
-            ("split-skipped-1", Deviations(1), Standard, 20_454),
+            ("split-skipped", Deviations(0), Quick),
+            ("split-skipped-1", Deviations(1), Standard),
         ],
         question: "whether a replica that skips the split by snapshot joins the child",
         model: Partitions { has_absent_node: true, witnesses: &[SKIPS_THE_SPLIT], ..PLAIN },
     },
     Family {
-        names: &[("split-twice", Deviations(0), Quick, 6_045)],
+        names: &[("split-twice", Deviations(0), Quick)],
         question: "whether a stale router finds a key after the child has split again",
         model: Partitions {
             plans: &[&[SPLIT, Split(CHILD, 20, GRANDCHILD)]],
@@ -96,7 +94,7 @@ const FAMILIES: &[Family] = &[
         },
     },
     Family {
-        names: &[("split-twice-skipped", Deviations(0), Standard, 14_630)],
+        names: &[("split-twice-skipped", Deviations(0), Standard)],
         question: "whether a node that has missed two splits joins each group once",
         model: Partitions {
             has_absent_node: true,
@@ -106,19 +104,19 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         names: &[
-            ("split-members", Deviations(0), Quick, 612),
-            ("split-members-1", Deviations(1), Standard, 43_528),
+            ("split-members", Deviations(0), Quick),
+            ("split-members-1", Deviations(1), Standard),
         ],
         question: "whether a split that races with a removal gives the child the right members",
         model: Partitions { plans: SPLIT_AND_REMOVAL, ..PLAIN },
     },
     Family {
-        names: &[("split-two-empty", Faults(1), Quick, 6_369)],
+        names: &[("split-two-empty", Faults(1), Quick)],
         question: "whether a log replica and a replica that was created empty elect a leader",
         model: Partitions { has_log_replica: true, plans: SPLIT_AND_REMOVAL, ..PLAIN },
     },
     Family {
-        names: &[("move", Faults(1), Quick, 3_856), ("move-1", Deviations(1), Standard, 12_790)],
+        names: &[("move", Faults(1), Quick), ("move-1", Deviations(1), Standard)],
         question: "whether moving the leader's replica to a new node loses a write",
         model: Partitions {
             nodes: 4,
@@ -134,10 +132,7 @@ const FAMILIES: &[Family] = &[
         },
     },
     Family {
-        names: &[
-            ("move-back", Deviations(1), Quick, 763),
-            ("move-back-2", Deviations(2), Standard, 21_094),
-        ],
+        names: &[("move-back", Deviations(1), Quick), ("move-back-2", Deviations(2), Standard)],
         question: "whether late packets confuse two holders of one slot, or revive a removed replica",
         model: Partitions {
             plans: &[&[
@@ -152,10 +147,7 @@ const FAMILIES: &[Family] = &[
         },
     },
     Family {
-        names: &[
-            ("split-move", Deviations(0), Quick, 587),
-            ("split-move-1", Faults(1), Standard, 42_530),
-        ],
+        names: &[("split-move", Deviations(0), Quick), ("split-move-1", Faults(1), Standard)],
         question: "whether a stale router finds a key after its partition has split and moved",
         model: Partitions {
             nodes: 4,
@@ -173,7 +165,7 @@ const FAMILIES: &[Family] = &[
         },
     },
     Family {
-        names: &[("heal", Deviations(0), Quick, 172), ("heal-1", Deviations(1), Standard, 10_240)],
+        names: &[("heal", Deviations(0), Quick), ("heal-1", Deviations(1), Standard)],
         question: "whether a log replica replaces an absent voter while the logs are trimmed",
         model: Partitions {
             nodes: 4,
@@ -188,7 +180,7 @@ const FAMILIES: &[Family] = &[
         },
     },
     Family {
-        names: &[("absent", Deviations(1), Quick, 4_418)],
+        names: &[("absent", Deviations(1), Quick)],
         question: "whether a voter that the leader has trimmed past returns by snapshot",
         model: Partitions {
             has_absent_node: true,
@@ -200,7 +192,7 @@ const FAMILIES: &[Family] = &[
         },
     },
     Family {
-        names: &[("absent-log-replica", Deviations(1), Quick, 1_103)],
+        names: &[("absent-log-replica", Deviations(1), Quick)],
         question: "whether a leader keeps the log that an absent voter and a log replica would need",
         model: Partitions {
             has_log_replica: true,
@@ -226,19 +218,22 @@ fn describe(model: &Partitions) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
+fn spec(family: &'static Family, name: &'static str, bound: Bound) -> Builder<Bounded<Partitions>> {
+    let (title, bounds) = ((name, family.question), describe(&family.model));
+    let builder = Bounded::spec(title, (CONTROL + 1, &bounds), family.model, bound);
+    triggers::add(builder, &family.model)
+        .subject(if family.model.plans.is_empty() { "replication" } else { "split" })
+        .goal("PROGRESS-3", |_, state| properties::is_served(state))
+        .judged(|_, state| properties::has_terms_left(state))
+        .remade_by(move |parameters| spec(family, name, bound.chosen(parameters)).build())
+}
+
 pub(crate) fn specs() -> Vec<Spec> {
     let of_family = |family: &'static Family| {
-        family.names.iter().map(|&(name, bound, tier, states)| {
-            let (title, bounds) = ((name, family.question), describe(&family.model));
-            let spec = Bounded::spec(title, (CONTROL + 1, &bounds), family.model, bound);
-            triggers::add(spec, &family.model)
-                .subject(if family.model.plans.is_empty() { "replication" } else { "split" })
-                .goal("PROGRESS-3", |_, state| properties::is_served(state))
-                .judged(|_, state| properties::has_terms_left(state))
-                .tier(tier)
-                .states(states)
-                .build()
-        })
+        family
+            .names
+            .iter()
+            .map(move |&(name, bound, tier)| spec(family, name, bound).tier(tier).build())
     };
     FAMILIES.iter().flat_map(of_family).collect()
 }
@@ -247,7 +242,10 @@ pub(crate) fn specs() -> Vec<Spec> {
 mod tests {
     #[test]
     fn the_small_models_hold() {
-        let small = super::specs().into_iter().filter(|spec| (1..1_000).contains(&spec.states));
+        let small = super::specs()
+            .into_iter()
+            .map(crate::pins::pinned)
+            .filter(|spec| (1..1_000).contains(&spec.states));
         assert!(small.inspect(crate::Spec::assert).count() >= 2);
     }
 }

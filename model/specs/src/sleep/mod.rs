@@ -6,6 +6,7 @@ mod pacing;
 use crate::Tier::{Quick, Standard};
 use crate::cluster::Bound::{self, Deviations, Faults};
 use crate::cluster::Bounded;
+use crate::spec::Parameters;
 use crate::{Spec, Tier};
 use group::Fault::{Halt, Isolate, MissBeats, Restart, RestartFollower};
 use group::Sleepers;
@@ -29,29 +30,25 @@ pub(crate) fn specs() -> Vec<Spec> {
     let calm = "whether a lost message or a follower's restart deposes a sleeping leader";
     let late = "whether a late notice puts a follower to sleep after its leader has halted";
     vec![
-        spec(("sleep", traps), PLAIN, Faults(1), Quick, 19_522),
-        spec(("sleep-log-replica", only), logged, Faults(1), Quick, 14_562),
-        spec(("sleep-calm", calm), mild, Deviations(1), Quick, 709),
+        spec(("sleep", traps), PLAIN, Faults(1), Quick),
+        spec(("sleep-log-replica", only), logged, Faults(1), Quick),
+        spec(("sleep-calm", calm), mild, Deviations(1), Quick),
         pacing::spec(),
-        spec(("sleep-late", late), halting, Deviations(2), Quick, 3_909),
-        spec(("sleep-1", traps), any, Deviations(1), Standard, 74_540),
+        spec(("sleep-late", late), halting, Deviations(2), Quick),
+        spec(("sleep-1", traps), any, Deviations(1), Standard),
     ]
 }
 
-fn spec(
-    title: (&'static str, &'static str),
-    cluster: Sleepers,
-    bound: Bound,
-    tier: Tier,
-    states: usize,
-) -> Spec {
+fn spec(title: (&'static str, &'static str), cluster: Sleepers, bound: Bound, tier: Tier) -> Spec {
     let kinds = if cluster.has_log_replica { "2 replicas and a log replica" } else { "3 replicas" };
     let bounds = format!("{kinds}, 1 request, faults: {:?}", cluster.faults);
+    let remake =
+        move |parameters: &mut Parameters| spec(title, cluster, bound.chosen(parameters), tier);
     let spec = Bounded::spec(title, (3, &bounds), cluster, bound)
         .subject("sleep")
         .goal("SLEEP-1", |_, state| group::is_at_rest(state))
-        .tier(tier)
-        .states(states);
+        .remade_by(remake)
+        .tier(tier);
     if cluster.faults == [RestartFollower] {
         return spec.build();
     }
@@ -62,7 +59,10 @@ fn spec(
 mod tests {
     #[test]
     fn the_small_models_hold() {
-        let small = super::specs().into_iter().filter(|spec| (1..1_000).contains(&spec.states));
+        let small = super::specs()
+            .into_iter()
+            .map(crate::pins::pinned)
+            .filter(|spec| (1..1_000).contains(&spec.states));
         assert!(small.inspect(crate::Spec::assert).count() >= 2);
     }
 }

@@ -52,7 +52,6 @@ pub(super) fn spec() -> Spec {
         .bounds(format!("1 node, {GROUPS} groups, 1 wake per tick, 1 restart of the leaders' node"))
         .goal("SLEEP-1", |_, state| (0..GROUPS).all(|it| !state.sleep.is_asleep(GroupId(it))))
         .reliable(|action| matches!(action, Action::Tick))
-        .states(614)
         .build()
 }
 

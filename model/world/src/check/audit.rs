@@ -1,11 +1,15 @@
-//! Tests, on random runs, the two claims by which a world merges states. A false claim would hide states from the
+//! Tests, on random runs, the claims by which a world merges states. A false claim would hide states from the
 //! search, so a check that finds one is undecided.
 //!
 //! * **`rebase`.** Beside each machine runs a *plain* copy, whose clock and I/O numbers are never moved back. It must
 //!   have the same effects, allow the same requests and, once it is rebased, have the same state.
 //! * **Symmetry.** A state under other names must satisfy the same properties, and have the same successors under
 //!   those names.
+//! * **Equality.** Nodes and messages that are equal must have the same `Debug` form.
+//! * **Forgetting.** A forgotten message must have no effect: see [`forgetting`].
 
+use super::forgetting;
+use crate::report::replay::Run;
 use crate::world::clock::Clocks;
 use crate::world::node::{Call, Node, rebase_effect};
 use crate::world::protocol::Protocol;
@@ -14,12 +18,17 @@ use ringleader_core::ids::{IoNumber, ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_engine::changes;
 use ringleader_engine::check::Verdict;
+use ringleader_engine::search::digest::Digest;
+use ringleader_engine::search::panics::caught;
 use ringleader_engine::search::random::Random;
 use rustc_hash::FxHashSet;
 use stateright::Model;
+use std::fmt::Debug;
 
 const WALKS: usize = 60;
 const STEPS: usize = 60;
+/// See [`repeat`].
+pub(super) const PATIENCE: usize = 6;
 /// The symmetry is tested in one of so many states, because the test takes every step twice.
 const SYMMETRY_EVERY: usize = 6;
 /// What the clock of a plain copy shows at a start. A deadline that `recover` sets then differs at once.
@@ -30,25 +39,89 @@ const WAITS: [u64; 4] = [1, 10, 1_000, 1 << 30];
 const ADVICE: &str =
     "a rebased time stops at 0, so store deadlines and test them with `now() >= deadline`";
 
-/// Makes a verdict that found no violation undecided, if the samples show a false claim. That includes an incomplete
-/// search, because a time that is never rebased can be the reason why the search has no end.
-pub(crate) fn confirm<P: Protocol>(verdict: Verdict, world: &dyn Fn() -> World<P>) -> Verdict {
-    if matches!(verdict, Verdict::Violated { .. } | Verdict::Unusable { .. }) {
-        return verdict;
-    }
-    let (world, mut random) = (world(), Random::new(1));
-    let doubt = (0..WALKS).try_for_each(|_| walk(&world, &mut random));
-    doubt.map_or_else(|why| Verdict::undecided(&why), |()| verdict)
+/// Whether the audit compares the `Debug` forms of equal values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Equality {
+    Tested,
+    Assumed,
 }
 
-fn walk<P: Protocol>(world: &World<P>, random: &mut Random) -> Result<(), String> {
-    let protocol = world.protocol();
+/// Makes a verdict that found no violation undecided, if the samples show a false claim. That includes an incomplete
+/// search, because a time that is never rebased can be the reason why the search has no end.
+pub(crate) fn confirm<P: Protocol>(
+    verdict: Verdict,
+    world: &dyn Fn() -> World<P>,
+    equality: Equality,
+) -> Verdict {
+    let doubt = match verdict {
+        Verdict::Holds | Verdict::Vacuous { .. } => doubt(&world(), equality),
+        Verdict::Unusable { .. } if !verdict.is_cut() => None,
+        // A run may go further than such a search, and what it meets there is beyond the verdict.
+        Verdict::Incomplete { .. } | Verdict::Unusable { .. } => {
+            caught(|| doubt(&world(), equality)).ok().flatten()
+        }
+        Verdict::Violated { .. } => None,
+    };
+    doubt.map_or(verdict, |why| Verdict::undecided(&why))
+}
+
+/// Describes a false claim, if the samples show one.
+pub(crate) fn doubt<P: Protocol>(world: &World<P>, equality: Equality) -> Option<String> {
+    let mut random = Random::new(1);
+    // With clocks, a step that was taken before may show something new, because the plain copies are at another time.
+    let patience = if world.protocol().clocks() == Clocks::Off { PATIENCE } else { WALKS };
+    let walks = repeat(patience, &mut |taken| walk(world, equality, taken, &mut random));
+    walks.and_then(|()| forgetting::test(world, &mut random)).err()
+}
+
+/// The steps that the walks have taken.
+pub(super) type Taken = FxHashSet<(State, Action)>;
+
+/// Takes the walks. In a small world, they end once `patience` of them in a row have taken no new step.
+pub(super) fn repeat(
+    patience: usize,
+    walk: &mut dyn FnMut(&mut Taken) -> Result<(), String>,
+) -> Result<(), String> {
+    let (mut taken, mut stale) = (Taken::default(), 0);
+    for _ in 0..WALKS {
+        let known = taken.len();
+        walk(&mut taken)?;
+        stale = if taken.len() == known { stale + 1 } else { 0 };
+        if stale == patience {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Takes the steps of a run on machines that are never rebased, and returns an error if those behave differently.
+pub(crate) fn rebase_along<P: Protocol>(world: &World<P>, run: &Run) -> Result<(), String> {
+    let mut twins = start(world.protocol())?;
+    let states = run.steps.iter().skip(1).map(|it| &it.0).chain([&run.last]);
+    let mut steps = run.steps.iter().zip(states);
+    steps.try_for_each(|((state, action), next)| {
+        take(world, &mut twins, (state, action, next), Equality::Assumed)
+    })
+}
+
+fn start<P: Protocol>(protocol: &P) -> Result<Vec<Twins<P>>, String> {
     let mut twins = Vec::new();
     for id in (0..protocol.nodes()).map(ReplicaId) {
         let (node, calls) = Node::start_noting(protocol, id);
         twins.push(Twins::new(&node));
         twins[usize::from(id.0)].follow(protocol, calls)?;
     }
+    Ok(twins)
+}
+
+fn walk<P: Protocol>(
+    world: &World<P>,
+    equality: Equality,
+    taken: &mut Taken,
+    random: &mut Random,
+) -> Result<(), String> {
+    let protocol = world.protocol();
+    let mut twins = start(protocol)?;
     let mut state = world.first_state();
     for _ in 0..STEPS {
         for (twins, node) in twins.iter().zip(world.nodes_of(&state)) {
@@ -58,25 +131,62 @@ fn walk<P: Protocol>(world: &World<P>, random: &mut Random) -> Result<(), String
             test_symmetry(world, &state, random)?;
         }
         let Some((action, next)) = choose(world, &state, random) else { break };
-        for (id, what) in world.stimuli(&state, &action) {
-            let node = world.nodes_of(&state)[usize::from(id.0)];
-            let calls = node.after_noting(protocol, &what, world.fsync_of(&state, &action)).1;
-            twins[usize::from(id.0)].follow(protocol, calls)?;
-        }
+        let is_new = taken.insert((state.clone(), action.clone()));
+        take(
+            world,
+            &mut twins,
+            (&state, &action, &next),
+            if is_new { equality } else { Equality::Assumed },
+        )?;
         state = next;
-        // A host or a reduction may have changed a machine between its calls.
-        for (twins, node) in twins.iter_mut().zip(world.nodes_of(&state)) {
-            if twins.rebased != node.machine {
-                *twins = Twins::new(node);
+    }
+    Ok(())
+}
+
+/// Takes one step of the world on the twins of its nodes.
+fn take<P: Protocol>(
+    world: &World<P>,
+    twins: &mut [Twins<P>],
+    (state, action, next): (&State, &Action, &State),
+    equality: Equality,
+) -> Result<(), String> {
+    let (protocol, kept) = (world.protocol(), world.nodes_of(next));
+    for (id, what) in world.stimuli(state, action) {
+        let at = usize::from(id.0);
+        let (after, out, calls) =
+            world.nodes_of(state)[at].after_in_full(protocol, &what, world.fsync_of(state, action));
+        if equality == Equality::Tested {
+            test_equality(&after, kept[at])?;
+            for (to, message) in out.sends {
+                test_equality(&message, world.arrival_of(id.0, to.0, message.clone()).1)?;
             }
+        }
+        twins[at].follow(protocol, calls)?;
+    }
+    // A host or a reduction may have changed a machine between its calls.
+    for (twins, node) in twins.iter_mut().zip(kept) {
+        if twins.rebased != node.machine {
+            *twins = Twins::new(node);
         }
     }
     Ok(())
 }
 
+/// Fails if the world keeps a value in the place of another that is equal, but prints differently.
+fn test_equality<T: PartialEq + Debug>(made: &T, kept: &T) -> Result<(), String> {
+    if made != kept || Digest::of(made) == Digest::of(kept) {
+        return Ok(());
+    }
+    let changes = changes::between(&format!("{kept:?}"), &format!("{made:?}")).join("; ");
+    Err(format!(
+        "`PartialEq` merges values that differ ({changes}), which would hide states; derive it and `Hash`, or declare \
+         with `trust_hash` that the difference does not matter"
+    ))
+}
+
 /// Picks an action. It prefers one that changes the state, but a step that changes nothing here may still change a
 /// plain copy.
-fn choose<P: Protocol>(
+pub(super) fn choose<P: Protocol>(
     world: &World<P>,
     state: &State,
     random: &mut Random,
@@ -197,12 +307,7 @@ impl<P: Protocol> Twins<P> {
         Ok(())
     }
 
-    fn compare<T: PartialEq + std::fmt::Debug>(
-        &self,
-        what: &str,
-        own: &T,
-        plain: &T,
-    ) -> Result<(), String> {
+    fn compare<T: PartialEq + Debug>(&self, what: &str, own: &T, plain: &T) -> Result<(), String> {
         if own == plain {
             return Ok(());
         }

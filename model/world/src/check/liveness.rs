@@ -7,7 +7,7 @@
 //! that have not used the reserve are checked. Messages in flight are removed first; otherwise a
 //! network that keeps every message would hide a protocol that never retransmits.
 //!
-//! A path to the goal may not depend on a crash, or on an implicit message that no real message
+//! A path to the goal may not depend on a crash or a stop, or on an implicit message that no real message
 //! would deliver.
 //!
 //! One path is enough to prove reachability, so most states are settled by trying a few fair
@@ -15,16 +15,20 @@
 //!
 //! Source: AG EF in CTL (Clarke & Emerson 1981), by backward reachability.
 
-use crate::check::audit;
+use crate::check::audit::{self, Equality};
+use crate::check::confirm::{self, Doubt};
 use crate::report::counterexample::narrate;
 use crate::world::protocol::Protocol;
 use crate::world::{Action, NO_HALT, State, World};
 use ringleader_engine::check::{Progress, Report, Resource, Verdict, cpu_since, cpu_time};
+use ringleader_engine::spec::{cut_at, wrong_symmetry};
+use ringleader_trace::Trace;
 use rustc_hash::FxHashMap;
 use stateright::Model;
 use std::time::{Duration, Instant};
 
 /// What to look for.
+#[derive(Clone)]
 pub struct Goal<P: Protocol> {
     /// The property, by name.
     pub name: &'static str,
@@ -48,6 +52,8 @@ struct Graph {
     depth: usize,
     /// Whether the time sufficed.
     complete: bool,
+    /// Whether the depth limit has hidden a state.
+    is_cut: bool,
 }
 
 /// Looks for a trap. The result is vacuous if no state is judged, or if every state is good.
@@ -58,11 +64,32 @@ pub fn check<P: Protocol>(
     time_limit: Option<Duration>,
     progress: &mut dyn FnMut(Progress),
 ) -> Report {
+    let report = search(name, world, goal, (time_limit, None), progress);
+    let verdict =
+        audit::confirm(report.verdict, &|| world.with_bounds(*world.bounds()), Equality::Tested);
+    Report { verdict, ..report }
+}
+
+/// The search of [`check`], without the guards that follow a pass. It judges no state beyond `depth_max`, but a way out
+/// of a state may be of any length.
+pub(crate) fn search<P: Protocol>(
+    name: &str,
+    world: &World<P>,
+    goal: &Goal<P>,
+    (time_limit, depth_max): (Option<Duration>, Option<usize>),
+    progress: &mut dyn FnMut(Progress),
+) -> Report {
     let (started, before) = (Instant::now(), cpu_time());
     let deadline = time_limit.and_then(|limit| started.checked_add(limit));
     // First what the bounds proper reach, then what follows once every message was lost.
     let within = |state: &State| (goal.judged)(world, state);
-    let bounded = explore(world, world.init_states(), &|_, _, it| within(it), deadline, progress);
+    let bounded = explore(
+        world,
+        world.init_states(),
+        &|_, _, it| within(it),
+        (deadline, depth_max),
+        progress,
+    );
     let mut cleared: FxHashMap<State, u32> = FxHashMap::default();
     for (number, state) in (0..).zip(&bounded.states) {
         let silent = world.without_messages(state).unwrap_or_else(|| state.clone());
@@ -75,10 +102,7 @@ pub fn check<P: Protocol>(
     let is_late = || deadline.is_some_and(|it| Instant::now() >= it);
     judged.retain(|(_, state)| is_late() || !is_saved_by_a_schedule(world, goal, state));
     let starts = judged.iter().map(|(_, state)| state.clone()).collect();
-    let is_needed = |state: &State, action: &Action, _: &State| {
-        !(goal.reached)(world, state) && is_reliable(world, state, action)
-    };
-    let future = explore(world, starts, &is_needed, deadline, progress);
+    let future = explore_ways_out(world, goal, starts, deadline, progress);
     let verdict = if bounded.complete && future.complete {
         let verdict = judge(name, world, goal, &bounded, &judged, &future);
         if matches!(verdict, Verdict::Holds) {
@@ -89,8 +113,13 @@ pub fn check<P: Protocol>(
     } else {
         Verdict::Incomplete { out_of: Resource::Time }
     };
-    let verdict =
-        audit::confirm(verdict, &|| World::new(world.protocol().clone(), *world.bounds()));
+    let verdict = match (verdict, depth_max) {
+        (Verdict::Violated { property, trace }, _) => replayed(world, goal, property, &trace),
+        (Verdict::Holds | Verdict::Vacuous { .. }, Some(depth)) if bounded.is_cut => {
+            Verdict::undecided(&cut_at(depth))
+        }
+        (verdict, _) => verdict,
+    };
     let reserve = future.states.iter().filter(|state| !within(state)).count();
     let good = future.states.iter().filter(|state| (goal.reached)(world, state)).count();
     Report {
@@ -113,6 +142,50 @@ pub fn check<P: Protocol>(
     }
 }
 
+/// Explores the reliable steps from some states, as far as the good states.
+fn explore_ways_out<P: Protocol>(
+    world: &World<P>,
+    goal: &Goal<P>,
+    starts: Vec<State>,
+    deadline: Option<Instant>,
+    progress: &mut dyn FnMut(Progress),
+) -> Graph {
+    let is_needed = |state: &State, action: &Action, _: &State| {
+        !(goal.reached)(world, state) && is_reliable(world, state, action)
+    };
+    explore(world, starts, &is_needed, (deadline, None), progress)
+}
+
+/// The verdict on a trap or a halt, once its trace is replayed without the world's reductions.
+fn replayed<P: Protocol>(
+    world: &World<P>,
+    goal: &Goal<P>,
+    property: &'static str,
+    trace: &Trace,
+) -> Verdict {
+    let is_trap = |named: &World<P>, state: &State| {
+        // Without symmetry, the search has already explored all that follows this state.
+        !world.is_symmetric() || {
+            let future =
+                explore_ways_out(named, goal, vec![named.judged(state.clone())], None, &mut |_| ());
+            !future.states.iter().any(|it| (goal.reached)(named, it))
+        }
+    };
+    // All that follows a state is too much for a world that forgets nothing, so only the state itself is judged there.
+    let is_pending =
+        |whole: &World<P>, state: &State| !(goal.reached)(whole, &whole.judged(state.clone()));
+    let confirmed = if property == NO_HALT {
+        confirm::invariant(world, trace)
+    } else {
+        confirm::counterexample(world, trace, &is_trap, &is_pending)
+    };
+    match confirmed {
+        Ok(trace) => Verdict::Violated { property, trace },
+        Err(Doubt::Symmetry) => Verdict::undecided(&wrong_symmetry(property)),
+        Err(Doubt::Other(why)) => Verdict::undecided(&why),
+    }
+}
+
 /// The verdict on a world without a trap: whether that means anything.
 fn confirm<P: Protocol>(name: &str, world: &World<P>, goal: &Goal<P>, bounded: &Graph) -> Verdict {
     let halts = world.property_names().iter().position(|it| it.0 == NO_HALT);
@@ -130,9 +203,12 @@ fn confirm<P: Protocol>(name: &str, world: &World<P>, goal: &Goal<P>, bounded: &
 
 /// Whether an action may be part of a way out.
 fn is_reliable<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> bool {
-    let Action::Hear { from, to } = *action else { return !matches!(action, Action::Crash(_)) };
+    let Action::Hear { from, to } = *action else {
+        return !matches!(action, Action::Crash(_)) && !action.is_stop();
+    };
     let nodes = world.nodes_of(state);
-    world.protocol().is_told(nodes[usize::from(from)], nodes[usize::from(to)])
+    !world.has_stopped(state, from)
+        && world.protocol().is_told(nodes[usize::from(from)], nodes[usize::from(to)])
 }
 
 /// Rounds of a schedule, and deliveries in a round: ample for an election and a few appends among
@@ -189,7 +265,7 @@ fn explore<P: Protocol>(
     world: &World<P>,
     starts: Vec<State>,
     follows: &dyn Fn(&State, &Action, &State) -> bool,
-    deadline: Option<Instant>,
+    (deadline, depth_max): (Option<Instant>, Option<usize>),
     progress: &mut dyn FnMut(Progress),
 ) -> Graph {
     let mut numbers: FxHashMap<State, u32> = FxHashMap::default();
@@ -218,6 +294,11 @@ fn explore<P: Protocol>(
         for action in actions.drain(..) {
             let next = world.next_state(&state, action.clone());
             let Some(next) = next.filter(|it| follows(&state, &action, it)) else { continue };
+            if depth_max.is_some_and(|most| graph.depth + 1 >= most) && !numbers.contains_key(&next)
+            {
+                graph.is_cut = true;
+                continue;
+            }
             let fresh = u32::try_from(graph.states.len()).expect("fewer than 2^32 states");
             let to = *numbers.entry(next.clone()).or_insert(fresh);
             if to == fresh {

@@ -3,6 +3,9 @@
 //! another implementation.
 
 pub(crate) mod audit;
+pub(crate) mod confirm;
+mod forgetting;
 pub mod liveness;
+pub(crate) mod panics;
 pub mod safety;
 pub mod walk;

@@ -2,7 +2,9 @@
 //!
 //! Either the built-in engine or stateright's checker runs the search. Both visit the same states.
 
-use super::audit;
+use super::audit::{self, Equality};
+use super::confirm::{self, Doubt};
+use super::panics;
 use crate::report::counterexample::narrate;
 use crate::world::node::{Fsync, MARK_LOST_WRITE};
 use crate::world::protocol::{Kind, Protocol};
@@ -10,7 +12,7 @@ use crate::world::{Action, NO_HALT, World};
 use ringleader_engine::check::{CENTURY, cpu_since, cpu_time};
 use ringleader_engine::search::fingerprint::{Width, collision_odds};
 use ringleader_engine::search::{self as engine, Ending, Explore, RandomWalk, Step, WalkReport};
-use ringleader_engine::spec::NO_PROPERTY;
+use ringleader_engine::spec::{NO_PROPERTY, cut_at, wrong_symmetry};
 use ringleader_trace::Trace;
 use stateright::{Checker, HasDiscoveries, Model};
 use std::time::{Duration, Instant};
@@ -25,14 +27,15 @@ const POLL_EVERY: Duration = Duration::from_millis(2);
 /// Explores a world. `make` makes it, anew for each search that is needed.
 ///
 /// The verdict is [undecided](Verdict::undecided) if the world has no property, or if random runs show that its
-/// `rebase` or its symmetry is wrong.
+/// `rebase`, its symmetry or its forgetting is wrong. A counterexample is replayed without those reductions before it is
+/// reported. A step that panics violates [`NO_PANIC`](crate::NO_PANIC).
 ///
 /// A time limit binds stateright only if it searches on several threads. No limit binds the search for the way to
 /// a violation that was found.
 ///
 /// # Panics
 ///
-/// If a step of the machine or a property panics.
+/// If the protocol panics outside of its steps and its properties.
 #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
 pub fn check<P: Protocol>(
     name: &str,
@@ -41,65 +44,85 @@ pub fn check<P: Protocol>(
     options: Options,
     progress: &mut dyn FnMut(Progress),
 ) -> Report {
-    let report = search(name, make, unreachable_marks, &options, progress);
-    let is_empty = || make().property_names().iter().all(|it| it.0 == NO_HALT);
-    let verdict = if matches!(report.verdict, Verdict::Holds) && is_empty() {
-        Verdict::undecided(NO_PROPERTY)
-    } else {
-        audit::confirm(report.verdict, make)
-    };
-    Report { verdict, ..report }
+    panics::explained(name, make, || {
+        let search = Search { name, unreachable_marks, options: &options, depth_max: None };
+        let report = search.run(make, progress);
+        let is_empty = || make().property_names().iter().all(|it| it.0 == NO_HALT);
+        let verdict = if matches!(report.verdict, Verdict::Holds) && is_empty() {
+            Verdict::undecided(NO_PROPERTY)
+        } else {
+            audit::confirm(report.verdict, make, Equality::Tested)
+        };
+        Report { verdict, ..report }
+    })
 }
 
-/// [`check`] without the guards that follow the search.
-pub(crate) fn search<P: Protocol>(
-    name: &str,
-    make: &dyn Fn() -> World<P>,
-    unreachable_marks: &[&str],
-    options: &Options,
-    progress: &mut dyn FnMut(Progress),
-) -> Report {
-    let before = cpu_time();
-    let mut report = match options.engine {
-        Engine::Own => by_own_engine(name, &make(), unreachable_marks, options, progress),
-        Engine::Stateright => by_stateright(name, make, unreachable_marks, options, progress),
-    };
-    report.cpu = cpu_since(before);
-    report
+/// The search of [`check`], without the guards that follow a pass.
+#[derive(Clone, Copy)]
+pub(crate) struct Search<'s> {
+    pub(crate) name: &'s str,
+    pub(crate) unreachable_marks: &'s [&'s str],
+    pub(crate) options: &'s Options,
+    pub(crate) depth_max: Option<usize>,
+}
+
+impl Search<'_> {
+    /// Searches, and replays the counterexample. If that needs the symmetry, searches again without the symmetry.
+    pub(crate) fn run<P: Protocol>(
+        self,
+        make: &dyn Fn() -> World<P>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
+        let before = cpu_time();
+        let mut report = if self.options.engine == Engine::Own || self.depth_max.is_some() {
+            by_own_engine(self, &make(), progress)
+        } else {
+            by_stateright(self.name, make, self.unreachable_marks, self.options, progress)
+        };
+        if let Verdict::Violated { property, trace } = report.verdict {
+            report.verdict = match confirm::invariant(&make(), &trace) {
+                Ok(trace) => Verdict::Violated { property, trace },
+                Err(Doubt::Other(why)) => Verdict::undecided(&why),
+                Err(Doubt::Symmetry) => {
+                    let options = &Options { checkpoint: None, ..self.options.clone() };
+                    report = Search { options, ..self }.run(&|| make().with_names(), progress);
+                    match report.verdict {
+                        violated @ Verdict::Violated { .. } => violated,
+                        Verdict::Holds
+                        | Verdict::Vacuous { .. }
+                        | Verdict::Incomplete { .. }
+                        | Verdict::Unusable { .. } => Verdict::undecided(&wrong_symmetry(property)),
+                    }
+                }
+            };
+        }
+        Report { cpu: cpu_since(before), ..report }
+    }
 }
 
 fn by_own_engine<P: Protocol>(
-    name: &str,
+    search: Search<'_>,
     world: &World<P>,
-    unreachable_marks: &[&str],
-    options: &Options,
     progress: &mut dyn FnMut(Progress),
 ) -> Report {
-    let settings = options.settings();
-    let anew = Options { checkpoint: None, ..options.clone() };
+    let Search { name, unreachable_marks, options, depth_max } = search;
     let mut show = |it: engine::Progress| {
         progress(Progress { states: whole(it.states), depth: it.depth });
     };
-    let outcome = match engine::explore(world, &settings, &mut show) {
-        Ok(outcome) => outcome,
-        Err(error) => return Report::empty(Verdict::Unusable { why: error.to_string() }),
-    };
+    let (outcome, is_cut) =
+        match engine::explore_to_depth(world, &options.settings(), depth_max, &mut show) {
+            Ok(result) => result,
+            Err(error) => return Report::empty(Verdict::Unusable { why: error.to_string() }),
+        };
     let coverage = Explore::coverage(world, &outcome.coverage);
     let verdict = match outcome.ending {
+        Ending::Exhausted if is_cut => Verdict::undecided(&cut_at(outcome.depth)),
         Ending::Exhausted => {
             let seen = |bit: usize| outcome.seen & 1 << bit != 0;
             judge_vacuity(world, &seen, &coverage, unreachable_marks)
         }
         Ending::Violated { property, path } => {
-            let Some((property, trace)) = told(name, world, property, &path) else {
-                return by_own_engine(
-                    name,
-                    &world.with_names(),
-                    unreachable_marks,
-                    &anew,
-                    progress,
-                );
-            };
+            let (property, trace) = told(name, world, property, &path);
             Verdict::Violated { property, trace }
         }
         Ending::OutOfTime => Verdict::Incomplete { out_of: Resource::Time },
@@ -119,6 +142,10 @@ fn by_own_engine<P: Protocol>(
 }
 
 /// Walks through a world at random: what came of it, and a walk to a state that breaks a property.
+///
+/// # Panics
+///
+/// If the protocol panics, or if that walk occurs only because a reduction other than the symmetry is wrong.
 pub fn random_walk<P: Protocol>(
     name: &str,
     world: &World<P>,
@@ -127,30 +154,28 @@ pub fn random_walk<P: Protocol>(
 ) -> (WalkReport, Option<(&'static str, Trace)>) {
     let mut walked = engine::random_walk(world, how, progress);
     let Some((property, path)) = walked.violated.take() else { return (walked, None) };
-    match told(name, world, property, &path) {
-        None => random_walk(name, &world.with_names(), how, progress),
-        violated => (walked, violated),
+    let (property, trace) = told(name, world, property, &path);
+    match confirm::invariant(world, &trace) {
+        Ok(trace) => (walked, Some((property, trace))),
+        Err(Doubt::Symmetry) => random_walk(name, &world.with_names(), how, progress),
+        Err(Doubt::Other(why)) => panic!("{name}: {why}"),
     }
 }
 
 // The name of version 0.1.0.
 pub use random_walk as roam;
 
-/// The name of a property that the engine saw fail, and the way there. The world takes every step again, and
-/// judges the last state itself. Nothing if it disagrees: then a rule depends on the names of replicas, as a
-/// broken one may, and only a search without symmetry finds a true way.
+/// The name of a property that the engine saw fail, and the way there. The engine computes a step for one naming of the
+/// nodes only. If a rule depends on names, the world may thus lack a step, and the trace ends before it and will not replay.
 fn told<P: Protocol>(
     name: &str,
     world: &World<P>,
     property: usize,
     path: &[Step],
-) -> Option<(&'static str, Trace)> {
-    let first = || world.init_states().remove(0);
-    let last = path.last().map_or_else(first, |it| world.unpacked(&it.after));
-    let actions: Option<Vec<Action>> = path.iter().map(|step| world.action_of(step)).collect();
-    let actions = actions.filter(|_| !world.holds(&last, property))?;
+) -> (&'static str, Trace) {
+    let actions: Vec<Action> = path.iter().map_while(|step| world.action_of(step)).collect();
     let property = world.property_names()[property].0;
-    Some((property, narrate(world, name, property, &actions)))
+    (property, narrate(world, name, property, &actions))
 }
 
 /// Counts are kept in 64 bits; no search visits more states than there are addresses.

@@ -1,14 +1,18 @@
-//! Converts a path of actions into a readable trace, and replays such a trace.
+//! Converts a path of actions into a readable trace.
 
 use crate::world::node::{Node, Stimulus};
-use crate::world::protocol::{Kind, Protocol};
+use crate::world::protocol::Protocol;
 use crate::world::{Action, Envelope, State, World};
 use ringleader_engine::changes;
 use ringleader_engine::check::show;
+use ringleader_engine::search::panics::caught;
 use ringleader_trace::{Step, Trace, VERSION};
-use stateright::Model;
 
+pub use super::replay::replay;
 pub use ringleader_engine::check::{ReplayError, Replayed};
+
+/// Begins the note of a step that names a message and its receivers.
+pub(crate) const SENDS: &str = "sends to ";
 
 /// Tells a path of actions as a trace.
 ///
@@ -20,7 +24,7 @@ pub fn narrate<P: Protocol>(
     property: &str,
     actions: &[Action],
 ) -> Trace {
-    let mut told = world.first_state();
+    let mut told = world.started();
     let (mut explored, permutation) = world.representative(&told);
     // Renames the explorer's state into the one that is reported.
     let mut names = world.permutations().after_undoing(0, permutation);
@@ -29,7 +33,9 @@ pub fn narrate<P: Protocol>(
         let asked = world.renamed_ask((&explored, &told), action, names);
         let renamed = asked.unwrap_or_else(|| world.renamed_action(action, names));
         steps.push(tell(world, &told, &renamed));
-        let next = world.successor(&explored, action).unwrap_or_else(|| explored.clone());
+        // A step that panics is the last one.
+        let Ok(next) = caught(|| world.moved(&explored, action)) else { break };
+        let next = next.unwrap_or_else(|| explored.clone());
         let (representative, permutation) = world.representative(&next);
         names = world.permutations().after_undoing(names, permutation);
         told = world.renamed(&representative, names);
@@ -41,7 +47,9 @@ pub fn narrate<P: Protocol>(
 
 /// The state before a trace's first step: a line for each node, and one for each message on its way.
 pub(crate) fn describe_start<P: Protocol>(world: &World<P>) -> Vec<String> {
-    let (protocol, state) = (world.protocol(), world.first_state());
+    let (protocol, Ok(state)) = (world.protocol(), caught(|| world.started())) else {
+        return Vec::new();
+    };
     let node = |node: &Node<P>| {
         let halt = node.violation.map(|it| format!("; halts: {it}")).unwrap_or_default();
         format!("node {}: {}{halt}", node.id.0, protocol.describe_node(node))
@@ -61,9 +69,12 @@ pub(crate) fn describe_start<P: Protocol>(world: &World<P>) -> Vec<String> {
 pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
     let mut step = name(world, state, action);
     let protocol = world.protocol();
+    let next = match caught(|| world.moved(state, action)) {
+        Ok(next) => next.unwrap_or_else(|| state.clone()),
+        Err(panic) => return Step { notes: panic.notes(), ..step },
+    };
     let Some((id, stimulus)) = world.stimulus(state, action) else {
         // Time changes every node. A protocol's own words mostly show what is left of a span, which the step implies.
-        let next = world.successor(state, action).unwrap_or_else(|| state.clone());
         for (before, after) in world.nodes_of(state).into_iter().zip(world.nodes_of(&next)) {
             let changes = changed_parts(protocol, before, after).into_iter().flatten();
             step.notes.extend(changes.map(|it| format!("node {}: {it}", before.id.0)));
@@ -71,7 +82,12 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
         return step;
     };
     let before = world.nodes_of(state)[usize::from(id.0)];
-    let (after, out) = before.after(protocol, &stimulus, world.fsync_of(state, action));
+    let (after, out) =
+        match caught(|| before.after(protocol, &stimulus, world.fsync_of(state, action))) {
+            Ok(result) => result,
+            // The world skips the steps that panic.
+            Err(panic) => return Step { notes: panic.notes(), ..step },
+        };
     let mut sends: Vec<(Vec<u8>, String)> = Vec::new();
     for (to, message) in &out.sends {
         let text = protocol.describe_message(message);
@@ -83,7 +99,7 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
     }
     for (receivers, text) in sends {
         let receivers: Vec<String> = receivers.iter().map(u8::to_string).collect();
-        step.notes.push(format!("sends to {}: {text}", receivers.join(", ")));
+        step.notes.push(format!("{SENDS}{}: {text}", receivers.join(", ")));
     }
     step.notes.extend(out.events.iter().filter_map(|event| protocol.describe_event(event)));
     let (was, is) = (protocol.describe_node(before), protocol.describe_node(&after));
@@ -106,7 +122,7 @@ fn changed_parts<P: Protocol>(
 }
 
 /// What an action is called. Among the actions of one state each name is unique.
-fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
+pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
     let protocol = world.protocol();
     let step = |node: u8, from: Option<u8>, what: String| Step { node, from, what, notes: vec![] };
     if let Action::Pass(way) = action {
@@ -126,6 +142,7 @@ fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
         }
         Stimulus::Pass(_) => unreachable!("time passes for all nodes at once"),
         Stimulus::Pause => step(id.0, None, "is paused: what happens next happens late".to_owned()),
+        Stimulus::Cut(_) if action.is_stop() => step(id.0, None, "stops for good".to_owned()),
         Stimulus::Cut(from) => {
             let from: Vec<String> = from.iter().map(|id| id.0.to_string()).collect();
             let from = from.join(", ");
@@ -137,38 +154,6 @@ fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
         Stimulus::Fire(timer) => step(id.0, None, protocol.describe_timer(timer)),
         Stimulus::Request { request, .. } => step(id.0, None, protocol.describe_request(&request)),
     }
-}
-
-/// Takes the steps of a trace, one after another.
-///
-/// # Errors
-///
-/// When a step names something that cannot happen there.
-pub fn replay<P: Protocol>(world: &World<P>, trace: &Trace) -> Result<Replayed, ReplayError> {
-    let mut state = world.first_state();
-    let mut steps = Vec::new();
-    for (number, wanted) in trace.steps.iter().enumerate() {
-        let mut actions = Vec::new();
-        world.actions(&state, &mut actions);
-        actions.extend(world.can_lose_all().then_some(Action::LoseAll));
-        let named = actions.iter().map(|action| (action, name(world, &state, action)));
-        let named: Vec<_> = named.collect();
-        let is_wanted = |(_, it): &&(&Action, Step)| {
-            (it.node, it.from, &it.what) == (wanted.node, wanted.from, &wanted.what)
-        };
-        let Some((action, _)) = named.iter().find(is_wanted) else {
-            let possible = named.iter().map(|(_, it)| show(it)).collect();
-            return Err(ReplayError { step: number + 1, wanted: show(wanted), possible });
-        };
-        steps.push(tell(world, &state, action));
-        state = world.successor(&state, action).unwrap_or(state);
-    }
-    let named = world.property_names().iter().enumerate();
-    let broken = |(bit, (_, kind)): &(usize, &(&str, Kind))| {
-        *kind == Kind::Always && !world.holds(&state, *bit)
-    };
-    let violated = named.filter(broken).map(|(_, (name, _))| *name).collect();
-    Ok(Replayed { trace: Trace { steps, ..trace.clone() }, violated })
 }
 
 /// An action in one line, with the node to which it happens.

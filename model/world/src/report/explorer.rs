@@ -4,7 +4,9 @@ use crate::report::counterexample::{in_words, narrate};
 use crate::world::protocol::Protocol;
 use crate::world::{Action, Envelope, State, World};
 use stateright::{Model, Path, Property};
-use std::fmt::Write as _;
+use std::borrow::Borrow;
+use std::fmt::{self, Write as _};
+use std::hash::{Hash, Hasher};
 
 /// The same states and steps as the world's. The explorer asks for the name of an action without its state, and
 /// "the second timer" has none then: so each action carries its words.
@@ -12,6 +14,27 @@ use std::fmt::Write as _;
 /// `Explorer(world).checker().serve(address)` serves it. In a world with symmetry the names of replicas change from
 /// step to step.
 pub struct Explorer<P: Protocol>(pub World<P>);
+
+impl<P: Protocol> Explorer<P> {
+    /// A line for each node, and one for each message on its way.
+    fn describe(&self, state: &State) -> String {
+        let (world, mut text) = (&self.0, String::new());
+        for (id, node) in world.nodes_of(state).into_iter().enumerate() {
+            let stopped = if node.has_stopped() { " (stopped)" } else { "" };
+            let _ = writeln!(text, "node {id}{stopped}: {}", world.protocol().describe_node(node));
+        }
+        for Envelope { from, to, message } in world.network_of(state) {
+            let says = world.protocol().describe_message(message);
+            let _ = writeln!(text, "on its way, {} to {}: {says}", from.0, to.0);
+        }
+        text
+    }
+
+    fn draw(&self, path: Vec<(Action, String)>) -> String {
+        let actions: Vec<Action> = path.into_iter().map(|(it, _)| it).collect();
+        ringleader_trace::html::svg_so_far(&narrate(&self.0, "", "", &actions))
+    }
+}
 
 impl<P: Protocol> Model for Explorer<P> {
     type State = State;
@@ -36,24 +59,80 @@ impl<P: Protocol> Model for Explorer<P> {
     }
 
     fn format_step(&self, state: &State, action: Self::Action) -> Option<String> {
-        let (world, next) = (&self.0, self.next_state(state, action)?);
-        let mut text = String::new();
-        for (id, node) in world.nodes_of(&next).into_iter().enumerate() {
-            let _ = writeln!(text, "node {id}: {}", world.protocol().describe_node(node));
-        }
-        for Envelope { from, to, message } in world.network_of(&next) {
-            let says = world.protocol().describe_message(message);
-            let _ = writeln!(text, "on its way, {} to {}: {says}", from.0, to.0);
-        }
-        Some(text)
+        Some(self.describe(&self.next_state(state, action)?))
     }
 
     fn as_svg(&self, path: Path<State, Self::Action>) -> Option<String> {
-        let actions: Vec<Action> = path.into_actions().into_iter().map(|(it, _)| it).collect();
-        Some(ringleader_trace::html::svg(&narrate(&self.0, "", "", &actions)))
+        Some(self.draw(path.into_actions()))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         self.0.properties_of()
+    }
+}
+
+/// An [`Explorer`] whose states print as words. The browser shows the `Debug` form of a state, which for a world's own
+/// states is a list of numbers.
+pub(crate) struct Readable<P: Protocol>(pub(crate) Explorer<P>);
+
+/// A state with its description.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Described(State, String);
+
+impl fmt::Debug for Described {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.1)
+    }
+}
+
+impl Hash for Described {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.hash(hasher);
+    }
+}
+
+impl Borrow<State> for Described {
+    fn borrow(&self) -> &State {
+        &self.0
+    }
+}
+
+impl<P: Protocol> Readable<P> {
+    fn described(&self, state: State) -> Described {
+        let words = self.0.describe(&state);
+        Described(state, words)
+    }
+}
+
+impl<P: Protocol> Model for Readable<P> {
+    type State = Described;
+    type Action = (Action, String);
+
+    fn init_states(&self) -> Vec<Described> {
+        self.0.init_states().into_iter().map(|it| self.described(it)).collect()
+    }
+
+    fn actions(&self, state: &Described, actions: &mut Vec<Self::Action>) {
+        self.0.actions(&state.0, actions);
+    }
+
+    fn next_state(&self, state: &Described, action: Self::Action) -> Option<Described> {
+        self.0.next_state(&state.0, action).map(|it| self.described(it))
+    }
+
+    fn format_action(&self, action: &Self::Action) -> String {
+        self.0.format_action(action)
+    }
+
+    fn format_step(&self, state: &Described, action: Self::Action) -> Option<String> {
+        self.0.format_step(&state.0, action)
+    }
+
+    fn as_svg(&self, path: Path<Described, Self::Action>) -> Option<String> {
+        Some(self.0.draw(path.into_actions()))
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        self.0.0.properties_of()
     }
 }

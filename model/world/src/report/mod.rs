@@ -2,3 +2,4 @@
 
 pub mod counterexample;
 pub mod explorer;
+pub(crate) mod replay;

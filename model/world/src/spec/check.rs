@@ -1,22 +1,16 @@
-//! Checks, samples and replays a [`WorldSpec`], with the guards against a verdict that has judged nothing.
+//! Checks a [`WorldSpec`], with the guards against a verdict that has judged nothing.
 
 use super::WorldSpec;
-use crate::check::{audit, liveness, safety};
-use crate::report::counterexample::{describe_start, replay};
-use crate::report::explorer::Explorer;
+use crate::check::audit::{self, Equality};
+use crate::check::{liveness, safety};
 use crate::runs::Runs;
-use crate::world::node::Fsync;
 use crate::world::protocol::{Bounded, Kind, Property, Trigger};
-use crate::world::{ACTION_KINDS, NO_HALT, no_halt};
-use ringleader_engine::check::{
-    Listed, Options, Progress, ReplayError, Replayed, Report, Verdict, specs,
-};
-use ringleader_engine::search::{RandomWalk, WalkReport};
+use crate::world::{NO_HALT, World, no_halt};
+use ringleader_engine::Spec;
+use ringleader_engine::check::{Answer, Listed, Options, Progress, Query, Report, Verdict};
+use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, caught};
 use ringleader_engine::spec::{NO_PROPERTY, repeated_property, unknown_property};
-use ringleader_engine::{Spec, Tier};
-use ringleader_trace::{Trace, diagram};
-use stateright::Model;
-use std::net::SocketAddr;
+use ringleader_trace::diagram;
 
 impl<P: Bounded> WorldSpec<P> {
     /// Checks the model on one thread and prints its size: for unit tests.
@@ -46,35 +40,48 @@ impl<P: Bounded> WorldSpec<P> {
         }
     }
 
-    fn invariants(&self) -> Vec<&'static str> {
+    pub(super) fn invariants(&self) -> Vec<&'static str> {
         let properties = self.of_states().into_iter();
         let checked = properties.filter(|it| it.kind == Kind::Always && self.goal.is_none());
         checked.map(|it| it.name).collect()
     }
 
-    fn triggered_by(&self, triggers: &[Trigger<P>]) -> Vec<&'static str> {
+    pub(super) fn triggered_by(&self, triggers: &[Trigger<P>]) -> Vec<&'static str> {
         let mut names = self.invariants();
         names.retain(|name| triggers.iter().any(|it| it.properties.contains(name)));
         names
     }
 
-    fn is_of_runs(&self, property: &str) -> bool {
+    pub(super) fn is_of_runs(&self, property: &str) -> bool {
         self.of_runs.iter().any(|it| it.name == property)
     }
 
-    /// The model for the properties of runs.
-    fn runs(&self) -> Spec {
-        Runs::spec(self.name, self.world_with(false), self.assumptions.clone(), |builder| {
+    /// The model for the properties of runs in a world without symmetry.
+    pub(super) fn runs(&self, world: World<P>) -> Spec {
+        Runs::spec(self.name, world, self.assumptions.clone(), |builder| {
             let builder = builder.bounds(self.describe_bounds());
             self.of_runs.iter().fold(builder, |builder, it| (it.add)(builder, it.name))
         })
     }
 
-    /// What a search evaluates if it looks for a violation of `property` alone, or of any.
-    fn selection(&self, property: Option<&str>) -> Vec<Property<P>> {
+    /// The invariant whose counterexamples are the examples of a `sometimes` property.
+    pub(super) fn never(&self, situation: &str) -> Vec<Property<P>> {
+        let all = self.of_states().into_iter();
+        all.filter(|it| it.kind == Kind::Sometimes && it.name == situation)
+            .map(Property::never)
+            .take(1)
+            .collect()
+    }
+
+    /// What the first search of a query evaluates.
+    fn selection(&self, query: &Query<'_>) -> Vec<Property<P>> {
+        let property = query.property;
         let mut properties = self.of_states();
         properties.retain(|it| match it.kind {
-            Kind::Always => property.is_none_or(|property| property == it.name),
+            Kind::Always => {
+                property.is_none_or(|property| property == it.name)
+                    && !query.ignored.contains(&it.name)
+            }
             Kind::Sometimes => self.expected.is_none(),
         });
         let is_needed =
@@ -87,28 +94,109 @@ impl<P: Bounded> WorldSpec<P> {
         properties
     }
 
-    fn check_states(
-        &self,
-        property: Option<&str>,
-        mut options: Options,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Report {
-        let symmetry = options.symmetry;
-        if let Some(at) = &mut options.checkpoint {
-            // What is explored, and for what: a file of another search is refused.
-            let names = if symmetry { "" } else { "; with names" };
-            let bounds = self.describe_bounds();
-            at.identity = format!("{}: {bounds}; {property:?}{names}", self.name);
+    /// The world in which the first search of a query runs.
+    pub(super) fn world_for(&self, query: &Query<'_>) -> World<P> {
+        let mut world = self.world_with(query.options.symmetry && self.bounds.symmetry);
+        if query.is_example || query.ignored.contains(&NO_PANIC) {
+            world.skip_panics();
         }
-        let make = || {
-            let mut world = self.world_with(symmetry && self.bounds.symmetry);
-            world.set_properties(self.selection(property));
-            if property.is_none_or(|it| it == NO_HALT) {
+        if query.is_example {
+            world.set_properties(self.never(query.property.unwrap_or_default()));
+        } else if self.goal.is_none() {
+            world.set_properties(self.selection(query));
+            if query.property.is_none_or(|it| it == NO_HALT) && !query.ignored.contains(&NO_HALT) {
                 world.watch_halts();
             }
-            world
+        }
+        world
+    }
+
+    /// Says why a query cannot be decided, if its property or the model's properties are at fault.
+    fn refusal(&self, property: Option<&str>) -> Option<String> {
+        let known = [self.properties(), self.disclaimed(), self.built_in()].concat();
+        let (situations, invariants): (Vec<_>, Vec<_>) =
+            self.added.iter().partition(|it| it.kind == Kind::Sometimes);
+        let names: Vec<_> =
+            known.iter().copied().chain(situations.iter().map(|it| it.name)).collect();
+        let mut added =
+            invariants.iter().map(|it| it.name).chain(self.of_runs.iter().map(|it| it.name));
+        let unjudged = self.goal.as_ref().and(added.next());
+        repeated_property(&names)
+            .or_else(|| {
+                property.filter(|it| !known.contains(it)).map(|it| unknown_property(it, &known))
+            })
+            .or_else(|| {
+                unjudged.map(|it| {
+                    format!("`only_traps` would leave {it} unjudged; give it a model of its own")
+                })
+            })
+    }
+
+    /// Answers a query. A panic is passed on.
+    pub(super) fn decide(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
+        if query.is_example {
+            return self.check_states(query, progress).into();
+        }
+        if let Some(why) = self.refusal(query.property) {
+            return Verdict::undecided(&why).into();
+        }
+        let mut answer: Answer = match &self.goal {
+            Some(goal) if query.ignored.contains(&goal.name) => return Verdict::Holds.into(),
+            Some(goal) => {
+                let limits = (query.options.time_limit, query.depth_max);
+                liveness::search(self.name, &self.world_for(query), goal, limits, progress).into()
+            }
+            None if query.property.is_some_and(|it| self.is_of_runs(it)) => {
+                self.check_runs_alone(query, progress)
+            }
+            None => self.check_both(query, progress),
         };
-        let mut report = safety::search(self.name, &make, &self.unreachable, &options, progress);
+        // An earlier query has met a panic, which the audit's runs would meet again.
+        if ![NO_PANIC, NO_PROPERTY_PANIC].iter().any(|it| query.ignored.contains(it)) {
+            let world = || self.world_with(query.options.symmetry && self.bounds.symmetry);
+            answer.report.verdict = audit::confirm(answer.report.verdict, &world, self.equality);
+        }
+        if self.equality == Equality::Assumed {
+            answer
+                .notes
+                .push("assumes that nodes and messages which are equal behave alike".to_owned());
+        }
+        answer
+    }
+
+    /// Checks the invariants and, if they hold and no single property is wanted, the properties of runs.
+    fn check_both(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
+        let report = self.check_states(query, progress);
+        let has_passed = matches!(report.verdict, Verdict::Holds | Verdict::Vacuous { .. })
+            || report.verdict.is_cut();
+        if query.property.is_some() || !has_passed {
+            report.into()
+        } else if !self.of_runs.is_empty() {
+            self.check_runs(query, report, progress)
+        } else if self.of_states().is_empty() {
+            Report { verdict: Verdict::undecided(NO_PROPERTY), ..report }.into()
+        } else {
+            report.into()
+        }
+    }
+
+    fn check_states(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
+        let (property, depth_max, mut options) =
+            (query.property, query.depth_max, query.options.clone());
+        if let Some(at) = &mut options.checkpoint {
+            // What is explored, and for what: a file of another search is refused.
+            let names = if options.symmetry { "" } else { "; with names" };
+            let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
+            at.identity =
+                format!("{}: {}; {property:?}{names}{depth}", self.name, self.describe_bounds());
+        }
+        let search = safety::Search {
+            name: self.name,
+            unreachable_marks: &self.unreachable,
+            options: &options,
+            depth_max,
+        };
+        let mut report = search.run(&|| self.world_for(query), progress);
         if let Verdict::Vacuous { missing } = &mut report.verdict {
             let mut triggers = self.protocol.triggers();
             triggers.retain(|it| missing.contains(&it.reached.name));
@@ -126,46 +214,57 @@ impl<P: Bounded> WorldSpec<P> {
 
     /// Checks one property of runs. A node that has halted goes on in a world, and could reach a goal that a real one
     /// never would. So the property is undecided if it holds in a world with a halt.
-    fn check_runs_alone(
-        &self,
-        property: Option<&str>,
-        options: Options,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Report {
-        let halts = self.check_states(Some(NO_HALT), options.clone(), progress);
-        if matches!(halts.verdict, Verdict::Incomplete { .. } | Verdict::Unusable { .. }) {
-            return halts;
+    fn check_runs_alone(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
+        let mut for_halts = query.clone();
+        for_halts.property = Some(NO_HALT);
+        let halts = self.check_states(&for_halts, progress);
+        if matches!(halts.verdict, Verdict::Incomplete { .. } | Verdict::Unusable { .. })
+            && !halts.verdict.is_cut()
+        {
+            return halts.into();
         }
         let before =
             Report { elapsed: halts.elapsed, cpu: halts.cpu, ..Report::empty(Verdict::Holds) };
-        let mut report = self.check_runs(property, options, before, progress);
-        if matches!((&halts.verdict, &report.verdict), (Verdict::Violated { .. }, Verdict::Holds)) {
-            report.verdict = Verdict::undecided(
+        let mut answer = self.check_runs(query, before, progress);
+        if matches!(
+            (&halts.verdict, &answer.report.verdict),
+            (Verdict::Violated { .. }, Verdict::Holds)
+        ) {
+            answer.report.verdict = Verdict::undecided(
                 "a node halts, and the property may hold only because the checker lets it go on; check all \
                  properties to see the halt",
             );
         }
-        report
+        answer
     }
 
     /// Checks the properties of runs, and adds the result to the report on the states.
     fn check_runs(
         &self,
-        property: Option<&str>,
-        mut options: Options,
+        query: &Query<'_>,
         before: Report,
         progress: &mut dyn FnMut(Progress),
-    ) -> Report {
-        options.time_limit = options.time_limit.map(|it| it.saturating_sub(before.elapsed));
-        if let Some(at) = &mut options.checkpoint {
+    ) -> Answer {
+        let mut query = query.clone();
+        query.options.symmetry = false;
+        query.options.time_limit =
+            query.options.time_limit.map(|it| it.saturating_sub(before.elapsed));
+        if let Some(at) = &mut query.options.checkpoint {
             at.path.as_mut_os_string().push(".runs");
         }
-        let report = specs::check(&self.runs(), property, &options, progress);
+        let mut answer = self.runs(self.world_for(&query)).answer(&query, progress);
+        let report = answer.report;
         let verdict = match (before.verdict, report.verdict) {
-            (vacuous @ Verdict::Vacuous { .. }, Verdict::Holds) => vacuous,
+            (open @ (Verdict::Vacuous { .. } | Verdict::Unusable { .. }), Verdict::Holds) => open,
+            (cut @ Verdict::Unusable { .. }, Verdict::Vacuous { .. }) => cut,
+            // A run that never gets anywhere is also what a timeout looks like if `rebase` keeps it from expiring.
+            (_, violated @ Verdict::Violated { .. }) => {
+                let doubt = caught(|| audit::doubt(&self.world_with(false), self.equality));
+                doubt.ok().flatten().map_or(violated, |why| Verdict::undecided(&why))
+            }
             (_, verdict) => verdict,
         };
-        Report {
+        answer.report = Report {
             states: before.states + report.states,
             transitions: before.transitions + report.transitions,
             depth: before.depth.max(report.depth),
@@ -177,162 +276,7 @@ impl<P: Bounded> WorldSpec<P> {
             collision_odds: report
                 .collision_odds
                 .map(|it| it + before.collision_odds.unwrap_or(0.0)),
-        }
-    }
-}
-
-impl<P: Bounded> Listed for WorldSpec<P> {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
-    fn question(&self) -> &'static str {
-        self.question
-    }
-
-    fn subject(&self) -> &'static str {
-        self.protocol.subject()
-    }
-
-    fn is_served(&self) -> bool {
-        self.protocol.is_served()
-    }
-
-    fn disclaimed(&self) -> Vec<&'static str> {
-        let mut triggers = self.protocol.triggers();
-        triggers.retain(|it| !it.is_possible);
-        self.triggered_by(&triggers)
-    }
-
-    fn built_in(&self) -> Vec<&'static str> {
-        if self.protocol.reports_halts() { Vec::new() } else { vec![NO_HALT] }
-    }
-
-    fn tier(&self) -> Tier {
-        self.tier
-    }
-
-    fn has_one_state_space(&self) -> bool {
-        self.of_runs.is_empty()
-    }
-
-    fn initial_state(&self, _: &Trace) -> Vec<String> {
-        describe_start(&self.world_with(false))
-    }
-
-    fn how_to_excuse(&self, unreached: &[&str]) -> Option<String> {
-        let kinds: Vec<_> = unreached.iter().filter(|it| ACTION_KINDS.contains(it)).collect();
-        (!kinds.is_empty())
-            .then(|| format!("if the protocol has no such steps, add `.unreachable(&{kinds:?})`"))
-    }
-
-    fn describe_bounds(&self) -> String {
-        let fsync = match self.bounds.fsync {
-            Fsync::OwnStep { pending_max } => format!("up to {pending_max} pending fsyncs"),
-            Fsync::OwnStepUntilLastCrash { pending_max } => {
-                format!("up to {pending_max} pending fsyncs until the last crash")
-            }
-            Fsync::Immediate => "instant fsync".to_owned(),
         };
-        let crashes = self.bounds.crashes;
-        let plural = if crashes == 1 { "" } else { "es" };
-        let text = format!("{}, {crashes} crash{plural}, {fsync}", self.protocol.describe_bounds());
-        let mut restrictions = self.protocol.restrictions();
-        if !self.assumptions.is_lossy {
-            restrictions.push("no loss for the properties of runs".to_owned());
-        }
-        if restrictions.is_empty() { text } else { format!("{text}; {}", restrictions.join(", ")) }
-    }
-
-    fn properties(&self) -> Vec<&'static str> {
-        if let Some(goal) = &self.goal {
-            return vec![goal.name];
-        }
-        let disclaimed = self.disclaimed();
-        let claimed = self.invariants().into_iter().filter(|name| !disclaimed.contains(name));
-        claimed.chain(self.of_runs.iter().map(|it| it.name)).collect()
-    }
-
-    fn expected(&self) -> Option<&'static str> {
-        self.expected
-    }
-
-    fn pinned(&self) -> usize {
-        self.pinned
-    }
-
-    fn nodes(&self) -> u8 {
-        self.protocol.nodes()
-    }
-
-    fn judges_states(&self, property: &str) -> bool {
-        let is_of_steps = self.of_runs.iter().any(|it| it.name == property && !it.is_liveness);
-        is_of_steps || self.world_with(false).property_names().iter().any(|it| it.0 == property)
-    }
-
-    fn check(
-        &self,
-        property: Option<&str>,
-        options: Options,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Report {
-        let property = property.or(self.expected);
-        let known = [self.properties(), self.disclaimed(), self.built_in()].concat();
-        let added = self.added.iter().filter(|it| it.kind == Kind::Sometimes).map(|it| it.name);
-        if let Some(why) =
-            repeated_property(&known.iter().copied().chain(added).collect::<Vec<_>>())
-        {
-            return Report::empty(Verdict::undecided(&why));
-        }
-        if let Some(name) = property.filter(|name| !known.contains(name)) {
-            return Report::empty(Verdict::undecided(&unknown_property(name, &known)));
-        }
-        let symmetry = options.symmetry && self.bounds.symmetry;
-        if let Some(goal) = &self.goal {
-            return liveness::check(
-                self.name,
-                &self.world_with(symmetry),
-                goal,
-                options.time_limit,
-                progress,
-            );
-        }
-        let mut report = if property.is_some_and(|it| self.is_of_runs(it)) {
-            self.check_runs_alone(property, options.clone(), progress)
-        } else {
-            self.check_states(property, options.clone(), progress)
-        };
-        let is_open = property.is_none()
-            && matches!(report.verdict, Verdict::Holds | Verdict::Vacuous { .. });
-        if is_open && !self.of_runs.is_empty() {
-            report = self.check_runs(None, options, report, progress);
-        } else if is_open && self.of_states().is_empty() {
-            report.verdict = Verdict::undecided(NO_PROPERTY);
-        }
-        Report { verdict: audit::confirm(report.verdict, &|| self.world_with(symmetry)), ..report }
-    }
-
-    fn roam(
-        &self,
-        how: RandomWalk,
-        progress: &mut dyn FnMut(u64),
-    ) -> (WalkReport, Option<(&'static str, Trace)>) {
-        let (of_states, violated) = safety::random_walk(self.name, &self.world(), how, progress);
-        if violated.is_some() || self.of_runs.iter().all(|it| it.is_liveness) {
-            return (of_states, violated);
-        }
-        specs::random_walk(&self.runs(), how, progress)
-    }
-
-    fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {
-        if self.is_of_runs(&trace.property) {
-            specs::replay(&self.runs(), trace)
-        } else {
-            replay(&self.world_with(false), trace)
-        }
-    }
-
-    fn explore(&self, address: SocketAddr) {
-        let _ = Explorer(self.world_with(false)).checker().serve(address);
+        answer
     }
 }

@@ -1,15 +1,18 @@
 //! [`WorldSpec`]: one model of a protocol, with its bounds, its properties and its expected result.
 
 mod check;
+mod listed;
 
+use crate::check::audit::Equality;
 use crate::check::liveness::Goal;
 use crate::runs::{Assumptions, Request, Runs};
 use crate::world::protocol::{Bounded, Kind, Predicate, Property, Snapshot};
 use crate::world::{Bounds, World};
-use ringleader_engine::Tier;
-use ringleader_engine::spec::{Builder, DEADLOCK};
+use ringleader_engine::spec::{Builder, DEADLOCK, liveness_of_refinement};
+use ringleader_engine::{Fairness, Tier};
 use stateright::Model;
 use std::fmt::Debug;
+use std::panic::Location;
 use std::sync::Arc;
 
 /// A world with what must hold in it. It is a [`Listed`](ringleader_engine::check::Listed) model, so the command line
@@ -22,15 +25,21 @@ use std::sync::Arc;
 ///   [reliable](Self::reliable_network). A message is duplicated only finitely often.
 /// * Time passes, writes become durable, and a timer that stays armed fires.
 /// * The [fair requests](Self::fair_requests) are made if they stay possible.
+///
+/// A crash or a stop may fall inside a step: after the node has taken a message, or before it has sent some.
+#[derive(Clone)]
 #[must_use]
 pub struct WorldSpec<P: Bounded> {
     name: &'static str,
     question: &'static str,
     protocol: P,
     bounds: Bounds,
+    stops: u8,
+    equality: Equality,
     unreachable: Vec<&'static str>,
     expected: Option<&'static str>,
     pinned: usize,
+    pinned_at: Option<&'static Location<'static>>,
     tier: Tier,
     goal: Option<Goal<P>>,
     /// The properties of states that are added to the protocol's.
@@ -42,6 +51,7 @@ pub struct WorldSpec<P: Bounded> {
 }
 
 /// A property of runs.
+#[derive(Clone)]
 struct OfRuns<P: Bounded> {
     name: &'static str,
     is_liveness: bool,
@@ -49,7 +59,7 @@ struct OfRuns<P: Bounded> {
     add: Add<P>,
 }
 
-type Add<P> = Box<dyn Fn(Builder<Runs<P>>, &'static str) -> Builder<Runs<P>> + Send + Sync>;
+type Add<P> = Arc<dyn Fn(Builder<Runs<P>>, &'static str) -> Builder<Runs<P>> + Send + Sync>;
 
 /// Makes a predicate of a snapshot one of a state, as often as it is called.
 fn lift<P: Bounded, T>(
@@ -67,9 +77,12 @@ impl<P: Bounded> WorldSpec<P> {
             question,
             protocol,
             bounds,
+            stops: 0,
+            equality: Equality::Tested,
             unreachable: Vec::new(),
             expected: None,
             pinned: 0,
+            pinned_at: None,
             tier: Tier::Quick,
             goal: None,
             added: Vec::new(),
@@ -86,6 +99,7 @@ impl<P: Bounded> WorldSpec<P> {
 
     fn world_with(&self, symmetry: bool) -> World<P> {
         let mut world = World::new(self.protocol.clone(), Bounds { symmetry, ..self.bounds });
+        world.allow_stops(self.stops);
         world.set_properties(self.of_states());
         world.watch_halts();
         world
@@ -108,8 +122,22 @@ impl<P: Bounded> WorldSpec<P> {
     }
 
     /// Pins the number of states, so that an unintended change to the protocol is noticed. It is the sum of both searches.
+    /// `check --repin` rewrites the number in this call.
+    #[track_caller]
     pub fn states(self, pinned: usize) -> Self {
-        Self { pinned, ..self }
+        Self { pinned, pinned_at: Some(Location::caller()), ..self }
+    }
+
+    /// Lets so many nodes stop for good, each at any moment. Such a node takes no further step, and the messages to it
+    /// vanish. Properties tell the others from it with [`Snapshot::has_stopped`].
+    pub fn stops(self, stops: u8) -> Self {
+        Self { stops, ..self }
+    }
+
+    /// Declares that the `PartialEq` and `Hash` of nodes or messages leave fields out on purpose, like a `VIEW` in TLC. The
+    /// check then does not compare the values that are equal, and its report states the assumption.
+    pub fn trust_hash(self) -> Self {
+        Self { equality: Equality::Assumed, ..self }
     }
 
     /// Sets the tier. The default is [`Tier::Quick`].
@@ -118,7 +146,8 @@ impl<P: Bounded> WorldSpec<P> {
     }
 
     /// Replaces all other checks by the [search for traps](crate::check::liveness). That search uses symmetry and
-    /// shortcuts, so it reaches larger worlds than a check under fairness, but it finds no livelock.
+    /// shortcuts, so it reaches larger worlds than a check under fairness, but it finds no livelock. The protocol's own
+    /// invariants are not judged. A model that also adds an invariant or a property of runs is undecided.
     ///
     /// # Panics
     ///
@@ -128,7 +157,7 @@ impl<P: Bounded> WorldSpec<P> {
         Self { goal: Some(goal), ..self }
     }
 
-    /// Assumes for the properties of runs that no message is lost. Equal messages that are on their way at the same
+    /// Assumes for the properties of runs that no message is lost, once it is sent and until it is taken. Equal messages that are on their way at the same
     /// time still count as one.
     pub fn reliable_network(mut self) -> Self {
         self.assumptions.is_lossy = false;
@@ -170,7 +199,7 @@ impl<P: Bounded> WorldSpec<P> {
         self.add_of_runs(
             name,
             false,
-            Box::new(move |builder, name| {
+            Arc::new(move |builder, name| {
                 let holds = Arc::clone(&holds);
                 builder.always_step(name, move |runs, before, _, after| {
                     runs.ask(before, &|protocol, before| {
@@ -191,25 +220,49 @@ impl<P: Bounded> WorldSpec<P> {
     where
         A: Model<State: PartialEq + Debug> + Clone + Send + Sync + 'static,
     {
-        let map = Arc::new(map);
-        self.add_of_runs(
-            name,
-            false,
-            Box::new(move |it, name| it.refines(name, other.clone(), lift(&map))),
-        )
+        let (map, parts) =
+            (Arc::new(map), liveness_of_refinement(self.suffixed(name), &other, false));
+        let add: Add<P> = Arc::new(move |it, name| it.refines(name, other.clone(), lift(&map)));
+        self.add_of_runs(name, false, add).with_parts(parts)
     }
 
-    /// Adds the property [`DEADLOCK`]: every state satisfies `is_final`, or is changed by a step that is no fault.
+    /// Demands that this world refines `other` with its fairness: see [`Builder::refines_fairly`].
+    pub fn refines_fairly<A>(
+        self,
+        name: &'static str,
+        other: A,
+        map: impl Fn(&P, &Snapshot<'_, P>) -> A::State + Send + Sync + 'static,
+        fairness: fn(&A::Action) -> Fairness,
+    ) -> Self
+    where
+        A: Model<State: PartialEq + Debug, Action: Debug> + Clone + Send + Sync + 'static,
+    {
+        let (map, parts) =
+            (Arc::new(map), liveness_of_refinement(self.suffixed(name), &other, true));
+        let add: Add<P> =
+            Arc::new(move |it, name| it.refines_fairly(name, other.clone(), lift(&map), fairness));
+        self.add_of_runs(name, false, add).with_parts(parts)
+    }
+
+    /// Lists the liveness properties that the last refinement adds to its builder.
+    fn with_parts(mut self, names: Vec<&'static str>) -> Self {
+        let part = |name| OfRuns { name, is_liveness: true, add: Arc::new(|it, _| it) };
+        self.of_runs.extend(names.into_iter().map(part));
+        self
+    }
+
+    /// Adds the property [`DEADLOCK`]: every state satisfies `is_final`, or has a step that is no fault. As in TLC,
+    /// an action that changes nothing counts.
     /// After several calls, a state without such a step must satisfy every `is_final`.
     pub fn deadlock_free(
         mut self,
         is_final: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
         let is_final = Arc::new(is_final);
-        let mut add: Add<P> = Box::new(move |it, _| it.deadlock_free(lift(&is_final)));
+        let mut add: Add<P> = Arc::new(move |it, _| it.deadlock_free(lift(&is_final)));
         if let Some(at) = self.of_runs.iter().position(|it| it.name == DEADLOCK) {
             let earlier = self.of_runs.remove(at).add;
-            add = Box::new(move |it, name| add(earlier(it, name), name));
+            add = Arc::new(move |it, name| add(earlier(it, name), name));
         }
         self.of_runs.push(OfRuns { name: DEADLOCK, is_liveness: false, add });
         self
@@ -226,7 +279,7 @@ impl<P: Bounded> WorldSpec<P> {
         self.add_of_runs(
             name,
             true,
-            Box::new(move |it, name| it.leads_to(name, lift(&from), lift(&to))),
+            Arc::new(move |it, name| it.leads_to(name, lift(&from), lift(&to))),
         )
     }
 
@@ -237,7 +290,7 @@ impl<P: Bounded> WorldSpec<P> {
         holds: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
         let holds = Arc::new(holds);
-        self.add_of_runs(name, true, Box::new(move |it, name| it.eventually(name, lift(&holds))))
+        self.add_of_runs(name, true, Arc::new(move |it, name| it.eventually(name, lift(&holds))))
     }
 
     /// Demands that every fair run satisfies `holds` again and again.
@@ -246,7 +299,12 @@ impl<P: Bounded> WorldSpec<P> {
         name: &'static str,
         holds: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.leads_to(name, |_, _| true, holds)
+        let holds = Arc::new(holds);
+        self.add_of_runs(
+            name,
+            true,
+            Arc::new(move |it, name| it.always_eventually(name, lift(&holds))),
+        )
     }
 
     /// Demands that every fair run satisfies `holds` from some point on.
@@ -259,7 +317,7 @@ impl<P: Bounded> WorldSpec<P> {
         self.add_of_runs(
             name,
             true,
-            Box::new(move |it, name| it.eventually_always(name, lift(&holds))),
+            Arc::new(move |it, name| it.eventually_always(name, lift(&holds))),
         )
     }
 
@@ -283,7 +341,7 @@ impl<P: Bounded> WorldSpec<P> {
     }
 
     fn add_of_states(mut self, name: &'static str, kind: Kind, predicate: Predicate<P>) -> Self {
-        self.added.push(Property { name: self.suffixed(name), kind, predicate });
+        self.added.push(Property::new(self.suffixed(name), kind, predicate));
         self
     }
 

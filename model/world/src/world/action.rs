@@ -41,11 +41,22 @@ pub enum Action {
     Pass(u8),
     /// A node is paused.
     Pause(u8),
-    /// The links to a node from the nodes in this bit mask are cut.
+    /// The links to a node from the nodes in this bit mask are cut. If the mask holds the node itself, the node stops
+    /// for good.
     Cut(u8, u8),
 }
 
 impl Action {
+    /// The action by which a node stops for good. This enum is released, so it cannot get a further variant.
+    pub(crate) fn stop(id: u8) -> Self {
+        Self::Cut(id, 1 << id)
+    }
+
+    /// Whether a node stops for good.
+    pub(crate) fn is_stop(&self) -> bool {
+        matches!(*self, Self::Cut(id, _) if *self == Self::stop(id))
+    }
+
     /// Where it is counted, among [`ACTION_KINDS`].
     pub(super) fn kind(&self) -> Option<u8> {
         match self {
@@ -101,7 +112,7 @@ impl Action {
     }
 
     /// The node that it happens to, if it is one.
-    pub(super) fn subject(&self) -> Option<u8> {
+    pub(crate) fn subject(&self) -> Option<u8> {
         match *self {
             Self::Deliver { to: id, .. }
             | Self::Hear { to: id, .. }
@@ -151,17 +162,29 @@ impl<P: Protocol> World<P> {
                 return;
             }
         }
-        let deliver = |(from, to, message)| Action::Deliver { from, to, message };
-        actions.extend(self.deliveries(&state.links).map(deliver));
+        actions.extend(self.arrivals(state));
         if self.protocol.clocks() != Clocks::Off {
             actions.extend(self.passings(state));
         }
-        for id in 0..count {
+        let may_stop = self.may_stop(state);
+        for id in (0..count).filter(|&id| !self.has_stopped(state, id)) {
             self.own_actions(state, id, actions);
+            actions.extend(may_stop.then(|| Action::stop(id)));
             for from in (0..count).filter(|&from| from != id) {
                 self.implicit_between(state, (from, id), actions);
             }
         }
+    }
+
+    /// Whether a node has stopped for good.
+    pub(crate) fn has_stopped(&self, state: &State, id: u8) -> bool {
+        self.stops > 0 && self.node(state.nodes[usize::from(id)]).has_stopped()
+    }
+
+    /// Whether the bounds let one more node stop for good.
+    pub(crate) fn may_stop(&self, state: &State) -> bool {
+        (0..self.protocol.nodes()).filter(|&id| self.has_stopped(state, id)).count()
+            < self.stops.into()
     }
 
     /// Who has writes on their way that no crash can take back any more: they become durable before
@@ -192,7 +215,7 @@ impl<P: Protocol> World<P> {
         self.disturbances(node, actions);
         let requests = self.protocol.requests(self.ghosts.get(state.ghost), node);
         // An action numbers its request in one byte, so any further one would never be explored.
-        assert!(requests.len() < 256, "a node may offer at most 255 requests at a time");
+        assert!(requests.len() < 256, "a node may offer at most 255 actions or requests at a time");
         let asking = (0..).zip(requests);
         actions.extend(asking.map(|(nth, _)| Action::Ask(id, nth)));
         let chores = (0..).zip(self.protocol.chores(node));

@@ -3,6 +3,7 @@
 
 use super::network::{End, Settled};
 use super::step::Outcome;
+use super::untabled::{self, Untabled};
 use super::verdict::{Part, Subject};
 use super::{Action, State, World};
 use crate::world::memo::facts::NodeFacts;
@@ -20,6 +21,26 @@ pub struct Worker<'w>(Box<dyn AnyWorker + 'w>);
 pub use Worker as Desk;
 
 impl<P: Protocol> World<P> {
+    /// The state that a worker of this world packed, without its verdict. Returns `None` for any other bytes.
+    fn unpack(&self, packed: &[u8]) -> Option<State> {
+        if self.is_tabled() {
+            memo::unpack(packed, self.size())
+        } else {
+            untabled::unpack(packed, self.size())
+        }
+    }
+
+    /// Calls `each` with the representative of each successor, its action and the marks that were hit.
+    pub(super) fn successors(&self, state: &State, each: &mut dyn FnMut(&State, &Action, u32)) {
+        let mut actions = Vec::new();
+        self.actions_at(state, &mut actions);
+        for action in &actions {
+            if let Some((next, marks)) = self.advance(state, action) {
+                each(&self.representative(&next).0, action, marks);
+            }
+        }
+    }
+
     /// An action that takes a step of the engine. It is found by taking each: nothing if the world, as it is
     /// defined, has no such step.
     ///
@@ -27,7 +48,7 @@ impl<P: Protocol> World<P> {
     ///
     /// If its states are not this world's.
     pub fn action_of(&self, step: &Step) -> Option<Action> {
-        let open = |packed| memo::unpack(packed, self.size()).expect("packed by this world");
+        let open = |packed| self.unpack(packed).expect("packed by this world");
         let (state, after) = (open(&step.packed), open(&step.after));
         let mut found = None;
         self.successors(&state, &mut |next, action, _| {
@@ -44,7 +65,7 @@ impl<P: Protocol> World<P> {
     ///
     /// If it is not one of this world's.
     pub fn unpacked(&self, packed: &[u8]) -> State {
-        let mut state = memo::unpack(packed, self.size()).expect("packed by this world");
+        let mut state = self.unpack(packed).expect("packed by this world");
         state.verdict = self.verdict(&state);
         state
     }
@@ -54,12 +75,14 @@ impl<P: Protocol> Explore for World<P> {
     type Worker<'w> = Worker<'w>;
 
     fn worker(&self, width: Width) -> Worker<'_> {
+        if !self.is_tabled() {
+            return Worker(Box::new(Untabled { world: self, width }));
+        }
         let (nodes, clocks) = (self.protocol.nodes(), self.protocol.clocks());
         let rules = Rules {
             nodes,
             symmetry: &self.symmetry,
             ways: clocks.ways(nodes),
-            is_prompt: clocks.is_prompt(),
             hurries_writes: self.hurries_writes(),
             keeps_promises: self.keeps_promises,
             parts: [Part::OfOutlines, Part::OfNodes].map(|part| self.has_part(part)),
@@ -106,7 +129,7 @@ impl<P: Protocol> Explore for World<P> {
     }
 
     fn accepts(&self, packed: &[u8]) -> bool {
-        memo::unpack(packed, self.size()).is_some_and(|state| self.is_numbered(&state))
+        self.unpack(packed).is_some_and(|state| self.is_numbered(&state))
     }
 
     fn journal(&self) -> Vec<u8> {
@@ -137,16 +160,6 @@ impl<P: Protocol> Source for World<P> {
                 for action in &actions {
                     take(id, action);
                 }
-            }
-        }
-    }
-
-    fn successors(&self, state: &State, each: &mut dyn FnMut(&State, &Action, u32)) {
-        let mut actions = Vec::new();
-        self.actions_at(state, &mut actions);
-        for action in &actions {
-            if let Some((next, marks)) = self.advance(state, action) {
-                each(&self.representative(&next).0, action, marks);
             }
         }
     }

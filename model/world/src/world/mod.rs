@@ -8,14 +8,15 @@
 //!   A crash loses every write that is not durable, and every effect that waits for one.
 //! * **Time** passes only in worlds that have clocks ([`clock`]). With prompt clocks, each message
 //!   arrives exactly once.
-//! * **Crash and restart** are one step. A node that stays down is a node that receives nothing.
+//! * **Crash and restart** are one step. Where a model allows it, a node may also stop for good.
 //!
 //! A state is a few small integers, because node states, histories and the set of messages on each
 //! link are interned.
 //!
 //! `action` lists the enabled actions, `step` applies one, `network` and `reduce` shrink the result,
 //! and `verdict` evaluates the properties. These modules define the model, and stateright runs them
-//! directly. The built-in engine computes the same transitions by table lookup ([`explore`], `memo`).
+//! directly. The built-in engine computes the same transitions by table lookup ([`explore`], `memo`), or
+//! takes them as defined in the worlds that the tables do not cover (`untabled`).
 //! `journal` lets another process resume from a checkpoint.
 
 pub mod clock;
@@ -30,6 +31,7 @@ mod memo;
 mod network;
 pub(crate) mod reduce;
 mod step;
+mod untabled;
 mod verdict;
 
 pub use action::{ACTION_KINDS, Action};
@@ -45,6 +47,7 @@ use ringleader_core::machine::Machine;
 use ringleader_core::quorum::ReplicaSet;
 use rustc_hash::FxBuildHasher;
 use stateright::{Model, Property};
+use std::borrow::Borrow;
 use std::hash::Hash;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, RwLock};
@@ -72,9 +75,13 @@ pub struct Bounds {
 }
 
 /// Most nodes in a world.
-pub const NODES_MAX: usize = 5;
+pub const NODES_MAX: usize = 7;
+/// Symmetry renames at most so many nodes, because each state of a node is kept under every permutation.
+const INTERCHANGEABLE_MAX: u8 = 5;
 /// The built-in property that no node halts or breaks the contract with its driver: see [`Node::violation`].
 pub const NO_HALT: &str = "NO-HALT";
+/// The name under which coverage counts the nodes that stop for good.
+pub(crate) const STOP: &str = "stop";
 /// Stands for a node that the world does not have.
 const NOBODY: u32 = u32::MAX;
 
@@ -174,6 +181,10 @@ impl<P: Protocol> Known<P> {
 pub struct World<P: Protocol> {
     protocol: P,
     bounds: Bounds,
+    /// How many nodes may stop for good.
+    stops: u8,
+    /// Whether a step in which a node panics counts as no step, so that a search can go on past it.
+    skips_panics: bool,
     /// [`Protocol::forgets_waiting`], where anything is forgotten.
     forgets_waiting: bool,
     /// [`Protocol::keeps_promises`], where anything is forgotten.
@@ -211,7 +222,8 @@ impl<P: Protocol> World<P> {
         assert!(usize::from(protocol.nodes()) <= NODES_MAX, "at most {NODES_MAX} nodes");
         let properties = protocol.properties();
         let names = properties.iter().map(|it| (it.name, it.kind)).collect();
-        let interchangeable = if bounds.symmetry { protocol.interchangeable() } else { 0 };
+        let interchangeable =
+            if bounds.symmetry { protocol.interchangeable().min(INTERCHANGEABLE_MAX) } else { 0 };
         let bundles = Interner::new();
         let empty = bundles.number(Box::default());
         assert!(empty == EMPTY, "the first number is {EMPTY}");
@@ -221,6 +233,8 @@ impl<P: Protocol> World<P> {
             symmetry: Symmetry::new(interchangeable, protocol.nodes()),
             protocol,
             bounds,
+            stops: 0,
+            skips_panics: false,
             nodes: Interner::new(),
             messages: Interner::new(),
             bundles,
@@ -241,16 +255,38 @@ impl<P: Protocol> World<P> {
         world
     }
 
-    /// A new world like this one, in which states that differ in names are different.
-    ///
-    /// # Panics
-    ///
-    /// If they are in this one.
-    pub(crate) fn with_names(&self) -> Self {
-        assert!(!self.symmetry.is_trivial(), "engine and world differ, and symmetry is not why");
-        let mut world = Self::new(self.protocol.clone(), Bounds { symmetry: false, ..self.bounds });
+    /// A new world like this one with other bounds, in which nothing has happened yet.
+    pub(crate) fn with_bounds(&self, bounds: Bounds) -> Self {
+        let mut world = Self::new(self.protocol.clone(), bounds);
+        (world.stops, world.skips_panics) = (self.stops, self.skips_panics);
         world.set_properties(self.properties.clone());
         world
+    }
+
+    /// A new world like this one, in which states that differ in names are different.
+    pub(crate) fn with_names(&self) -> Self {
+        self.with_bounds(Bounds { symmetry: false, ..self.bounds })
+    }
+
+    /// A new world with names that forgets messages as this one does, but no promises. A forgotten message can be
+    /// delivered there, and finds its receiver as it would in a world that forgets nothing.
+    pub(crate) fn with_all_promises(&self) -> Self {
+        Self { keeps_promises: false, ..self.with_names() }
+    }
+
+    /// Whether it merges states that differ only in names.
+    pub(crate) fn is_symmetric(&self) -> bool {
+        !self.symmetry.is_trivial()
+    }
+
+    /// Lets so many nodes stop for good. No state may have been made yet.
+    pub(crate) fn allow_stops(&mut self, stops: u8) {
+        self.stops = stops;
+    }
+
+    /// Makes a step in which a node panics count as no step. No state may have been made yet.
+    pub(crate) fn skip_panics(&mut self) {
+        self.skips_panics = true;
     }
 
     /// The protocol.
@@ -301,7 +337,7 @@ impl<P: Protocol> World<P> {
     }
 
     /// Its properties, for stateright and a model of the same states.
-    pub(crate) fn properties_of<M: Model<State = State>>(&self) -> Vec<Property<M>> {
+    pub(crate) fn properties_of<M: Model<State: Borrow<State>>>(&self) -> Vec<Property<M>> {
         assert!(self.names.len() <= HOLDS.len(), "at most {} properties", HOLDS.len());
         let named = self.names.iter().enumerate();
         named
@@ -331,8 +367,11 @@ impl<P: Protocol> World<P> {
             _ => true,
         };
         let count = |number: usize| counts.get(number).copied().unwrap_or(0);
-        let names = ACTION_KINDS.iter().chain(self.protocol.marks());
-        let counted = names.enumerate().map(|(number, &name)| (name, count(number)));
+        // A stop is encoded as a cut, so a world without cuts counts its stops there.
+        let is_stop = |name| name == "cut" && self.stops > 0 && !self.protocol.cuts_links();
+        let names = ACTION_KINDS.iter().map(|&it| if is_stop(it) { STOP } else { it });
+        let names = names.chain(self.protocol.marks().iter().copied());
+        let counted = names.enumerate().map(|(number, name)| (name, count(number)));
         counted.filter(|(name, count)| has(name) || *count > 0).collect()
     }
 
@@ -378,18 +417,49 @@ impl<P: Protocol> World<P> {
     /// Unless [`Self::can_lose_all`].
     pub fn without_messages(&self, state: &State) -> Option<State> {
         assert!(self.can_lose_all(), "a search for traps needs writes that are durable at once");
-        let links = [EMPTY; LINKS_MAX];
-        (state.links != links).then(|| State { links, ..state.clone() })
+        (!Self::is_silent(state))
+            .then(|| State { verdict: state.verdict, ..Self::silenced_state(state) })
     }
 
-    /// The state without the message that an action would deliver.
+    /// The state without the message that an action would deliver. Its properties are not evaluated.
     pub(crate) fn without_message(&self, state: &State, action: &Action) -> State {
-        let mut next = state.clone();
+        let mut next = State { verdict: 0, ..*state };
         if let Action::Deliver { from, to, message } = *action {
             let on_link = &mut next.links[link(from, to)];
             *on_link = self.taken_from(*on_link, bundled(message, from, to));
         }
-        self.judged(next)
+        next
+    }
+
+    /// The actions that deliver the messages of a state.
+    pub(crate) fn arrivals(&self, state: &State) -> impl Iterator<Item = Action> + use<'_, P> {
+        self.deliveries(&state.links).map(|(from, to, message)| Action::Deliver {
+            from,
+            to,
+            message,
+        })
+    }
+
+    /// The action that delivers this message, and the equal message that the world keeps in its place. The journal
+    /// does not record the message, so the world must not be saved afterwards.
+    pub(crate) fn arrival_of(
+        &self,
+        from: u8,
+        to: u8,
+        message: Message<P>,
+    ) -> (Action, &Message<P>) {
+        let message = self.messages.number(message);
+        (Action::Deliver { from, to, message }, self.messages.get(message))
+    }
+
+    /// Whether no message is on its way.
+    pub(crate) fn is_silent(state: &State) -> bool {
+        state.links == [EMPTY; LINKS_MAX]
+    }
+
+    /// The state without any message. Its properties are not evaluated.
+    pub(crate) fn silenced_state(state: &State) -> State {
+        State { links: [EMPTY; LINKS_MAX], verdict: 0, ..*state }
     }
 
     /// The state with its properties evaluated anew.
@@ -401,12 +471,7 @@ impl<P: Protocol> World<P> {
     /// What a property sees of a state.
     pub(crate) fn snapshot(&self, state: &State) -> Snapshot<'_, P> {
         let (nodes, views) = self.numbers(&state.nodes).map(|it| self.viewed(it)).unzip();
-        Snapshot {
-            nodes,
-            views,
-            ghost: self.ghost_of(state),
-            silent: state.links == [EMPTY; LINKS_MAX],
-        }
+        Snapshot { nodes, views, ghost: self.ghost_of(state), silent: Self::is_silent(state) }
     }
 
     /// How many nodes a state has, and how many links.
@@ -446,6 +511,14 @@ impl<P: Protocol> World<P> {
         self.count(action, marks);
         next.verdict = self.verdict(&next);
         Some(next)
+    }
+
+    /// Like [`Self::successor`], but neither counts the step nor evaluates the properties.
+    pub(crate) fn moved(&self, state: &State, action: &Action) -> Option<State> {
+        if *action == Action::LoseAll {
+            return (!Self::is_silent(state)).then(|| Self::silenced_state(state));
+        }
+        Some(self.advance(state, action)?.0)
     }
 
     fn count(&self, action: &Action, mut marks: u32) {
@@ -500,12 +573,12 @@ fn replicas(mask: u8) -> ReplicaSet {
 const HOLDS: [(); 32] = [(); 32];
 
 /// Stateright's conditions are plain functions, so there is one per bit.
-fn bit_test<M>(bit: usize) -> fn(&M, &State) -> bool {
+fn bit_test<M, S: Borrow<State>>(bit: usize) -> fn(&M, &S) -> bool {
     macro_rules! tests {
         ($($n:literal)*) => {
-            [$(|_: &M, state: &State| state.verdict & 1 << $n != 0),*]
+            [$(|_: &M, state: &S| state.borrow().verdict & 1 << $n != 0),*]
         };
     }
-    let tests: [fn(&M, &State) -> bool; HOLDS.len()] = tests!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
+    let tests: [fn(&M, &S) -> bool; HOLDS.len()] = tests!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
     tests[bit]
 }

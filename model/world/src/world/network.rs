@@ -15,8 +15,15 @@ pub(super) const LINKS_MAX: usize = NODES_MAX * (NODES_MAX - 1) / 2;
 pub(super) type Links = [u32; LINKS_MAX];
 
 /// The two ends of each link, the lower first, in the order of [`link`].
-pub(super) const ENDS: [(u8, u8); LINKS_MAX] =
-    [(0, 1), (0, 2), (1, 2), (0, 3), (1, 3), (2, 3), (0, 4), (1, 4), (2, 4), (3, 4)];
+pub(super) const ENDS: [(u8, u8); LINKS_MAX] = {
+    let (mut ends, mut at) = ([(0, 1); LINKS_MAX], 1);
+    while at < LINKS_MAX {
+        let (low, high) = ends[at - 1];
+        ends[at] = if low + 1 < high { (low + 1, high) } else { (0, high + 1) };
+        at += 1;
+    }
+    ends
+};
 
 /// The number of the bundle without messages.
 pub(super) const EMPTY: u32 = 0;

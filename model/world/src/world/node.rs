@@ -36,7 +36,7 @@ pub struct Node<P: Protocol> {
     paused: bool,
     /// How often it may still be paused.
     pauses_left: u8,
-    /// Nothing that these nodes say arrives here any more.
+    /// Nothing that these nodes say arrives here any more. A node that is deaf to itself has stopped for good.
     deaf_to: ReplicaSet,
     /// The first thing that broke on this node.
     pub violation: Option<&'static str>,
@@ -108,7 +108,7 @@ pub enum Stimulus<P: Protocol> {
     Pass(Tick),
     /// It is paused.
     Pause,
-    /// The links from these nodes are cut.
+    /// The links from these nodes are cut. If the node itself is among them, it stops for good.
     Cut(ReplicaSet),
     /// The host does something in its own time.
     Chore(u8),
@@ -390,6 +390,13 @@ impl<P: Protocol> Node<P> {
         Self { machine, elapsed: now, ..self.clone() }
     }
 
+    /// This node after so much time without a step, whether it was paused or not.
+    pub(crate) fn long_after(mut self, time: Tick) -> Self {
+        (self.elapsed, self.paused) = (time, false);
+        self.rebase_time(&mut Outbox::default());
+        self
+    }
+
     /// Whether it can be paused.
     #[must_use]
     pub fn may_pause(&self) -> bool {
@@ -400,6 +407,12 @@ impl<P: Protocol> Node<P> {
     #[must_use]
     pub fn deaf_to(&self) -> ReplicaSet {
         self.deaf_to
+    }
+
+    /// Whether it has [stopped for good](crate::WorldSpec::stops). Its machine then stays as it was at that moment.
+    #[must_use]
+    pub fn has_stopped(&self) -> bool {
+        self.deaf_to.contains(self.id)
     }
 
     /// One step: something happens, and everything that follows from it on this node without
@@ -454,9 +467,18 @@ impl<P: Protocol> Node<P> {
             }
             Stimulus::Cut(from) => {
                 node.deaf_to = *from;
+                if node.has_stopped() {
+                    node.pending.clear();
+                    node.waiting.clear();
+                    node.timers.clear();
+                }
                 return node;
             }
-            Stimulus::Deliver { from, .. } if node.deaf_to.contains(*from) => return node,
+            Stimulus::Deliver { from, .. }
+                if node.deaf_to.contains(*from) || node.has_stopped() =>
+            {
+                return node;
+            }
             Stimulus::Deliver { from, message } => {
                 if !protocol.host_hears(&mut node, *from, message, out) {
                     let (from, message) = (*from, message.clone());

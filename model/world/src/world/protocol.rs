@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 pub use ringleader_engine::search::Kind;
 
-/// What a value must offer to be part of an explored state. Derive it: a hand-written `Hash` that
-/// leaves a field out silently skips states.
+/// What a value must offer to be part of an explored state. Derive it: a hand-written `PartialEq` that
+/// leaves a field out merges states, and the check notices that only on random runs.
 pub trait Explored: Clone + Debug + Eq + Hash + Send + Sync + 'static {}
 impl<T: Clone + Debug + Eq + Hash + Send + Sync + 'static> Explored for T {}
 
@@ -395,6 +395,8 @@ pub struct Property<P: Protocol> {
     /// How it is quantified.
     pub kind: Kind,
     pub(crate) predicate: Predicate<P>,
+    /// Whether the property holds exactly where its predicate does not.
+    pub(crate) is_negated: bool,
 }
 
 /// What a property looks at, and whether it holds there.
@@ -407,13 +409,22 @@ pub(crate) enum Predicate<P: Protocol> {
 type OfNodes<P> = Arc<dyn Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync>;
 
 impl<P: Protocol> Property<P> {
+    pub(crate) fn new(name: &'static str, kind: Kind, predicate: Predicate<P>) -> Self {
+        Self { name, kind, predicate, is_negated: false }
+    }
+
+    /// The invariant that no state shows this property, whose counterexample is an example of it.
+    pub(crate) fn never(self) -> Self {
+        Self { kind: Kind::Always, is_negated: true, ..self }
+    }
+
     /// One that needs only the [`Protocol::outline`] of each node, and so is worked out far less often.
     pub fn of_outlines(
         name: &'static str,
         kind: Kind,
         holds: fn(&P, &Outlines<'_, P>) -> bool,
     ) -> Self {
-        Self { name, kind, predicate: Predicate::Outlines(holds) }
+        Self::new(name, kind, Predicate::Outlines(holds))
     }
 }
 
@@ -422,7 +433,7 @@ pub fn always<P: Protocol>(
     name: &'static str,
     holds: fn(&P, &Snapshot<'_, P>) -> bool,
 ) -> Property<P> {
-    Property { name, kind: Kind::Always, predicate: Predicate::Nodes(Arc::new(holds)) }
+    Property::new(name, Kind::Always, Predicate::Nodes(Arc::new(holds)))
 }
 
 /// What some reachable state must show.
@@ -430,7 +441,7 @@ pub fn sometimes<P: Protocol>(
     name: &'static str,
     holds: fn(&P, &Snapshot<'_, P>) -> bool,
 ) -> Property<P> {
-    Property { name, kind: Kind::Sometimes, predicate: Predicate::Nodes(Arc::new(holds)) }
+    Property::new(name, Kind::Sometimes, Predicate::Nodes(Arc::new(holds)))
 }
 
 /// What a property of outlines sees.
@@ -451,4 +462,12 @@ pub struct Snapshot<'a, P: Protocol> {
     pub ghost: &'a P::Ghost,
     /// Whether nothing is on its way that could still have an effect.
     pub silent: bool,
+}
+
+impl<P: Protocol> Snapshot<'_, P> {
+    /// Whether node `id` has [stopped for good](crate::WorldSpec::stops).
+    #[must_use]
+    pub fn has_stopped(&self, id: u8) -> bool {
+        self.nodes[usize::from(id)].has_stopped()
+    }
 }

@@ -6,6 +6,7 @@ use super::{Action, NOBODY, NODES_MAX, State, World, replicas};
 use crate::world::node::{Fsync, Node, Outbox, Stimulus};
 use crate::world::protocol::Protocol;
 use ringleader_core::ids::ReplicaId;
+use ringleader_engine::search::panics::caught;
 
 /// All that the step of one node depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -51,6 +52,11 @@ impl Outcome {
 impl<P: Protocol> World<P> {
     /// The state in which every node has just started, with the messages and events of those starts.
     pub(crate) fn first_state(&self) -> State {
+        self.judged(self.started())
+    }
+
+    /// Like [`Self::first_state`], but does not evaluate the properties.
+    pub(crate) fn started(&self) -> State {
         let starts: Vec<_> =
             (0..self.protocol.nodes()).map(|id| self.outcome(Cause::start(id))).collect();
         let nodes = std::array::from_fn(|id| starts.get(id).map_or(NOBODY, |it| it.node));
@@ -60,7 +66,7 @@ impl<P: Protocol> World<P> {
             let node = state.nodes[usize::from(id)];
             self.apply(&mut state, id, false, &Outcome { node, ..start });
         }
-        self.judged(state)
+        state
     }
 
     /// The marks that the first starts of the nodes hit.
@@ -142,7 +148,12 @@ impl<P: Protocol> World<P> {
     /// The step of a node, in numbers.
     pub(super) fn outcome(&self, cause: Cause) -> Outcome {
         self.known.steps.get_or_compute(cause, || {
-            let (after, out) = self.work_out(cause).expect("actions are those of their state");
+            let work = || self.work_out(cause).expect("actions are those of their state");
+            let (after, out) = if self.skips_panics && cause.node != NOBODY {
+                caught(work).unwrap_or_else(|_| (self.node(cause.node).clone(), Outbox::default()))
+            } else {
+                work()
+            };
             let Outbox { sends, events, marks, .. } = out;
             assert!(
                 sends.iter().all(|it| it.0 != after.id),

@@ -52,20 +52,29 @@ impl<P: Protocol> World<P> {
     /// The bits of those properties of a part that hold.
     pub(super) fn judge(&self, part: Part, subject: &Subject) -> u32 {
         let (numbers, ghost) = (self.numbers(&subject.nodes), self.ghosts.get(subject.ghost));
-        let bits = |holds: &dyn Fn(&Predicate<P>) -> bool| {
+        // `holds` returns `None` for a predicate of the other part.
+        let bits = |holds: &dyn Fn(&Predicate<P>) -> Option<bool>| {
             let numbered = self.properties.iter().enumerate();
-            numbered.map(|(bit, it)| u32::from(holds(&it.predicate)) << bit).sum()
+            numbered
+                .map(|(bit, it)| u32::from(holds(&it.predicate) == Some(!it.is_negated)) << bit)
+                .sum()
         };
         match part {
             Part::OfOutlines => {
                 let nodes = numbers.map(|it| self.outlines.get(it)).collect();
                 let seen = Outlines { nodes, ghost };
-                bits(&|it| matches!(it, Predicate::Outlines(holds) if holds(&self.protocol, &seen)))
+                bits(&|it| match it {
+                    Predicate::Outlines(holds) => Some(holds(&self.protocol, &seen)),
+                    Predicate::Nodes(_) => None,
+                })
             }
             Part::OfNodes => {
                 let (nodes, views) = numbers.map(|it| self.viewed(it)).unzip();
                 let seen = Snapshot { nodes, views, ghost, silent: subject.silent };
-                bits(&|it| matches!(it, Predicate::Nodes(holds) if holds(&self.protocol, &seen)))
+                bits(&|it| match it {
+                    Predicate::Nodes(holds) => Some(holds(&self.protocol, &seen)),
+                    Predicate::Outlines(_) => None,
+                })
             }
         }
     }

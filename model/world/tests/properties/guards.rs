@@ -12,15 +12,20 @@ use ringleader_world::check::safety;
 use ringleader_world::clock::Clocks;
 use ringleader_world::{Bounds, World, WorldSpec};
 
-type Row<'a> = (u8, u8, Cause, &'a [Deed]);
+pub(crate) type Row<'a> = (u8, u8, Cause, &'a [Deed]);
 
 /// Node 1 greets node 0 when it starts.
-const GREETS: Row<'_> = (1, 0, Start, &[Send(1, 0, false)]);
+pub(crate) const GREETS: Row<'_> = (1, 0, Start, &[Send(1, 0, false)]);
 const TIMED: Clocks = Clocks::Free { fastest: 2, pauses: 0, longest: 8 };
 
-fn table(rows: &[Row<'_>]) -> Table {
+pub(crate) fn table(rows: &[Row<'_>]) -> Table {
     let rules = rows.iter().map(|&(id, state, cause, deeds)| ((id, state, cause), deeds.to_vec()));
-    Table { nodes: 2, rules: std::sync::Arc::new(rules.collect()), clocks: Clocks::Off }
+    Table {
+        nodes: 2,
+        rules: std::sync::Arc::new(rules.collect()),
+        clocks: Clocks::Off,
+        forgets_wrongly: None,
+    }
 }
 
 fn bare(table: Table, bounds: Bounds) -> WorldSpec<Table> {
@@ -28,7 +33,7 @@ fn bare(table: Table, bounds: Bounds) -> WorldSpec<Table> {
 }
 
 /// No node may reach the state 9.
-fn spec(table: Table, bounds: Bounds) -> WorldSpec<Table> {
+pub(crate) fn spec(table: Table, bounds: Bounds) -> WorldSpec<Table> {
     bare(table, bounds).always("GOOD", |_, it| it.nodes.iter().all(|it| it.machine.state != 9))
 }
 
@@ -100,6 +105,36 @@ fn a_false_symmetry_is_undecided() {
     assert!(verdict(&partial, None).contains("\"node 0 moves\" changes its value"));
     let unlike = table(&[greets(0), greets(1), (0, 0, Message(0), &[Become(1)])]);
     assert!(verdict(&spec(unlike, symmetric), None).contains("they take other steps"));
+}
+
+#[test]
+fn forgetting_a_message_that_still_acts_is_undecided() {
+    let rows: [Row<'_>; 2] =
+        [(0, 0, Start, &[Deed::Arm]), (0, 0, Cause::Timer, &[Send(1, 0, false)])];
+    let hidden = table(&[rows[0], rows[1], (1, 0, Message(0), &[Become(9)])]);
+    let found = |forgets_wrongly, first: bool| {
+        let at_start = table(&[GREETS, (0, 0, Message(0), &[Become(9)])]);
+        let table = Table { forgets_wrongly, ..if first { at_start } else { hidden.clone() } };
+        verdict(&spec(table, Bounds { collect: true, ..CALM }), None)
+    };
+    assert_eq!([true, false].map(|first| found(None, first)), ["GOOD in 1", "GOOD in 2"]);
+    for first in [true, false] {
+        let why = found(Some(0), first);
+        assert!(
+            why.starts_with("undecided")
+                && why.contains("forget a message that still has an effect"),
+            "{why}"
+        );
+    }
+}
+
+#[test]
+fn a_search_for_traps_does_not_pass_over_an_added_invariant() {
+    let goal = Goal::<Table> { name: "MOVES", reached: |_, _| true, judged: |_, _| true };
+    assert!(
+        verdict(&spec(table(&[GREETS]), CALM).only_traps(goal), None)
+            .contains("would leave GOOD unjudged")
+    );
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod causes;
 mod guards;
+mod interruptions;
 mod naive;
 mod runs;
 mod table;

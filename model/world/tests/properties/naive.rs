@@ -1,16 +1,18 @@
 //! The checker agrees with a naive explorer on random small machines.
 //!
 //! The explorer reads the rules from their table, and shares no code with the world: it has no `Machine`, no interning,
-//! no fingerprints and no symmetry.
+//! no fingerprints, no symmetry and no forgetting.
 
 use crate::table::{CALM, Cause, Deed, OPTIONAL, Rules, Table};
 use crate::verdict;
-use ringleader_engine::check::{Listed, Options};
+use ringleader_engine::check::{Engine, Listed, Options, Verdict};
 use ringleader_engine::search::random::Random;
 use ringleader_world::clock::Clocks;
 use ringleader_world::node::Fsync;
+use ringleader_world::protocol::Snapshot;
 use ringleader_world::{Bounds, WorldSpec};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex};
 
 const STATES: u8 = 3;
 const CAUSES: [Cause; 4] = [Cause::Start, Cause::Message(0), Cause::Message(1), Cause::Timer];
@@ -23,6 +25,7 @@ struct Node {
     disk: u8,
     is_armed: bool,
     has_halted: bool,
+    has_stopped: bool,
     /// The writes on their way, each with the receivers and messages that wait for it.
     pending: VecDeque<(u8, BTreeSet<(u8, u8)>)>,
 }
@@ -33,6 +36,7 @@ struct System {
     /// Senders, receivers and messages.
     network: BTreeSet<(u8, u8, u8)>,
     crashes: u8,
+    stops: u8,
 }
 
 impl System {
@@ -51,7 +55,11 @@ impl System {
                 }
                 Deed::Arm => node.is_armed = true,
                 Deed::Halt => node.has_halted = true,
-                Deed::SendTo(_) | Deed::SendAfterFirstWrite | Deed::Ask | Deed::Remember(_) => {
+                Deed::SendTo(_)
+                | Deed::SendAfterFirstWrite
+                | Deed::Ask
+                | Deed::Remember(_)
+                | Deed::Panic => {
                     unreachable!()
                 }
             }
@@ -76,11 +84,24 @@ impl System {
             next.flush(id, pending_max);
             all.push(next);
         };
-        for &(_, to, message) in &self.network {
+        for &(_, to, message) in
+            self.network.iter().filter(|it| !self.nodes[usize::from(it.1)].has_stopped)
+        {
             step(to, &|it| it.react(table, to, Cause::Message(message)));
         }
-        for (id, node) in (0..).zip(&self.nodes) {
+        for (id, node) in (0..).zip(&self.nodes).filter(|it| !it.1.has_stopped) {
             let at = usize::from(id);
+            if self.stops > 0 {
+                step(id, &|it| {
+                    it.stops -= 1;
+                    it.nodes[at] = Node {
+                        has_stopped: true,
+                        state: node.state,
+                        disk: node.disk,
+                        ..Node::default()
+                    };
+                });
+            }
             step(id, &|it| it.flush(id, node.pending.len().saturating_sub(1)));
             if node.is_armed {
                 step(id, &|it| {
@@ -107,7 +128,7 @@ impl System {
 /// The number of states, or the length of a shortest path to a bad state or a halt. `None` if the system is too large.
 fn explore(table: &Table, crashes: u8, pending_max: usize) -> Option<Result<usize, usize>> {
     let nodes = vec![Node::default(); table.nodes.into()];
-    let mut first = System { nodes, network: BTreeSet::new(), crashes };
+    let mut first = System { nodes, network: BTreeSet::new(), crashes, stops: 0 };
     (0..table.nodes).for_each(|id| first.react(table, id, Cause::Start));
     let (mut seen, mut open) = (BTreeSet::from([first.clone()]), VecDeque::from([(first, 0)]));
     while let Some((system, depth)) = open.pop_front() {
@@ -144,7 +165,7 @@ fn random_table(random: &mut Random, is_symmetric: bool) -> Table {
             rules.insert((id, state, cause), shared.unwrap_or(drawn));
         }
     }
-    Table { nodes, rules: rules.into(), clocks: Clocks::Off }
+    Table { nodes, rules: rules.into(), clocks: Clocks::Off, forgets_wrongly: None }
 }
 
 #[test]
@@ -186,4 +207,156 @@ fn verdicts_counts_and_lengths_are_those_of_a_naive_explorer() {
         }
     }
     assert!(holding >= 20 && failing >= 20 && reduced >= 5, "{holding}, {failing}, {reduced}");
+}
+
+/// The state of each node, and whether it has stopped.
+type Shown = Vec<(u8, bool)>;
+
+/// All that a system can show. `None` if the system is too large.
+fn reachable(table: &Table, crashes: u8, stops: u8, pending_max: usize) -> Option<BTreeSet<Shown>> {
+    let mut first = System {
+        nodes: vec![Node::default(); table.nodes.into()],
+        network: BTreeSet::new(),
+        crashes,
+        stops,
+    };
+    (0..table.nodes).for_each(|id| first.react(table, id, Cause::Start));
+    let (mut seen, mut open) = (BTreeSet::from([first.clone()]), vec![first]);
+    while let Some(system) = open.pop() {
+        open.extend(
+            system.successors(table, pending_max).into_iter().filter(|it| seen.insert(it.clone())),
+        );
+        if seen.len() > SYSTEMS_MAX {
+            return None;
+        }
+    }
+    Some(
+        seen.iter()
+            .map(|it| it.nodes.iter().map(|it| (it.state, it.has_stopped)).collect())
+            .collect(),
+    )
+}
+
+/// The reductions and the options of a world and of its search.
+const SWITCHES: [&str; 9] = [
+    "symmetry",
+    "collect",
+    "crashes",
+    "stops",
+    "slow disks",
+    "until the last crash",
+    "clocks",
+    "stateright",
+    "seven nodes",
+];
+
+#[test]
+fn each_pair_of_options_and_reductions_reaches_what_the_naive_explorer_does() {
+    let (mut random, mut compared) = (Random::new(11), BTreeMap::new());
+    for case in 0..300 {
+        let mut drawn = SWITCHES.map(|_| random.below(5) < 2);
+        // Writes become durable at once after the last crash only if they are slow before it.
+        drawn[4] |= drawn[5];
+        let [
+            symmetry,
+            collect,
+            has_crashes,
+            has_stops,
+            is_slow,
+            hurries,
+            has_clocks,
+            is_reference,
+            is_large,
+        ] = drawn;
+        let mut table = random_table(&mut random, symmetry);
+        let mut rules = (*table.rules).clone();
+        for deeds in rules.values_mut() {
+            deeds.retain(|it| *it != Deed::Halt);
+        }
+        if is_large {
+            // Seven nodes are few enough for the explorer only if each reacts to little.
+            let is_kept = |(id, state, cause): &(u8, u8, Cause)| {
+                *id == 0 && *state == 0 && *cause != Cause::Message(1)
+            };
+            let quiet = |deeds: &Vec<Deed>| {
+                deeds
+                    .iter()
+                    .copied()
+                    .filter(|it| !symmetry || !matches!(it, Deed::Send(..)))
+                    .collect()
+            };
+            let kept = rules.iter().filter(|it| is_kept(it.0));
+            let ids = if symmetry { vec![0, 1, 2, 3, 4, 5, 6] } else { vec![0, 4, 5, 6] };
+            rules = kept
+                .flat_map(|(&(_, state, cause), deeds)| {
+                    ids.iter().map(move |&id| ((id, state, cause), quiet(deeds)))
+                })
+                .collect();
+            for id in ids {
+                rules.insert((id, 0, Cause::Start), vec![Deed::Arm]);
+                rules.entry((id, 0, Cause::Timer)).or_default().push(Deed::Become(1));
+            }
+            table.nodes = 7;
+        }
+        let clocks = if has_clocks {
+            Clocks::Free { fastest: 1, pauses: 0, longest: 3 }
+        } else {
+            Clocks::Off
+        };
+        let table = Table { rules: rules.into(), clocks, ..table };
+        let (crashes, stops, pending_max) =
+            (has_crashes.into(), has_stops.into(), usize::from(is_slow));
+        let Some(expected) = reachable(&table, crashes, stops, pending_max) else { continue };
+        let fsync = match (is_slow, hurries) {
+            (false, _) => Fsync::Immediate,
+            (true, false) => Fsync::OwnStep { pending_max },
+            (true, true) => Fsync::OwnStepUntilLastCrash { pending_max },
+        };
+        let spec = WorldSpec::new(
+            "random",
+            "",
+            table.clone(),
+            Bounds { crashes, fsync, collect, symmetry },
+        );
+        let spec = spec.stops(stops).unreachable(&OPTIONAL);
+        let normal = move |mut shown: Shown| {
+            shown[..if symmetry { usize::from(table.nodes) } else { 0 }].sort_unstable();
+            shown
+        };
+        let show = move |it: &Snapshot<'_, Table>| {
+            normal(it.nodes.iter().map(|it| (it.machine.state, it.has_stopped())).collect())
+        };
+        let expected: BTreeSet<_> = expected.into_iter().map(normal).collect();
+        let (seen, about) =
+            (Arc::new(Mutex::new(BTreeSet::new())), format!("case {case}, {drawn:?}: {table:?}"));
+        let engine = if is_reference { Engine::Stateright } else { Engine::Own };
+        let options = Options { threads: 1, engine, ..Options::default() };
+        let recorder = Arc::clone(&seen);
+        let recording = spec.clone().always("SEEN", move |_, it| {
+            recorder.lock().unwrap().insert(show(it));
+            true
+        });
+        let verdict = recording.check(None, options.clone(), &mut |_| ()).verdict;
+        assert!(matches!(verdict, Verdict::Holds), "{verdict:?}, {about}");
+        assert_eq!(*seen.lock().unwrap(), expected, "{about}");
+        // The counterexample to a state that can be reached must survive its replay without the reductions.
+        let bad = expected.iter().nth(random.below(expected.len())).unwrap().clone();
+        let verdict = spec
+            .always("GOOD", move |_, it| show(it) != bad)
+            .check(None, options, &mut |_| ())
+            .verdict;
+        assert!(matches!(verdict, Verdict::Violated { .. }), "{verdict:?}, {about}");
+        let on = || {
+            SWITCHES.into_iter().zip(drawn).filter(|it| it.1 && expected.len() > 2).map(|it| it.0)
+        };
+        on().flat_map(|one| on().map(move |other| (one, other)))
+            .for_each(|it| *compared.entry(it).or_insert(0) += 1);
+    }
+    for pair in SWITCHES.into_iter().flat_map(|one| SWITCHES.map(|other| (one, other))) {
+        assert!(
+            compared.get(&pair) >= Some(&5),
+            "{pair:?} was compared {:?} times",
+            compared.get(&pair)
+        );
+    }
 }

@@ -89,7 +89,13 @@ fn steps_and_deadlock_are_judged_across_crashes() {
     assert_eq!([true, false].map(|saves| verdict(&keeps(saves), None)), ["holds", "KEPT in 2"]);
     let ends = || spec(true).deadlock_free(|_, it| it.process(0).has_heard);
     assert_eq!(verdict(&ends(), None), "NO-DEADLOCK in 2");
-    assert_eq!(verdict(&ends().reliable_network(), None), "holds");
+    let reliable = ends().reliable_network();
+    assert_eq!(
+        verdict(&reliable, None),
+        "NO-DEADLOCK in 2",
+        "node 0 takes the ping, and crashes before it saves"
+    );
+    assert_eq!(verdict(&*reliable.adjusted(&[("crashes".to_owned(), 0)]).unwrap(), None), "holds");
 }
 
 /// A flag that is set once.

@@ -5,7 +5,7 @@ use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_world::Bounds;
 use ringleader_world::clock::Clocks;
 use ringleader_world::node::{Fsync, Node, Outbox};
-use ringleader_world::protocol::{Bounded, Property, Protocol};
+use ringleader_world::protocol::{Bounded, Concern, Property, Protocol};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -31,6 +31,7 @@ pub(crate) enum Deed {
     Arm,
     Ask,
     Halt,
+    Panic,
     /// Stores the time, in a field that `rebase` moves if the flag is set.
     Remember(bool),
 }
@@ -43,6 +44,8 @@ pub(crate) struct Table {
     pub(crate) nodes: u8,
     pub(crate) rules: Arc<Rules>,
     pub(crate) clocks: Clocks,
+    /// A message that the world is told to forget although it may still have an effect.
+    pub(crate) forgets_wrongly: Option<u8>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -83,6 +86,7 @@ impl Follower {
                 Deed::Arm => out.push(Effect::Arm { timer: (), delay: Tick(1), jitter: Tick(0) }),
                 Deed::Ask => out.push(Effect::Ask(())),
                 Deed::Halt => out.push(Effect::Halt { invariant: "HALTS" }),
+                Deed::Panic => panic!("the table says so"),
                 Deed::Remember(is_moved) => self.times[usize::from(is_moved)] = Tick(now.0 + 2),
             }
         }
@@ -169,6 +173,34 @@ impl Protocol for Table {
 
     fn remember(&self, was_asked: &mut bool, _: ReplicaId, (): &()) {
         *was_asked = true;
+    }
+
+    /// A message is spent if no state that its receiver can still reach reacts to it. A crash may lead anywhere.
+    fn concerns(
+        &self,
+        _: ReplicaId,
+        message: &u8,
+        (to, ()): (&Node<Self>, &()),
+        may_crash: bool,
+    ) -> Concern {
+        let own =
+            || self.rules.iter().filter(|((id, ..), deeds)| *id == to.id.0 && !deeds.is_empty());
+        let mut reachable = vec![to.machine.state];
+        for _ in own() {
+            let deeds = own().filter(|it| reachable.contains(&it.0.1)).flat_map(|it| it.1);
+            let next = deeds
+                .filter_map(|it| if let Deed::Become(state) = it { Some(*state) } else { None });
+            let new: Vec<_> = next.filter(|it| !reachable.contains(it)).collect();
+            reachable.extend(new);
+        }
+        let acts = own().any(|((_, state, cause), _)| {
+            *cause == Cause::Message(*message) && (may_crash || reachable.contains(state))
+        });
+        Concern::acts_or_spent(acts && self.forgets_wrongly != Some(*message))
+    }
+
+    fn forgets_waiting(&self) -> bool {
+        true
     }
 
     fn rename(&self, node: &Node<Self>, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Node<Self> {

@@ -20,6 +20,9 @@ use std::process::{Command, ExitCode};
     after_help = "Examples:
   model list
   model check
+  model check --protocol election
+  model check replication --replicas 4 --commands 1
+  model check --protocol replication --repin
   model check replication reads --json
   model check r3-t3-c2-x1 --checkpoint search.bin --max-memory 8G
   model random r5-t2-c2-x1 --steps 10000000
@@ -29,8 +32,9 @@ use std::process::{Command, ExitCode};
   model quorum --copies 2
 
 Exit codes: 0 as expected, 1 a property is violated or not exercised (for mutants: one survived,
-or with --smallest a smaller model kills it), 2 bad arguments or input, 3 undecided (the report says
-why), 101 a build failed."
+or with --smallest a smaller model kills it), 2 bad arguments or input, 3 undecided or cut (the report
+says why), 4 every property holds but a pinned number of states has changed, 101 a build failed or a
+property panicked."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -71,6 +75,7 @@ fn catalog() -> Catalog {
     Catalog::new()
         .invocation(if is_ours { "cargo model" } else { "model" })
         .of_a_server()
+        .pinned_in(ringleader_specs::pins::FILE)
         .with_tier(Tier::Quick, models::quick())
         .with_tier(Tier::Standard, models::standard())
         .with_tier(Tier::Deep, models::deep())

@@ -1,9 +1,36 @@
-//! Describes the bounds of a Raft model, including every restriction on its executions.
+//! The bounds of a Raft model: those that the user can change, and every restriction on its executions.
 
 use super::{AfterLoss, Clients, GroupProtocol, Members, Timed};
+use crate::protocols::entry::Chosen;
 use crate::protocols::wording::{applicable, count, timing};
 use crate::world::protocol::{Bounded, Trigger};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
+use ringleader_engine::Parameters;
+use ringleader_world::NODES_MAX;
+
+/// The most terms, commands or reads. The numbers of writes and reads must not meet, and no search gets this far.
+const COUNT_MAX: u8 = 20;
+
+impl Chosen for GroupProtocol {
+    fn chosen(&self, has_reserve: bool, parameters: &mut Parameters) -> Self {
+        let mut chosen = self.clone();
+        // Membership changes, log replicas and cuts name particular replicas.
+        if self.members == Members::FIXED && self.log_replicas == 0 && !self.time.cuts {
+            let least = if self.time.in_turn || self.mortal != 0 { 2 } else { 1 };
+            let most = u8::try_from(NODES_MAX).unwrap_or(u8::MAX);
+            chosen.replicas = parameters.get("replicas", self.replicas, least..=most);
+        }
+        // Less than the reserve would show a trap where there is only a bound.
+        let (terms, commands) =
+            if has_reserve { (self.terms.min(3), self.commands.min(2)) } else { (1, 0) };
+        chosen.terms = parameters.get("terms", self.terms, terms..=COUNT_MAX.into());
+        chosen.commands = parameters.get("commands", self.commands, commands..=COUNT_MAX);
+        if !has_reserve {
+            chosen.reads = parameters.get("reads", self.reads, 0..=COUNT_MAX);
+        }
+        chosen
+    }
+}
 
 impl Bounded for GroupProtocol {
     fn describe_bounds(&self) -> String {

@@ -95,6 +95,20 @@ pub(super) fn may_campaign(protocol: &GroupProtocol, machine: &Group<Value>) -> 
     machine.term().0 < protocol.terms && machine.polls() < polls && (!in_turn || is_its_turn)
 }
 
+/// Whether a message of its leader may still end a poll of this replica, although the replica has heard it before.
+pub(super) fn may_end_a_poll(
+    protocol: &GroupProtocol,
+    message: &Message<Value>,
+    to: &Group<Value>,
+    may_crash: bool,
+) -> bool {
+    let is_of_leader = matches!(message, Message::Append { .. } | Message::Confirm { .. })
+        && message.term() == to.term();
+    is_of_leader
+        && protocol.time.timing.evidence.is_some()
+        && (may_crash || may_campaign(protocol, to))
+}
+
 /// Eventual reads of any node, and transfers to each of a leader's peers.
 pub(super) fn requests(
     protocol: &GroupProtocol,

@@ -2,6 +2,7 @@
 
 use super::relevance::Command;
 use super::{GroupProtocol, always, unbroken};
+use crate::world::history::Value;
 use crate::world::node::Node;
 use crate::world::protocol::{Concern, Property};
 use ringleader_core::group::{Group, Message, Request};
@@ -25,6 +26,17 @@ pub(crate) fn masked(mask: u8, replicas: u8) -> ReplicaSet {
 /// Whether a replica is a candidate in the term of a message.
 pub(super) fn campaigns<C: Command>(machine: &Group<C>, message: &Message<C>) -> bool {
     machine.is_candidate() && machine.term() == message.term()
+}
+
+/// Whether a voter may come to refuse a request for its vote that it has answered before. Its log can grow under a rival
+/// who has won the term, and the refusal then makes the loser pull. That takes more than three replicas.
+pub(super) fn may_refuse_later(
+    protocol: &GroupProtocol,
+    message: &Message<Value>,
+    to: &Group<Value>,
+) -> bool {
+    let has_rivals = protocol.log_replicas != 0 && protocol.replicas > 3 && !protocol.time.in_turn;
+    has_rivals && matches!(message, Message::RequestVote { .. }) && message.term() == to.term()
 }
 
 /// What a message about pulling still means: it has an effect only within one candidacy. A candidate

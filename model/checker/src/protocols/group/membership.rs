@@ -36,6 +36,11 @@ impl Members {
     pub fn may_change(&self) -> bool {
         self.requests > 0
     }
+
+    /// Whether a replica may be added again after its removal. Its leader then no longer knows what it has acknowledged.
+    pub(super) fn may_return(&self, id: ReplicaId) -> bool {
+        self.plan.contains(&Change::Add(id)) && self.plan.contains(&Change::Remove(id))
+    }
 }
 
 impl GroupProtocol {

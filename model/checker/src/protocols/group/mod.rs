@@ -467,6 +467,13 @@ impl Protocol for GroupProtocol {
         if let Some(concern) = repair::concerns(self, message, to) {
             return concern;
         }
+        let is_of_its_reign = to.machine.is_leader() && message.term() == to.machine.term();
+        if is_of_its_reign && self.members.may_return(from)
+            || log_replicas::may_refuse_later(self, message, &to.machine)
+            || leases::may_end_a_poll(self, message, &to.machine, may_crash)
+        {
+            return Concern::Acts;
+        }
         let minds_leader = votes::leader_matters(self);
         let may_pull = self.log_replicas != 0;
         let to =
@@ -483,6 +490,7 @@ impl Protocol for GroupProtocol {
     ) -> bool {
         // A rejection is spent by its sender's later term, which that may forget.
         matches!(message, Message::Rejected { .. }) && repair::may_forget(self, from)
+            || self.members.may_return(to) && from.machine.is_leader()
             || relevance::sender((&from.machine, view), message, to, may_crash)
     }
 

@@ -1,5 +1,8 @@
 //! Decides whether a message in flight can still affect its receiver or its sender. An obsolete one is
 //! dropped, which reduces the state space.
+//!
+//! [`Concern::Acts`] is always a safe answer, and the one to give for a new message. Any other answer can hide states, so
+//! each check delivers dropped messages again on random runs, and is undecided if one of them still has an effect.
 
 use super::{View, log_replicas, snapshots};
 use crate::world::protocol::Concern;
@@ -149,6 +152,17 @@ fn ignores<C: Command>(machine: &Group<C>, from: ReplicaId, message: &Message<C>
     let (mut after, mut effects) = (machine.clone(), Effects::new());
     after.step(Tick(0), Input::Receive { from, message: message.clone() }, &mut effects);
     after == *machine && effects.as_slice().is_empty()
+}
+
+/// Whether a message changes a machine.
+pub(super) fn is_changed_by<C: Command>(
+    machine: &Group<C>,
+    from: ReplicaId,
+    message: &Message<C>,
+) -> bool {
+    let mut after = machine.clone();
+    after.step(Tick(0), Input::Receive { from, message: message.clone() }, &mut Effects::new());
+    after != *machine
 }
 
 /// Whether a leader of the receiver's term has nothing to tell it but what it says: the receiver follows

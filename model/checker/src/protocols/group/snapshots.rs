@@ -1,7 +1,7 @@
 //! A model of the state machine's storage, for logs that are trimmed: the applied state, the checkpoint
 //! and a staged snapshot. Each transition is a separate step, so a crash can come between any two.
 
-use super::relevance::{Command, To};
+use super::relevance::{Command, To, is_changed_by};
 use super::{AfterLoss, GroupProtocol, always, repair, snapshot_sender, sometimes};
 use crate::world::history::Value;
 use crate::world::node::{Node, Outbox};
@@ -323,15 +323,21 @@ pub(super) fn concerns<C: Command>(
 ) -> Concern {
     let log = if may_crash { &to.disk.log } else { &to.view.log };
     match message {
-        Message::Checkpointed { index, .. } => Concern::acts_or_spent(
-            to.machine.is_leader() && to.machine.checkpoint_of(from) < *index,
-        ),
+        // A copy of the latest report makes the leader try to trim again, which may have become possible meanwhile.
+        Message::Checkpointed { index, .. } => {
+            let known = to.machine.checkpoint_of(from);
+            let may_trim = known == *index && to.view.log.start().index < *index;
+            Concern::acts_or_spent(to.machine.is_leader() && (known < *index || may_trim))
+        }
         Message::Trim { end, .. } => Concern::acts_or_spent(log.start().index < end.index),
-        // Spent once its entries are there for good, and the leader knows.
+        // Spent once its entries are there for good, and the leader knows. Until the machine only answers it, a part
+        // may also advance the commit index, or end the staging of a snapshot.
         Message::SnapshotPart { mark, .. } => {
             let held = log.start().index >= mark.end.index
                 || log.term_at(mark.end.index) == Some(mark.end.term);
-            Concern::acts_or_answers(!held)
+            let mut lives =
+                [Some(to.machine), may_crash.then_some(&to.view.recovered)].into_iter().flatten();
+            Concern::acts_or_answers(!held || lives.any(|it| is_changed_by(it, from, message)))
         }
         Message::Staged { end, parts, .. } => {
             let flow = to.machine.progress(from).map(|peer| peer.flow);

@@ -66,19 +66,8 @@ fn entry(
     question: &'static str,
     protocol: QuorumProtocol,
     unreachable: &'static [&'static str],
-    pinned: usize,
 ) -> Entry<QuorumProtocol> {
-    Entry {
-        name,
-        question,
-        protocol,
-        bounds: bounds(0, Fsync::Immediate),
-        unreachable,
-        goal: None,
-        purpose: None,
-        expected: None,
-        pinned,
-    }
+    Entry::new((name, question), protocol, bounds(0, Fsync::Immediate), unreachable)
 }
 
 /// One write beside two reads by one client.
@@ -109,36 +98,31 @@ pub fn quick() -> Vec<Entry<QuorumProtocol>> {
             "N=3 R=W=2: whether a read after a write sees it",
             register(3, write_and_two_reads(3, 2, 2, Mode::NoRepair), &regular),
             &ONE_WRITE,
-            1_792,
         ),
         entry(
             "abd",
             "N=3 R=W=2: whether write-back makes one writer's register linearizable",
             register(3, write_and_two_reads(3, 2, 2, Mode::AskFirst), &strong),
             &WRITE_BACK_ONCE,
-            2_353,
         ),
         entry(
             "abd-writers",
             "N=2 R=1 W=2: whether writers that query a quorum first are linearizable",
             register(2, two_writers(2, 1, 2, Mode::AskFirst), &strong),
             &WRITE_BACK,
-            751,
         ),
         entry(
             "mixed",
             "N=3: whether writes of W=2 and W=3 suit reads of R=2",
             register(3, mixed_quorums(2), &[Regular, ReadYourWrites, Eventual]),
             &ONE_WRITE_OF_TWO,
-            6_791,
         ),
-        entry("sloppy", "N=1 with hinted handoff: which guarantees remain", sloppy, &SLOPPY, 445),
+        entry("sloppy", "N=1 with hinted handoff: which guarantees remain", sloppy, &SLOPPY),
         entry(
             "rings",
             "whether a coordinator with an old ring is rejected",
             rings(ForeignEpoch::Refuse, &strong),
             &RINGS,
-            67,
         ),
     ]
     .into_iter()
@@ -183,9 +167,9 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
     let slow = Fsync::OwnStep { pending_max: 2 };
     let (write, read) = (Mode::NoRepair.write(1, 2), Mode::NoRepair.read(1, 2));
     let regular = [Regular, ReadYourWrites];
-    let crash = |name, question, fsync, protocol, unreachable, pinned| Entry {
+    let crash = |name, question, fsync, protocol, unreachable| Entry {
         bounds: bounds(1, fsync),
-        ..entry(name, question, protocol, unreachable, pinned)
+        ..entry(name, question, protocol, unreachable)
     };
     let owner_asked = QuorumProtocol {
         nodes: 3,
@@ -203,7 +187,6 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
                 ..register(2, vec![client(2, &[write, write])], &[])
             },
             &CRASH_WRITES,
-            134,
         ),
         crash(
             "quorum-owner",
@@ -211,7 +194,6 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
             slow,
             owner_asked,
             &CRASH_ONE_WRITE,
-            605,
         ),
         crash(
             "rings-crash",
@@ -219,7 +201,6 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
             slow,
             told_of_a_ring(),
             &RINGS_CRASH,
-            102,
         ),
         crash(
             "quorum-restart",
@@ -227,7 +208,6 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
             Fsync::Immediate,
             register(2, vec![client(2, &[write]), client(3, &[read, read])], &regular),
             &RESTART,
-            1_251,
         ),
     ]
 }
@@ -268,13 +248,7 @@ fn with_retries() -> Vec<Entry<QuorumProtocol>> {
                 reached: all_are_answered,
                 judged: has_retries_left,
             }),
-            ..entry(
-                "quorum-retry",
-                "liveness: whether a request can always complete",
-                again,
-                &[],
-                5_587,
-            )
+            ..entry("quorum-retry", "liveness: whether a request can always complete", again, &[])
         },
         entry(
             "quorum-patient",
@@ -284,15 +258,8 @@ fn with_retries() -> Vec<Entry<QuorumProtocol>> {
                 ..register(1, write_and_two_reads(1, 1, 1, Mode::NoRepair), &[Linearizable])
             },
             &PATIENT,
-            186,
         ),
-        entry(
-            "quorum-gives-up",
-            "the outcome of a request that times out",
-            impatient,
-            &IMPATIENT,
-            2_052,
-        ),
+        entry("quorum-gives-up", "the outcome of a request that times out", impatient, &IMPATIENT),
     ]
 }
 
@@ -319,7 +286,7 @@ fn has_retries_left(world: &World<QuorumProtocol>, state: &State) -> bool {
 pub fn refuted() -> Vec<Entry<QuorumProtocol>> {
     let must_fail = |name, question, protocol: QuorumProtocol| {
         let expected = protocol.claims.first().map(|it| it.name());
-        Entry { expected, ..entry(name, question, protocol, &CALM, 0) }
+        Entry { expected, ..entry(name, question, protocol, &CALM) }
     };
     let sloppy = QuorumProtocol {
         placement: Placement::Sloppy,
@@ -389,21 +356,18 @@ pub fn standard() -> Vec<Entry<QuorumProtocol>> {
             "N=3 R=W=2: two writers that query first, and read",
             register(3, vec![client(3, &[write, read]), client(4, &[write, read])], &strong),
             &WRITE_BACK,
-            183_211,
         ),
         entry(
             "quorum-of-five",
             "N=5 R=W=3: one writer, two reads",
             of_five(Mode::NoRepair, &[Regular, ReadYourWrites, Eventual]),
             &ONE_WRITE,
-            21_511,
         ),
         entry(
             "write-back-of-five",
             "the same with write-back",
             of_five(Mode::Blocking, &strong),
             &WRITE_BACK_ONCE,
-            25_516,
         ),
     ]
 }

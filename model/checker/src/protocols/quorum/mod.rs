@@ -3,6 +3,7 @@
 pub mod catalog;
 pub mod table;
 
+use crate::protocols::entry::Chosen;
 use crate::protocols::wording::{applicable, count};
 use crate::world::guarantees::{Guarantee, Seen, client_of, request_of, value_of};
 use crate::world::history::Value;
@@ -15,6 +16,7 @@ use ringleader_core::leaderless::quorum::{
     Stamp, Timer, Told, Version, invariant,
 };
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
+use ringleader_engine::Parameters;
 use std::fmt::Write as _;
 
 /// What a client does next.
@@ -287,14 +289,14 @@ impl Protocol for QuorumProtocol {
     ) -> Concern {
         match message {
             // That an older version is ignored is for the machine to say, not for us to assume.
-            Message::Store { .. } => Concern::acts_or_answers(
+            // A question may tell its receiver of a later ring.
+            Message::Store { .. } | Message::Question { .. } => Concern::acts_or_answers(
                 !only_answers(&to.machine, from, message)
                     || may_crash && !only_answers(&view.recovered, from, message),
             ),
             Message::Stored { stamp, .. } => {
                 Concern::acts_or_spent(to.machine.awaits_stored(from, *stamp))
             }
-            Message::Question { .. } => Concern::Answers,
             // That no question gets the number of an earlier one is for the machine to say.
             Message::Copy { number, .. } => {
                 let asker = &to.machine;
@@ -440,6 +442,13 @@ impl Protocol for QuorumProtocol {
             }
         }
         text
+    }
+}
+
+impl Chosen for QuorumProtocol {
+    fn chosen(&self, has_reserve: bool, parameters: &mut Parameters) -> Self {
+        let least = if has_reserve { self.retries } else { 0 };
+        Self { retries: parameters.get("retries", self.retries, least..=u8::MAX), ..self.clone() }
     }
 }
 

@@ -1,12 +1,13 @@
 //! A state sized for its number of nodes, with its byte encoding and its fingerprint.
 
+use super::TABLED_MAX;
 use crate::world::network::{EMPTY, LINKS_MAX};
 use crate::world::{NOBODY, NODES_MAX, State};
 use ringleader_engine::search::Found;
 use ringleader_engine::search::fingerprint::{Fingerprint, Width, chain};
 
 /// The words of the largest state: nodes, links, history, and how many crashes are left.
-const WORDS_MAX: usize = NODES_MAX + LINKS_MAX + 2;
+const WORDS_MAX: usize = TABLED_MAX + TABLED_MAX * (TABLED_MAX - 1) / 2 + 2;
 /// Room for that state, packed, lengths included.
 pub(super) const PACKED_MAX: usize = 4 * WORDS_MAX + 8;
 

@@ -7,8 +7,7 @@
 
 use super::compact::Compact;
 use super::stages::{Batch, Successor, ids};
-use super::{GROUP_BITS, Move, Tables, nth_other};
-use crate::world::NODES_MAX;
+use super::{GROUP_BITS, Move, TABLED_MAX, Tables, nth_other};
 use crate::world::memo::cache::Key;
 use crate::world::network::{EMPTY, ENDS, End, link};
 use crate::world::step::UNEVENTFUL;
@@ -19,7 +18,7 @@ use std::hint::select_unpredictable;
 #[derive(Clone, Copy)]
 pub(super) struct Frame<const N: usize> {
     /// By node, and by [`nth_other`] under the names that the canonical member of its class uses.
-    sides: [[Side; NODES_MAX - 1]; N],
+    sides: [[Side; TABLED_MAX - 1]; N],
     /// The minimum of the nodes' horizons.
     horizon: [u32; 2],
     /// How many messages a signature must classify to cover this state.
@@ -71,7 +70,7 @@ pub(super) struct ObsoleteSends {
 
 impl<const N: usize> Frame<N> {
     pub(super) fn blank() -> Self {
-        Self { sides: [[Side::default(); NODES_MAX - 1]; N], horizon: [0; 2], messages: 0 }
+        Self { sides: [[Side::default(); TABLED_MAX - 1]; N], horizon: [0; 2], messages: 0 }
     }
 }
 

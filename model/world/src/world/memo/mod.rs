@@ -67,11 +67,14 @@ use crate::world::reduce::obsolete_votes::Promises;
 use crate::world::reduce::symmetry::{Place, Renaming, Symmetry};
 use crate::world::step::Outcome;
 use crate::world::verdict::{Part, Subject};
-use crate::world::{Action, NODES_MAX, State};
+use crate::world::{Action, State};
 use compact::Compact;
 use ringleader_engine::search::Found;
 use ringleader_engine::search::fingerprint::Width;
 use stages::Batch;
+
+/// The most nodes for which the rows of the tables have room.
+pub(in crate::world) const TABLED_MAX: usize = 5;
 
 /// Actions that are looked up together.
 #[derive(Clone, Debug)]
@@ -89,20 +92,17 @@ pub(in crate::world) struct Rules<'w> {
     pub(in crate::world) symmetry: &'w Symmetry,
     /// In how many ways time may pass.
     pub(in crate::world) ways: u8,
-    pub(in crate::world) is_prompt: bool,
     pub(in crate::world) hurries_writes: bool,
     pub(in crate::world) keeps_promises: bool,
     /// By [`Part`]: whether any property belongs to it.
     pub(in crate::world) parts: [bool; 2],
 }
 
-/// The type-erased world. Except for the first two, each method calls the world's method of the same name,
+/// The type-erased world. Except for the first, each method calls the world's method of the same name,
 /// some through the canonical member of the node's class.
 pub(in crate::world) trait Source: Sync {
     /// Those of the inputs that change anything, with their outcomes.
     fn moves(&self, state: &State, inputs: Inputs, each: &mut dyn FnMut(&Action, Outcome));
-    /// The representative of each successor, with its action and the marks that were hit.
-    fn successors(&self, state: &State, each: &mut dyn FnMut(&State, &Action, u32));
     fn facts(&self, node: u32) -> &NodeFacts;
     fn member(&self, node: u32) -> (Place, &[u32]);
     fn outline(&self, node: u32) -> u32;
@@ -135,7 +135,7 @@ pub(in crate::world) fn new<'w>(
     rules: Rules<'w>,
     width: Width,
 ) -> Box<dyn AnyWorker + 'w> {
-    const _: () = assert!(NODES_MAX == 5);
+    const _: () = assert!(TABLED_MAX == 5);
     match rules.nodes {
         1 => Box::new(Worker::<1, 0>::new(source, rules, width)),
         2 => Box::new(Worker::<2, 1>::new(source, rules, width)),
@@ -153,7 +153,7 @@ const UNKNOWN: u32 = u32::MAX;
 #[repr(align(64))]
 struct NodeRow {
     /// By whether a crash may follow, and by [`nth_other`].
-    signatures: [[u32; NODES_MAX - 1]; 2],
+    signatures: [[u32; TABLED_MAX - 1]; 2],
     /// By whether a crash may follow: the signatures are valid for fewer messages than this.
     horizon: [u32; 2],
     /// Where the images of its class begin.
@@ -177,7 +177,7 @@ const _: () = assert!(size_of::<NodeRow>() == 64);
 /// The place of `other` among the nodes that are not `id`.
 #[inline(always)]
 fn nth_other(id: u8, other: u8) -> usize {
-    usize::from(other - u8::from(other > id)) % (NODES_MAX - 1)
+    usize::from(other - u8::from(other > id)) % (TABLED_MAX - 1)
 }
 
 /// The memoized facts about a bundle.
@@ -204,9 +204,9 @@ struct Move {
     images: u32,
     permutation: u8,
     /// By [`nth_other`]: what it sends, as if it were the lower end of each link.
-    sends: [u32; NODES_MAX - 1],
+    sends: [u32; TABLED_MAX - 1],
     /// A copy from the [`NodeRow`] of its next state.
-    signatures: [u32; NODES_MAX - 1],
+    signatures: [u32; TABLED_MAX - 1],
     horizon: u32,
     /// As in its [`Outcome`].
     events: u32,
@@ -273,7 +273,7 @@ struct Tables<'w, const N: usize, const L: usize> {
     /// By history and events.
     histories: Cache<2, u32>,
     /// By [`Part`], then by history, silence, and nodes or outlines.
-    verdicts: [Cache<{ NODES_MAX + 2 }, u32, Half>; 2],
+    verdicts: [Cache<{ TABLED_MAX + 2 }, u32, Half>; 2],
 }
 
 impl<'w, const N: usize, const L: usize> Worker<'w, N, L> {
@@ -414,8 +414,8 @@ impl<'w, const N: usize, const L: usize> Tables<'w, N, L> {
             let mut it = Move {
                 images,
                 permutation,
-                sends: [EMPTY; NODES_MAX - 1],
-                signatures: [UNKNOWN; NODES_MAX - 1],
+                sends: [EMPTY; TABLED_MAX - 1],
+                signatures: [UNKNOWN; TABLED_MAX - 1],
                 horizon: 0,
                 events: outcome.events,
                 messages,

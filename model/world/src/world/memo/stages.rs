@@ -10,7 +10,7 @@
 
 use super::compact::{Compact, PACKED_MAX};
 use super::links::{DirtyLink, Frame, ObsoleteSends};
-use super::{AnyWorker, GROUP_BITS, Group, MOVES_MAX, Move, Tables, Worker};
+use super::{AnyWorker, GROUP_BITS, Group, MOVES_MAX, Move, TABLED_MAX, Tables, Worker};
 use crate::world::action::{NO_KIND, detail};
 use crate::world::memo::cache::Key;
 use crate::world::network::{EMPTY, ENDS, unbundled};
@@ -35,7 +35,7 @@ pub(super) struct Batch<const N: usize, const L: usize> {
     pub(super) dirty_links: Filtered<DirtyLink>,
     pub(super) obsolete_sends: Filtered<ObsoleteSends>,
     releases: Filtered<Release>,
-    subjects: Vec<Key<{ NODES_MAX + 2 }>>,
+    subjects: Vec<Key<{ TABLED_MAX + 2 }>>,
     /// By state.
     verdicts: Vec<u32>,
 }
@@ -293,7 +293,7 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
             } else {
                 state.nodes.map(|it| self.outline(it))
             };
-            let mut words = [NOBODY; NODES_MAX + 2];
+            let mut words = [NOBODY; TABLED_MAX + 2];
             words[0] = state.ghost;
             words[1] = u32::from(part == Part::OfNodes && state.links == [EMPTY; L]);
             words[2..2 + N].copy_from_slice(&nodes);
@@ -301,7 +301,9 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         }
         for (verdict, key) in batch.verdicts.iter_mut().zip(&batch.subjects) {
             *verdict |= self.verdicts[part as usize].get_or_compute(key, || {
-                let [ghost, silent, nodes @ ..] = key.words;
+                let [ghost, silent, tabled @ ..] = key.words;
+                let mut nodes = [NOBODY; NODES_MAX];
+                nodes[..TABLED_MAX].copy_from_slice(&tabled);
                 self.source.judge(part, &Subject { nodes, ghost, silent: silent != 0 })
             });
         }
@@ -309,18 +311,6 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
 }
 
 impl<const N: usize, const L: usize> Worker<'_, N, L> {
-    /// Prompt worlds are small, and mostly one thing may happen in them: they take the world's own steps.
-    fn expand_promptly(&mut self, found: &mut Found) {
-        for state in &self.batch.states {
-            let source = self.tables.source;
-            source.successors(&state.state(), &mut |next, action, marks| {
-                Compact::<N, L>::of(next).report(self.width, found);
-                let tally = self.tables.tally(action, marks);
-                self.tables.tallies[usize::from(tally)].count += 1;
-            });
-        }
-    }
-
     fn expand_in_stages(&mut self, found: &mut Found) {
         let Self { tables, batch, width } = self;
         if tables.moves.len() > MOVES_MAX {
@@ -354,11 +344,7 @@ impl<const N: usize, const L: usize> AnyWorker for Worker<'_, N, L> {
             self.tables.prefetch_state(&state);
             self.batch.states.push(state);
         }
-        if self.tables.rules.is_prompt {
-            self.expand_promptly(found);
-        } else {
-            self.expand_in_stages(found);
-        }
+        self.expand_in_stages(found);
         self.tables.count(found);
     }
 

@@ -48,7 +48,11 @@ impl Renaming {
         for (first, both) in after[..permutations.len()].iter_mut().enumerate() {
             *both = small(permutations.in_turn(first, number));
         }
-        Self { nodes: [0, 1, 2, 3, 4].map(old), links: ENDS.map(from).map(small), after }
+        Self {
+            nodes: std::array::from_fn(|id| old(small(id))),
+            links: ENDS.map(from).map(small),
+            after,
+        }
     }
 }
 

@@ -41,21 +41,14 @@ const fn changing(members: Members, terms: u64, commands: u8) -> GroupProtocol {
 
 /// A model without crashes, whose writes take no time.
 fn calm(
-    (name, question): (&'static str, &'static str),
+    title: (&'static str, &'static str),
     protocol: GroupProtocol,
     purpose: Purpose<GroupProtocol>,
-    pinned: usize,
 ) -> Entry {
+    let unreachable: &[&str] = if protocol.time.in_turn { &ONE_CANDIDATE } else { &CALM };
     Entry {
-        name,
-        question,
-        bounds: bounds(0, Fsync::Immediate),
-        unreachable: if protocol.time.in_turn { &ONE_CANDIDATE } else { &CALM },
-        protocol,
-        goal: None,
         purpose: Some(purpose),
-        expected: None,
-        pinned,
+        ..Entry::new(title, protocol, bounds(0, Fsync::Immediate), unreachable)
     }
 }
 
@@ -71,7 +64,6 @@ pub(super) fn quick() -> Vec<Entry> {
             ("leave", "two leaders of four replicas remove different replicas"),
             GroupProtocol { replicas: 4, time: IN_TURN, ..changing(TWO_OF_FOUR, 3, 2) },
             CHANGES_COMPETE,
-            287_507,
         ),
         Entry {
             bounds: bounds(1, OWN_STEP),
@@ -80,14 +72,12 @@ pub(super) fn quick() -> Vec<Entry> {
                 ("change-crash", "a crash loses a configuration that is not durable"),
                 GroupProtocol { time: IN_TURN, ..changing(FIRST_LEAVES, 2, 1) },
                 CHANGE_IS_LOST,
-                14_339,
             )
         },
         calm(
             ("change-read", "a read across an election and a change"),
             GroupProtocol { reads: 1, time: IN_TURN, ..changing(SECOND_LEAVES, 2, 2) },
             READ_SPANS_A_CHANGE,
-            10_952,
         ),
         Entry {
             unreachable: &CALM_ONE_ENTRY,
@@ -95,7 +85,6 @@ pub(super) fn quick() -> Vec<Entry> {
                 ("change-transfer", "a leadership transfer begins during a change"),
                 transferring(FIRST_LEAVES),
                 TRANSFER_SPANS_A_CHANGE,
-                2_877,
             )
         },
         Entry {
@@ -104,7 +93,6 @@ pub(super) fn quick() -> Vec<Entry> {
                 ("transfer-change", "a change is requested during a leadership transfer"),
                 GroupProtocol { commands: 2, ..transferring(SECOND_LEAVES) },
                 CHANGE_MEETS_A_TRANSFER,
-                6_662,
             )
         },
         Entry {
@@ -113,7 +101,6 @@ pub(super) fn quick() -> Vec<Entry> {
                 ("transfer-add", "a learner catches up during a leadership transfer"),
                 transferring(THIRD_JOINS),
                 PROMOTION_MEETS_A_TRANSFER,
-                1_012,
             )
         },
     ]
@@ -125,6 +112,5 @@ pub(super) fn standard() -> Vec<Entry> {
         ("leave-of-three", "any leaders of three replicas remove different replicas"),
         changing(TWO_OF_THREE, 3, 2),
         CHANGES_COMPETE,
-        295_798,
     )]
 }

@@ -36,20 +36,8 @@ fn entry(
     protocol: GroupProtocol,
     crashes: u8,
     unreachable: &'static [&'static str],
-    pinned: usize,
 ) -> Entry {
-    let bounds = bounds(crashes, Fsync::Immediate);
-    Entry {
-        name,
-        question,
-        protocol,
-        bounds,
-        unreachable,
-        goal: None,
-        purpose: None,
-        expected: None,
-        pinned,
-    }
+    Entry::new((name, question), protocol, bounds(crashes, Fsync::Immediate), unreachable)
 }
 
 /// Membership: one change at a time.
@@ -76,16 +64,16 @@ pub(super) fn membership() -> Vec<Entry> {
     };
     let read_trap = "liveness: a read completes after a voter is removed";
     vec![
-        entry("join", "a replica joins, then another leaves", join, 0, &ONE_TERM, 37_474),
-        entry("cancel", "an add is cancelled and repeated", cancel, 1, &ONE_TERM_OF_TWO, 2_664),
-        entry("shrink", "two of three leave, one by one", shrink, 1, &NO_CONFLICT, 37_323),
+        entry("join", "a replica joins, then another leaves", join, 0, &ONE_TERM),
+        entry("cancel", "an add is cancelled and repeated", cancel, 1, &ONE_TERM_OF_TWO),
+        entry("shrink", "two of three leave, one by one", shrink, 1, &NO_CONFLICT),
         Entry {
             goal: Some(Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds }),
-            ..entry("one-leaves", trap, one_leaves, 0, &[], 1_009)
+            ..entry("one-leaves", trap, one_leaves, 0, &[])
         },
         Entry {
             goal: Some(Goal { name: "PROGRESS-4", reached: has_read, judged: |_, _| true }),
-            ..entry("reads-go-on", read_trap, reader, 0, &[], 122)
+            ..entry("reads-go-on", read_trap, reader, 0, &[])
         },
     ]
 }
@@ -110,15 +98,15 @@ pub(super) fn standard() -> Vec<Entry> {
     let trap_question = "liveness: a storage replica left with a log replica can lead, \
                          fetching one entry at a time";
     vec![
-        entry("join-crash", join_question, join, 1, &NO_CONFLICT, 5_328_373),
-        entry("pull-conflict", conflict_question, conflict, 1, calm_crash, 2_310_971),
+        entry("join-crash", join_question, join, 1, &NO_CONFLICT),
+        entry("pull-conflict", conflict_question, conflict, 1, calm_crash),
         Entry {
             goal: Some(Goal {
                 name: "PROGRESS-1",
                 reached: super::is_good,
                 judged: is_well_within_bounds,
             }),
-            ..entry("pull-trap", trap_question, trap, 0, &[], 2_584_595)
+            ..entry("pull-trap", trap_question, trap, 0, &[])
         },
     ]
 }
@@ -132,21 +120,21 @@ pub(super) fn longer() -> Vec<Entry> {
     let trimmed =
         GroupProtocol { log_replicas: 0b100, trim: Trim::BelowEveryCheckpoint, ..group(3, 1) };
     vec![
-        after_a_crash("crash-trap", (2, 1), 5_586),
+        after_a_crash("crash-trap", (2, 1)),
         Entry {
             goal: Some(Goal { name: "PROGRESS-5", reached: has_joined, judged: |_, _| true }),
-            ..entry("snapshot-trap", joined, repeating, 1, &[], 404_912)
+            ..entry("snapshot-trap", joined, repeating, 1, &[])
         },
-        entry("snapshot-terms", deposed, with_learner(2, 1), 0, &NO_CRASH, 1_561_611),
-        entry("pull-and-lead", leads, trimmed, 0, &NO_CRASH, 34_892),
+        entry("snapshot-terms", deposed, with_learner(2, 1), 0, &NO_CRASH),
+        entry("pull-and-lead", leads, trimmed, 0, &NO_CRASH),
     ]
 }
 
 /// A search for traps within so many terms and commands.
-fn after_a_crash(name: &'static str, (terms, commands): (u64, u8), pinned: usize) -> Entry {
+fn after_a_crash(name: &'static str, (terms, commands): (u64, u8)) -> Entry {
     let question = "liveness: a leader can be elected and commit after a crash";
     let protocol = super::with_reserve(terms, commands);
-    Entry { goal: Some(super::LED), ..entry(name, question, protocol, 1, &[], pinned) }
+    Entry { goal: Some(super::LED), ..entry(name, question, protocol, 1, &[]) }
 }
 
 /// A third replica joins two whose logs are trimmed.
@@ -169,16 +157,8 @@ fn has_joined(world: &World<GroupProtocol>, state: &State) -> bool {
 
 /// Snapshots: logs begin later, and a learner gets the state.
 pub(super) fn snapshots() -> Vec<Entry> {
-    let entry = |name, question, protocol, crashes, fsync, unreachable, pinned| Entry {
-        name,
-        question,
-        protocol,
-        bounds: bounds(crashes, fsync),
-        unreachable,
-        goal: None,
-        purpose: None,
-        expected: None,
-        pinned,
+    let entry = |name, question, protocol, crashes, fsync, unreachable| {
+        Entry::new((name, question), protocol, bounds(crashes, fsync), unreachable)
     };
     vec![
         entry(
@@ -188,7 +168,6 @@ pub(super) fn snapshots() -> Vec<Entry> {
             1,
             Fsync::Immediate,
             &ONE_TERM_OF_TWO,
-            172_500,
         ),
         entry(
             "snapshot-slow",
@@ -197,7 +176,6 @@ pub(super) fn snapshots() -> Vec<Entry> {
             0,
             OWN_STEP,
             &SLOW_TERM_OF_TWO,
-            159_413,
         ),
     ]
 }
@@ -216,9 +194,8 @@ pub(super) fn log_replicas() -> Vec<Entry> {
             third_is_a_log(3, 1),
             1,
             &NO_CONFLICT,
-            60_111,
         ),
-        entry("pull-lost", "the same, and one disk is lost", first_is_lost, 0, &NO_CRASH, 190_128),
+        entry("pull-lost", "the same, and one disk is lost", first_is_lost, 0, &NO_CRASH),
         Entry {
             bounds: bounds(0, OWN_STEP),
             ..entry(
@@ -227,36 +204,28 @@ pub(super) fn log_replicas() -> Vec<Entry> {
                 third_is_a_log(2, 2),
                 0,
                 &[CRASH, LOST_WRITE],
-                868_326,
             )
         },
-        entry("pull-trimmed", "fetching from a trimmed log", trimmed, 0, &CALM, 675_571),
-        entry("wiped", "a replica whose disk was wiped", wiped, 0, &NO_CRASH, 28_342),
-        entry(
-            "repair",
-            "a wiped replica is repaired under its old id",
-            repaired(2, 2),
-            0,
-            &CALM,
-            1_107_242,
-        ),
+        entry("pull-trimmed", "fetching from a trimmed log", trimmed, 0, &CALM),
+        entry("wiped", "a replica whose disk was wiped", wiped, 0, &NO_CRASH),
+        entry("repair", "a wiped replica is repaired under its old id", repaired(2, 2), 0, &CALM),
     ]
 }
 
 /// Repairs and traps at larger bounds, named like the rows of [`crate::protocols::group::catalog::ladder`].
 pub(super) fn deep() -> Vec<Entry> {
-    let row = |name, (replicas, terms, commands), pinned| {
+    let row = |name, (replicas, terms, commands)| {
         let announce_commit = AnnounceCommit::WithNextAppend;
         let protocol = GroupProtocol { replicas, announce_commit, ..repaired(terms, commands) };
         let unreachable: &[&str] = if commands < 2 { &NO_CRASH } else { &CALM };
-        entry(name, "a replica loses its disk and is repaired", protocol, 0, unreachable, pinned)
+        entry(name, "a replica loses its disk and is repaired", protocol, 0, unreachable)
     };
     vec![
-        row("repair-r3-t3-c3", (3, 3, 3), 60_761_922),
-        row("repair-r3-t4-c2", (3, 4, 2), 196_343_160),
-        row("repair-r4-t2-c2", (4, 2, 2), 10_878_568),
-        row("repair-r5-t2-c1", (5, 2, 1), 265_730_470),
-        after_a_crash("trap-r3-t3-c2-x1", (3, 2), 723_819),
+        row("repair-r3-t3-c3", (3, 3, 3)),
+        row("repair-r3-t4-c2", (3, 4, 2)),
+        row("repair-r4-t2-c2", (4, 2, 2)),
+        row("repair-r5-t2-c1", (5, 2, 1)),
+        after_a_crash("trap-r3-t3-c2-x1", (3, 2)),
     ]
 }
 
@@ -281,11 +250,11 @@ pub(super) fn sessions() -> Vec<Entry> {
     let with = "one client with a session token writes twice and reads three times, anywhere";
     let without = "the same without a token: a read goes back in time";
     vec![
-        entry("sessions", one, again, 0, &NO_CRASH, 112_438),
-        entry("tokens", with, reader(Clients::OneWithToken), 0, &CALM, 102_403),
+        entry("sessions", one, again, 0, &NO_CRASH),
+        entry("tokens", with, reader(Clients::OneWithToken), 0, &CALM),
         Entry {
             expected: Some("MONOTONIC-READS"),
-            ..entry("no-token", without, reader(Clients::OneWithoutToken), 0, &CALM, 0)
+            ..entry("no-token", without, reader(Clients::OneWithoutToken), 0, &CALM)
         },
     ]
 }
@@ -303,9 +272,9 @@ pub(super) fn wider() -> Vec<Entry> {
     let five_question = "three storage replicas and two log replicas";
     let in_turn = |it: Entry| Entry { bounds: Bounds { symmetry: false, ..it.bounds }, ..it };
     vec![
-        entry("two-sessions", two_question, two, 0, &CALM, 183_837),
-        in_turn(entry("log-joins", joins_question, joins, 2, &IN_TURN_CRASH, 2_375_350)),
-        in_turn(entry("pull-of-five", five_question, five, 0, &IN_TURN_ONE_ENTRY, 475_757)),
+        entry("two-sessions", two_question, two, 0, &CALM),
+        in_turn(entry("log-joins", joins_question, joins, 2, &IN_TURN_CRASH)),
+        in_turn(entry("pull-of-five", five_question, five, 0, &IN_TURN_ONE_ENTRY)),
     ]
 }
 

@@ -1,7 +1,4 @@
-//! The Raft models by name, with their bounds and state counts.
-//!
-//! A pinned count detects an accidental change of the protocol or the world. A deliberate change updates
-//! the number in the same commit.
+//! The Raft models by name, with their bounds. `model/specs/pins.txt` has their numbers of states.
 //!
 //! A check for traps demands that one of these goals stays reachable:
 //!
@@ -114,27 +111,22 @@ pub fn deep() -> Vec<Entry> {
     let only_crashes = &[LOST_WRITE, PERSIST, LATE_LEADER];
     let mut rows = logs::deep();
     rows.extend([
-        by_anybody("lease-full-any", "lease-full", &CALM, 0),
-        by_anybody("evidence-of-five-any", "evidence-of-five", &CALM_ONE_ENTRY, 0),
-        by_anybody("pull-of-five-any", "pull-of-five", &CALM_ONE_ENTRY, 353_240_809),
-        by_anybody("log-joins-any", "log-joins", only_crashes, 0),
+        by_anybody("lease-full-any", "lease-full", &CALM),
+        by_anybody("evidence-of-five-any", "evidence-of-five", &CALM_ONE_ENTRY),
+        by_anybody("pull-of-five-any", "pull-of-five", &CALM_ONE_ENTRY),
+        by_anybody("log-joins-any", "log-joins", only_crashes),
     ]);
     rows
 }
 
 /// The standard model called `in_turn`, without its order of leaders. It has what symmetry its protocol allows.
-fn by_anybody(
-    name: &'static str,
-    in_turn: &str,
-    unreachable: &'static [&'static str],
-    pinned: usize,
-) -> Entry {
+fn by_anybody(name: &'static str, in_turn: &str, unreachable: &'static [&'static str]) -> Entry {
     let entry = standard().into_iter().find(|it| it.name == in_turn);
     let mut entry = entry.expect("it is a model of the standard tier");
     entry.protocol.time.in_turn = false;
     entry.bounds.symmetry = true;
     let question = "as the model without \"-any\", but without a fixed order of leaders";
-    Entry { name, question, unreachable, pinned, ..entry }
+    Entry::new((name, question), entry.protocol, entry.bounds, unreachable)
 }
 
 /// A single replica sends no messages and has no rival.
@@ -151,78 +143,43 @@ const ALONE: [&str; 7] = [
 /// Every fsync is a step of its own.
 fn with_slow_disks() -> Vec<Entry> {
     vec![
-        Entry {
-            name: "alone",
-            question: "a group of one, which has only its disk",
-            protocol: GroupProtocol { replicas: 1, ..group(2, 1) },
-            bounds: bounds(1, OWN_STEP),
-            unreachable: &ALONE,
-            goal: None,
-            purpose: None,
-            expected: None,
-            pinned: 30,
-        },
-        Entry {
-            name: "crash",
-            question: "what a crash may lose",
-            protocol: group(2, 1),
-            bounds: bounds(1, OWN_STEP),
-            unreachable: &[REPLACED],
-            goal: None,
-            purpose: None,
-            expected: None,
-            pinned: 22_116,
-        },
-        Entry {
-            name: "replication",
-            question: "elections, conflicts, slow disks, a crash",
-            protocol: group(2, 2),
-            bounds: bounds(1, OWN_STEP),
-            unreachable: &[],
-            goal: None,
-            purpose: None,
-            expected: None,
-            pinned: 253_572,
-        },
-        Entry {
-            name: "conflicts",
-            question: "conflicting entries on slow disks",
-            protocol: group(2, 2),
-            bounds: bounds(0, OWN_STEP),
-            unreachable: &[CRASH, LOST_WRITE],
-            goal: None,
-            purpose: None,
-            expected: None,
-            pinned: 48_711,
-        },
-        Entry {
-            name: "reads",
-            question: "whether a read is linearizable while leaders change",
-            protocol: GroupProtocol { reads: 1, ..group(2, 1) },
-            bounds: bounds(0, OWN_STEP),
-            unreachable: &[CRASH, LOST_WRITE, REPLACED],
-            goal: None,
-            purpose: None,
-            expected: None,
-            pinned: 43_577,
-        },
+        Entry::new(
+            ("alone", "a group of one, which has only its disk"),
+            GroupProtocol { replicas: 1, ..group(2, 1) },
+            bounds(1, OWN_STEP),
+            &ALONE,
+        ),
+        Entry::new(
+            ("crash", "what a crash may lose"),
+            group(2, 1),
+            bounds(1, OWN_STEP),
+            &[REPLACED],
+        ),
+        Entry::new(
+            ("replication", "elections, conflicts, slow disks, a crash"),
+            group(2, 2),
+            bounds(1, OWN_STEP),
+            &[],
+        ),
+        Entry::new(
+            ("conflicts", "conflicting entries on slow disks"),
+            group(2, 2),
+            bounds(0, OWN_STEP),
+            &[CRASH, LOST_WRITE],
+        ),
+        Entry::new(
+            ("reads", "whether a read is linearizable while leaders change"),
+            GroupProtocol { reads: 1, ..group(2, 1) },
+            bounds(0, OWN_STEP),
+            &[CRASH, LOST_WRITE, REPLACED],
+        ),
     ]
 }
 
 /// Every write is durable within the step that issues it.
 fn with_calm_disks() -> Vec<Entry> {
     let calm = bounds(0, Fsync::Immediate);
-    let plain = |name, question, protocol, pinned| Entry {
-        name,
-        question,
-        protocol,
-        bounds: calm,
-        unreachable: &CALM,
-        goal: None,
-        purpose: None,
-        expected: None,
-        pinned,
-    };
+    let plain = |name, question, protocol| Entry::new((name, question), protocol, calm, &CALM);
     let unbounded = GroupProtocol { inflight_entries_max: u64::MAX, ..group(2, 2) };
     let together = GroupProtocol {
         commands_together: 2,
@@ -237,15 +194,15 @@ fn with_calm_disks() -> Vec<Entry> {
     let cut =
         GroupProtocol { at_election: AtElection::AppendNoOp, append_entries_max: 1, ..group(3, 1) };
     vec![
-        plain("terms", "many elections: figure 8 of the paper", group(4, 2), 226_214),
-        plain("commands", "longer logs", group(2, 3), 40_181),
-        plain("pipelining", "appends that overtake each other", unbounded, 36_480),
-        plain("together", "commands that share I/O and appends", together, 35_642),
-        plain("no-op", "a new leader's no-op entry, as in production", as_in_production, 234_139),
-        plain("cut", "appends of one entry each: late ones end before the log does", cut, 141_260),
+        plain("terms", "many elections: figure 8 of the paper", group(4, 2)),
+        plain("commands", "longer logs", group(2, 3)),
+        plain("pipelining", "appends that overtake each other", unbounded),
+        plain("together", "commands that share I/O and appends", together),
+        plain("no-op", "a new leader's no-op entry, as in production", as_in_production),
+        plain("cut", "appends of one entry each: late ones end before the log does", cut),
         Entry {
             unreachable: &CALM_ONE_ENTRY,
-            ..plain("two-reads", "reads and the rounds they wait for", two_reads, 502_751)
+            ..plain("two-reads", "reads and the rounds they wait for", two_reads)
         },
         Entry {
             unreachable: &CALM_ONE_TERM,
@@ -253,7 +210,6 @@ fn with_calm_disks() -> Vec<Entry> {
                 "even",
                 "an even group, where half is no majority",
                 GroupProtocol { replicas: 4, ..group(1, 1) },
-                160,
             )
         },
         Entry {
@@ -262,7 +218,6 @@ fn with_calm_disks() -> Vec<Entry> {
                 "traps",
                 "liveness: a leader can always be elected and commit",
                 with_reserve(2, 1),
-                1_724,
             )
         },
     ]

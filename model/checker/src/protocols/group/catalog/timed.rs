@@ -66,18 +66,8 @@ const fn group_at(terms: u64, commands: u8, time: Timed) -> GroupProtocol {
     GroupProtocol { time, ..group(terms, commands) }
 }
 
-const fn plain(name: &'static str, question: &'static str, protocol: GroupProtocol) -> Entry {
-    Entry {
-        name,
-        question,
-        protocol,
-        bounds: bounds(0, Fsync::Immediate),
-        unreachable: &CALM_ONE_ENTRY,
-        goal: None,
-        purpose: None,
-        expected: None,
-        pinned: 0,
-    }
+fn plain(name: &'static str, question: &'static str, protocol: GroupProtocol) -> Entry {
+    Entry::new((name, question), protocol, bounds(0, Fsync::Immediate), &CALM_ONE_ENTRY)
 }
 
 /// Where replicas campaign in turn, or links are cut, names matter.
@@ -121,7 +111,6 @@ pub(super) fn standard() -> Vec<Entry> {
         Entry {
             bounds: NAMED,
             unreachable: &IN_TURN,
-            pinned: 6_074_017,
             ..plain(
                 "lease-full",
                 "two reads under a lease of 3, by a leader that may be paused",
@@ -130,7 +119,6 @@ pub(super) fn standard() -> Vec<Entry> {
         },
         Entry {
             goal: Some(super::LED),
-            pinned: 37_094,
             ..plain(
                 "lease-trap",
                 "liveness: leases expire, so that a new leader can be elected",
@@ -140,7 +128,6 @@ pub(super) fn standard() -> Vec<Entry> {
         Entry {
             bounds: NAMED,
             unreachable: &IN_TURN_ONE_ENTRY,
-            pinned: 123_441,
             ..plain(
                 "composition",
                 "a log replica joins a leader with a lease, and pulls and reads go on",
@@ -159,18 +146,14 @@ fn leases() -> Vec<Entry> {
     // A lease of 3 has 1,380,122 states, too many for this tier.
     let paused = Timed { timing: lease(2, 3), clocks: PAUSED, ..in_turn };
     vec![
-        Entry {
-            pinned: 36_739,
-            ..plain(
-                "lease",
-                "whether anybody leads while a lease holds; clocks differ by a factor of two",
-                timed(2, 1, 0, LEASES),
-            )
-        },
+        plain(
+            "lease",
+            "whether anybody leads while a lease holds; clocks differ by a factor of two",
+            timed(2, 1, 0, LEASES),
+        ),
         Entry {
             bounds: NAMED,
             unreachable: &IN_TURN,
-            pinned: 532_715,
             ..plain(
                 "lease-reads",
                 "reads under a lease, by a leader that may be paused",
@@ -180,7 +163,6 @@ fn leases() -> Vec<Entry> {
         Entry {
             bounds: NAMED,
             unreachable: &IN_TURN_ONE_ENTRY,
-            pinned: 20_831,
             ..plain(
                 "lease-members",
                 "whether a lease outlives the configuration that it rests on",
@@ -190,7 +172,6 @@ fn leases() -> Vec<Entry> {
         Entry {
             bounds: Bounds { crashes: 1, ..NAMED },
             unreachable: &IN_TURN_CRASH,
-            pinned: 200_744,
             ..plain(
                 "lease-crash",
                 "a replica restarts while a lease that it granted still holds",
@@ -207,7 +188,6 @@ fn unlike() -> Entry {
     Entry {
         bounds: NAMED,
         unreachable: &IN_TURN_ONE_ENTRY,
-        pinned: 34_631,
         ..plain(
             "lease-of-one",
             "a lease granted by replicas that have leases switched off",
@@ -223,13 +203,9 @@ fn hand_overs() -> Vec<Entry> {
         Entry {
             // With its own disk late, a leader could give way before it has answered.
             bounds: Bounds { fsync: Fsync::OwnStep { pending_max: 1 }, ..NAMED },
-            pinned: 603_844,
             ..plain("transfer", "leadership transfer under a lease", timed(2, 1, 0, transfers))
         },
-        Entry {
-            pinned: 2_485,
-            ..plain("eventual", "eventual reads of any replica", group_at(2, 1, peeks))
-        },
+        plain("eventual", "eventual reads of any replica", group_at(2, 1, peeks)),
     ]
 }
 
@@ -272,7 +248,6 @@ pub(super) fn of_five() -> Vec<Entry> {
         Entry {
             bounds: NAMED,
             unreachable: &IN_TURN_ONE_ENTRY,
-            pinned: 1_239_359,
             ..plain(
                 "evidence-of-five",
                 "five replicas grant pre-votes only after the leader has been silent",
@@ -282,7 +257,6 @@ pub(super) fn of_five() -> Vec<Entry> {
         Entry {
             bounds: ON_TIME,
             unreachable: &ONE_LEADER,
-            pinned: 40_744,
             ..plain(
                 "churn-of-five",
                 "one-way partitions among three of five replicas depose no reachable leader",
@@ -294,18 +268,14 @@ pub(super) fn of_five() -> Vec<Entry> {
 
 fn evidence() -> Vec<Entry> {
     vec![
-        Entry {
-            pinned: 17_676,
-            ..plain(
-                "evidence",
-                "pre-votes are granted only after the leader has been silent",
-                group_at(2, 1, POLLED),
-            )
-        },
+        plain(
+            "evidence",
+            "pre-votes are granted only after the leader has been silent",
+            group_at(2, 1, POLLED),
+        ),
         Entry {
             bounds: ON_TIME,
             unreachable: &ON_TIME_ONLY,
-            pinned: 102_957,
             ..plain("churn", "one-way network partitions depose no reachable leader", on_time(2))
         },
         Entry {
@@ -315,7 +285,6 @@ fn evidence() -> Vec<Entry> {
                 reached: a_majority_is_led,
                 judged: could_be_led,
             }),
-            pinned: 2_865,
             ..plain(
                 "cuts",
                 "liveness: under one-way partitions a connected majority elects a leader",

@@ -1,0 +1,157 @@
+//! The text that `check` prints for one model, and the files of its traces.
+
+use super::Catalog;
+use super::output::{counted, grouped, program, remark};
+use super::verdicts::{Checked, Shown, cpu_seconds, describe_cost, length, verdict_label};
+use crate::check::{Listed, Report, Verdict};
+use crate::search::panics::NO_PROPERTY_PANIC;
+use crate::spec::LEFT_BOUNDARY;
+use ringleader_trace::{Trace, diagram};
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+/// Writes a trace to `NAME.trace` in a directory, which is `target/model` by default, and returns the path. If that
+/// fails, it says so and goes on, because the verdict and the diagram may have taken hours.
+pub(super) fn write_trace(directory: Option<&Path>, name: &str, trace: &Trace) -> Option<PathBuf> {
+    let directory = directory.unwrap_or(Path::new("target/model"));
+    let path = directory.join(format!("{}.trace", name.replace(std::path::is_separator, "-")));
+    let write = || {
+        std::fs::create_dir_all(directory)?;
+        std::fs::write(&path, trace.to_json())
+    };
+    if let Err(error) = write() {
+        remark(&format!("{}: cannot write {}: {error}\n", program(), path.display()));
+        return None;
+    }
+    Some(path)
+}
+
+/// A counterexample as a diagram, and how to replay it if it is `kept` in a file.
+pub(super) fn describe_violation(
+    catalog: &Catalog,
+    model: &dyn Listed,
+    trace: &Trace,
+    kept: Option<&Path>,
+) -> String {
+    let diagram = diagram::counterexample(trace, &model.initial_state(trace));
+    let heading = match trace.property.as_str() {
+        NO_PROPERTY_PANIC => "a property panics".to_owned(),
+        property => format!("{property} is violated"),
+    };
+    format!(
+        "{heading}:\n\n{diagram}\n{}",
+        kept.map(|it| how_to_replay(catalog, it) + "\n").unwrap_or_default()
+    )
+}
+
+fn describe_example(
+    catalog: &Catalog,
+    model: &dyn Listed,
+    Shown { trace, file }: &Shown,
+) -> String {
+    let diagram = diagram::initial_state(&model.initial_state(trace)) + &diagram::text(trace);
+    let replay = file.as_ref().map(|it| how_to_replay(catalog, it) + "\n").unwrap_or_default();
+    format!("an example of {:?}:\n\n{diagram}\n{replay}", trace.property)
+}
+
+fn how_to_replay(catalog: &Catalog, trace: &Path) -> String {
+    let path = trace.to_string_lossy();
+    let is_safe = path.chars().all(|it| it.is_alphanumeric() || "/._-@=,+:".contains(it));
+    let word =
+        if is_safe { path.into_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) };
+    format!("replay: {} replay {word}", catalog.invocation)
+}
+
+/// Says how many steps left the model's boundary, if any did. A pass says nothing about their targets.
+fn describe_boundary(report: &Report) -> Option<String> {
+    let (_, count) = report.coverage.iter().find(|it| it.0 == LEFT_BOUNDARY)?;
+    let steps = counted(usize::try_from(*count).unwrap_or(usize::MAX), "step");
+    Some(format!("{steps} left `within_boundary`; nothing beyond it was checked"))
+}
+
+/// The verdict on a model with its counts, its reasons and its diagrams.
+pub(super) fn describe(catalog: &Catalog, checked: &Checked<'_>, has_coverage: bool) -> String {
+    let Checked { model, report, .. } = checked;
+    let noun = |count, noun| if count == 1 { format!("{noun} ") } else { format!("{noun}s") };
+    let mut text = format!(
+        "{:<20} {:<13} {:>11} {} {:>12} {}  depth {:>3} {:>7.1} s {:>7} CPU\n",
+        model.title,
+        verdict_label(checked),
+        grouped(report.states),
+        noun(report.states, "state"),
+        grouped(report.transitions),
+        noun(report.transitions, "step"),
+        report.depth,
+        report.elapsed.as_secs_f64(),
+        cpu_seconds(report).map_or_else(|| "-".to_owned(), |it| format!("{it:.1} s"))
+    );
+    let mut lines = vec![model.describe_bounds(), describe_cost(report)];
+    lines.extend(describe_boundary(report));
+    for (name, count) in report.coverage.iter().filter(|_| has_coverage) {
+        lines
+            .push(format!("{:>12} {name}", grouped(usize::try_from(*count).unwrap_or(usize::MAX))));
+    }
+    lines.extend(reasons(catalog, checked));
+    for line in lines.iter().chain(&checked.notes).filter(|it| !it.is_empty()) {
+        let _ = writeln!(text, "{:<20} {line}", "");
+    }
+    if let Verdict::Violated { property, trace } = &report.verdict
+        && checked.must_fail != Some(property)
+    {
+        let _ = write!(
+            text,
+            "\n{}",
+            describe_violation(catalog, &***model, trace, checked.trace.as_deref())
+        );
+    }
+    for Shown { trace, file } in &checked.further {
+        let _ =
+            write!(text, "\n{}", describe_violation(catalog, &***model, trace, file.as_deref()));
+    }
+    for example in &checked.examples {
+        let _ = write!(text, "\n{}", describe_example(catalog, &***model, example));
+    }
+    text
+}
+
+/// The lines that explain a verdict.
+fn reasons(catalog: &Catalog, checked: &Checked<'_>) -> Vec<String> {
+    let Checked { model, report, .. } = checked;
+    match &report.verdict {
+        Verdict::Violated { property, trace } if checked.must_fail == Some(property) => {
+            let line = format!(
+                "expected counterexample to {property}: {}",
+                counted(length(trace), "step")
+            );
+            [line]
+                .into_iter()
+                .chain(checked.trace.as_ref().map(|it| how_to_replay(catalog, it)))
+                .collect()
+        }
+        Verdict::Vacuous { .. } => {
+            let (unexercised, unreached) = checked.missing();
+            let advice = model.how_to_excuse(&unreached);
+            let lists = [("not exercised", unexercised), ("never reached", unreached)].into_iter();
+            let lists = lists.filter(|it| !it.1.is_empty());
+            lists
+                .map(|(label, names)| format!("{label}: {}", names.join("; ")))
+                .chain(advice)
+                .collect()
+        }
+        Verdict::Holds if checked.must_fail.is_some() => {
+            vec!["the expected counterexample was not found".to_owned()]
+        }
+        Verdict::Holds if !checked.expected_count => vec![format!(
+            "every property holds, but the pin is {}; if you meant to change the protocol or the model, add --repin",
+            counted(model.pinned(), "state")
+        )],
+        Verdict::Incomplete { out_of } => {
+            vec![format!("ran out of {out_of}; nothing is violated so far")]
+        }
+        Verdict::Unusable { why } => {
+            let is_labelled = verdict_label(checked) != "undecided";
+            vec![report.verdict.why_undecided().filter(|_| is_labelled).unwrap_or(why).to_owned()]
+        }
+        Verdict::Holds | Verdict::Violated { .. } => Vec::new(),
+    }
+}

@@ -1,0 +1,84 @@
+//! Catches the panics of a model, so that a check can show the steps that lead to them.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::Once;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The built-in property that no step of a model panics.
+pub const NO_PANIC: &str = "NO-PANIC";
+/// The name under which a check reports that a property panics. That is an error in the property, and says nothing
+/// about the protocol.
+pub const NO_PROPERTY_PANIC: &str = "NO-PANIC-IN-PROPERTY";
+/// Begins the note of a trace that holds a panic's message.
+pub const PANICS: &str = "panics: ";
+/// The last step of a trace to a state whose actions cannot be listed.
+pub const LISTING_ACTIONS: &str = "the actions are listed";
+/// The last step of a trace to a state in which a property panics.
+pub const EVALUATING_PROPERTIES: &str = "the properties are evaluated";
+
+thread_local! {
+    static IS_CATCHING: Cell<bool> = const { Cell::new(false) };
+    /// Where this thread last panicked while it was catching.
+    static LOCATION: Cell<Option<String>> = const { Cell::new(None) };
+}
+
+/// A panic that was caught.
+#[derive(Debug)]
+pub struct Panic {
+    message: String,
+    location: Option<String>,
+}
+
+impl Panic {
+    /// The message and its place in the source, as notes of the step that panics.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let message =
+            format!("{PANICS}{}", self.message.split_whitespace().collect::<Vec<_>>().join(" "));
+        [message].into_iter().chain(self.location.as_ref().map(|it| format!("at {it}"))).collect()
+    }
+}
+
+/// The text with which a thread panicked.
+pub(crate) fn message_of(payload: &(dyn Any + Send)) -> &str {
+    let text = payload.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("no message")
+}
+
+/// Runs `work`, and returns its panic instead of printing it. A search may meet the same panic many times.
+///
+/// # Errors
+///
+/// If `work` panics.
+pub fn caught<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
+    install_hook();
+    let was_catching = IS_CATCHING.replace(true);
+    let result = panic::catch_unwind(AssertUnwindSafe(work));
+    IS_CATCHING.set(was_catching);
+    result.map_err(|it| Panic { message: message_of(&*it).to_owned(), location: LOCATION.take() })
+}
+
+/// Makes panics inside [`caught`] silent. With `RUST_BACKTRACE`, the first one is still printed with its backtrace.
+fn install_hook() {
+    static INSTALL: Once = Once::new();
+    // A thread that is panicking cannot change the hook.
+    if INSTALL.is_completed() || std::thread::panicking() {
+        return;
+    }
+    INSTALL.call_once(|| {
+        let owes_backtrace =
+            AtomicBool::new(std::env::var_os("RUST_BACKTRACE").is_some_and(|it| it != "0"));
+        let previous = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            let is_catching = IS_CATCHING.get();
+            if is_catching {
+                LOCATION.set(info.location().map(|it| format!("{}:{}", it.file(), it.line())));
+            }
+            if !is_catching || owes_backtrace.swap(false, Ordering::Relaxed) {
+                previous(info);
+            }
+        }));
+    });
+}

@@ -1,0 +1,121 @@
+//! Decides whether every fair run of a model maps to a fair run of the model that it refines.
+//!
+//! A run is unfair to a class of the abstract model if, from some point on, it takes no step that maps to the class,
+//! although the class stays enabled (weak fairness) or is enabled again and again (strong fairness). So for each class,
+//! the search removes the edges that take the class, and looks for a fair cycle among the rest.
+
+use super::fairness::Fairness;
+use super::graph::{Fate, Graph, OUTSIDE};
+use super::ledger::Ledger;
+use super::trails::Trail;
+use super::typed::Mode;
+use super::{Spec, State};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Where one class of the abstract model occurs in the graph.
+#[derive(Default)]
+struct Class {
+    /// The states whose images enable it.
+    enabled: BTreeSet<u32>,
+    /// The positions of the edges whose images take it.
+    taken: Vec<usize>,
+}
+
+/// The classes that the abstract model's fairness demands.
+#[derive(Default)]
+pub(super) struct Owed(BTreeMap<u64, Class>);
+
+impl Owed {
+    /// Whether no state enables a class, so that the fairness demands nothing.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Decides whether the fair runs from the first `initial` states are fair to every class.
+    pub(super) fn fate(&self, graph: &Graph, initial: u32) -> Fate {
+        let mut fate = Fate::Holds;
+        for (&class, Class { enabled, taken }) in &self.0 {
+            let mut cycles = graph.clone();
+            for &edge in taken {
+                cycles.edges[edge].to = OUTSIDE;
+            }
+            let is_strong = Fairness(class).is_strong();
+            let is_relieved = |state| !is_strong && !enabled.contains(&state);
+            match graph.lasso(
+                initial,
+                (&|_| true, &is_relieved),
+                &|it| enabled.contains(&it),
+                &cycles,
+            ) {
+                Fate::Holds => {}
+                Fate::Leaves => fate = Fate::Leaves,
+                fails @ Fate::Fails(_) => return fails,
+            }
+        }
+        fate
+    }
+}
+
+impl Spec {
+    /// Records the classes that a state enables, and those that its edges to `successors` take.
+    pub(super) fn note_owed(
+        &self,
+        (owed, rule): (&mut Owed, usize),
+        (graph, number, state): (&Graph, u32, &State),
+        successors: &[(u32, State)],
+    ) {
+        let mut each = |next: Option<&State>, note: &dyn Fn(&mut Class)| {
+            self.model.inner.abstract_steps(
+                rule,
+                &*state.value,
+                next.map(|it| &*it.value),
+                &mut |class, _| {
+                    if class != Fairness::NONE {
+                        note(owed.0.entry(class.0).or_default());
+                    }
+                },
+            );
+        };
+        each(None, &|class| _ = class.enabled.insert(number));
+        for edge in graph.spans[number as usize].clone() {
+            if let Some((_, next)) = successors.iter().find(|it| it.0 == graph.edges[edge].action) {
+                each(Some(next), &|class| class.taken.push(edge));
+            }
+        }
+    }
+
+    /// Finds the classes in the graph of a finished search. The search keeps no states, so each is made again from
+    /// its parent, which has a lower number.
+    pub(super) fn owed(&self, rule: usize, ledger: &Ledger) -> Owed {
+        let (graph, mut owed) = (&ledger.graph, Owed::default());
+        let initial = self.model.initial(Mode::PLAIN);
+        let start = |number| (number, initial[ledger.trails.get(number).action as usize].1.clone());
+        let mut waiting: BTreeMap<u32, State> = (0..ledger.initial).map(start).collect();
+        while let Some((number, state)) = waiting.pop_first() {
+            let successors = self.model.successors(&state, Mode::PLAIN).into_iter();
+            let successors: Vec<_> = successors.map(|(it, next)| (it.action, next)).collect();
+            self.note_owed((&mut owed, rule), (graph, number, &state), &successors);
+            for edge in graph.edges[graph.spans[number as usize].clone()]
+                .iter()
+                .filter(|it| it.to != OUTSIDE)
+            {
+                if edge.to > number
+                    && ledger.trails.get(edge.to) == (Trail { parent: number, action: edge.action })
+                {
+                    let next = successors.iter().find(|it| it.0 == edge.action);
+                    waiting.extend(next.map(|it| (edge.to, it.1.clone())));
+                }
+            }
+        }
+        owed
+    }
+
+    /// Names the fair actions of the abstract model that are possible in a state.
+    pub(super) fn describe_owed(&self, rule: usize, state: &State) -> Option<String> {
+        let mut names = Vec::new();
+        self.model.inner.abstract_steps(rule, &*state.value, None, &mut |class, action| {
+            names.extend((class != Fairness::NONE).then(|| format!("{action:?}")));
+        });
+        (!names.is_empty()).then(|| format!("abstractly, still due: {}", names.join(", ")))
+    }
+}

@@ -1,0 +1,210 @@
+//! The verdict of a finished search, and the replay of its counterexample without any reduction.
+
+use super::checks::{Demand, Liveness, NO_INITIAL_STATE};
+use super::graph::Fate;
+use super::ledger::{Ledger, Violation};
+use super::narrate::Path;
+use super::space::Values;
+use super::typed::Mode;
+use super::{Ending, State};
+use crate::search::panics::caught;
+use rustc_hash::FxHashSet;
+use std::collections::VecDeque;
+
+/// The search for a way out of a trap visits at most so many states beyond the model's boundary.
+const BEYOND_MAX: usize = 20_000;
+
+/// What a search believes to have found.
+pub(super) enum Finding {
+    Violation(Claim),
+    /// No property fails. The ending says whether that means anything.
+    Other(Ending),
+}
+
+/// A counterexample that has not been replayed yet.
+pub(super) struct Claim {
+    pub(super) property: &'static str,
+    /// The position of an initial state, and those of the actions.
+    positions: Vec<u32>,
+    /// For a lasso, the number of steps before its cycle.
+    stem: Option<usize>,
+}
+
+impl Values<'_> {
+    /// The finding once a property is violated or every state is visited. With `is_cut`, the depth limit has hidden states.
+    pub(super) fn finding(&self, ledger: &Ledger, is_cut: bool) -> Finding {
+        if let Some(Violation { property, from, action }) = ledger.violation {
+            return Finding::Violation(Claim {
+                property,
+                positions: ledger.path(from, action),
+                stem: None,
+            });
+        }
+        if ledger.initial == 0 {
+            let why = self.selection.unjudged.as_deref().unwrap_or(NO_INITIAL_STATE);
+            return Finding::Other(Ending::Undecided { why: why.to_owned() });
+        }
+        let mut missing = self.selection.missing(&ledger.witnessed);
+        let untested = self.selection.rules.iter().filter(|it| ledger.tested >> it.0 & 1 == 0);
+        missing.extend(untested.map(|it| it.1));
+        let mut doubt = None;
+        for (bit, liveness) in self.selection.liveness.iter().enumerate() {
+            match self.decide(ledger, (bit, liveness), is_cut) {
+                Ok(None) => missing.push(liveness.name),
+                Ok(Some(true)) => {}
+                Ok(Some(false)) => doubt = doubt.or(Some(leaves_bounds(liveness.name, is_cut))),
+                Err(claim) => return Finding::Violation(claim),
+            }
+        }
+        if !missing.is_empty() {
+            return Finding::Other(Ending::Vacuous { missing });
+        }
+        let tests_symmetry = self.mode.symmetry && !self.selection.is_example;
+        let symmetry =
+            || tests_symmetry.then(|| self.spec.doubt_symmetry(&self.selection, self.depth_max))?;
+        Finding::Other(
+            doubt.or_else(symmetry).map_or(Ending::Holds, |why| Ending::Undecided { why }),
+        )
+    }
+
+    /// Decides a liveness property. Unless it is violated, returns `None` if it demands nothing, and otherwise whether
+    /// the explored states suffice to show that it holds.
+    fn decide(
+        &self,
+        ledger: &Ledger,
+        (bit, liveness): (usize, &Liveness),
+        is_cut: bool,
+    ) -> Result<Option<bool>, Claim> {
+        let Liveness { name: property, demand, to, needs_pending, .. } = *liveness;
+        let (graph, initial) = (&ledger.graph, ledger.initial);
+        let is_from = |state: u32| ledger.marks[state as usize][0] >> bit & 1 == 1;
+        let is_to = |state: u32| ledger.marks[state as usize][1] >> bit & 1 == 1;
+        let count = if demand == Demand::Eventually { initial } else { ledger.trails.count() };
+        if needs_pending && !(0..count).any(|it| is_from(it) && !is_to(it)) {
+            return Ok(None);
+        }
+        let fate = match demand {
+            Demand::Reachable => {
+                let claim =
+                    |trap| Claim { property, positions: ledger.path(Some(trap), None), stem: None };
+                let Some(trap) = graph.trap(&is_from, &is_to).map(claim) else {
+                    return Ok(Some(true));
+                };
+                // The goal may lie beyond a step that leaves the bounds. If it does, only a trap without such a step counts.
+                let is_open = graph.states().any(|it| graph.leaves(it));
+                if !is_open || !is_cut && !self.leads_out_to_the_goal(&trap, liveness) {
+                    return Err(trap);
+                }
+                return graph
+                    .trap(&is_from, &|it| is_to(it) || graph.leaves(it))
+                    .map(claim)
+                    .map_or(Ok(Some(false)), Err);
+            }
+            Demand::Implements => match self.spec.owed(to, ledger) {
+                owed if owed.is_empty() => return Ok(None),
+                owed => owed.fate(graph, initial),
+            },
+            Demand::LeadsTo | Demand::Eventually | Demand::Stabilizes => {
+                graph.fate(initial, demand, &is_from, &is_to)
+            }
+        };
+        match fate {
+            Fate::Holds => Ok(Some(true)),
+            Fate::Leaves => Ok(Some(false)),
+            Fate::Fails(lasso) => {
+                let positions =
+                    [&[ledger.trails.get(lasso.start).action], &lasso.stem[..], &lasso.cycle]
+                        .concat();
+                Err(Claim { property, positions, stem: Some(lasso.stem.len()) })
+            }
+        }
+    }
+
+    /// Takes the steps of a claim without symmetry, and returns the violation if it occurs. With `by_debug`, states that
+    /// only hash alike count as different. The search for a way out of a trap gives up after `states_max` states.
+    pub(super) fn replay(
+        &self,
+        claim: &Claim,
+        by_debug: bool,
+        states_max: usize,
+    ) -> Option<Ending> {
+        let Claim { property, ref positions, stem } = *claim;
+        let mode = Mode { by_debug, rules: self.mode.rules, ..Mode::FULL };
+        let path = self.spec.follow(positions, mode)?;
+        let (transition, last) = &path[path.len() - 1];
+        let goal = self.selection.liveness.iter().find(|it| it.name == property);
+        let occurs = match (stem, goal) {
+            (Some(stem), _) => self.spec.refutes(&path, property, stem, mode).is_some(),
+            (None, Some(goal)) => self.is_trap(&path, goal, mode, states_max),
+            _ if self.selection.is_example => {
+                self.selection.invariants.iter().all(|it| self.spec.model.holds(last, it.0))
+            }
+            _ => self.spec.violated_by(transition, last).contains(&property),
+        };
+        let mut trace = occurs.then(|| self.spec.narrate(property, &path))?;
+        if let Some(stem) = stem {
+            trace.close_lasso(stem);
+        }
+        Some(Ending::Violated { property, trace })
+    }
+
+    /// Whether the last state of a path is judged, and no reliable steps lead from it to the goal.
+    fn is_trap(&self, path: &Path, goal: &Liveness, mode: Mode, states_max: usize) -> bool {
+        let (model, last) = (&self.spec.model, &path[path.len() - 1].1);
+        if goal.from.is_some_and(|it| !model.holds(last, it)) || model.holds(last, goal.to) {
+            return false;
+        }
+        // Without a sign that states were merged, the graph of the search already is the unreduced one.
+        if !self.mode.symmetry && self.ledger().samples.merges.is_empty() {
+            return true;
+        }
+        let states_max = if mode.by_debug { states_max } else { usize::MAX };
+        self.reaches(last, goal, Mode { by_debug: mode.by_debug, ..Mode::PLAIN }, states_max)
+            == Some(false)
+    }
+
+    /// Whether a short search beyond the model's boundary finds a way from a trap to its goal.
+    fn leads_out_to_the_goal(&self, trap: &Claim, goal: &Liveness) -> bool {
+        let Some((_, last)) =
+            self.spec.follow(&trap.positions, Mode::PLAIN).and_then(|mut it| it.pop())
+        else {
+            return false;
+        };
+        self.reaches(&last, goal, Mode { is_unbounded: true, ..Mode::PLAIN }, BEYOND_MAX)
+            == Some(true)
+    }
+
+    /// Whether reliable steps lead from a state to the goal. Returns `None` if so many states do not settle that.
+    fn reaches(
+        &self,
+        from: &State,
+        goal: &Liveness,
+        mode: Mode,
+        states_max: usize,
+    ) -> Option<bool> {
+        let (mut open, mut seen) =
+            (VecDeque::from([from.clone()]), FxHashSet::from_iter([from.fingerprint]));
+        while let Some(state) = open.pop_front() {
+            if caught(|| self.spec.model.holds(&state, goal.to)).unwrap_or(false) {
+                return Some(true);
+            }
+            if seen.len() > states_max {
+                return None;
+            }
+            let successors =
+                self.spec.model.successors(&state, mode).into_iter().filter(|it| it.0.is_reliable);
+            open.extend(successors.map(|it| it.1).filter(|it| seen.insert(it.fingerprint)));
+        }
+        Some(false)
+    }
+}
+
+fn leaves_bounds(property: &str, is_cut: bool) -> String {
+    if is_cut {
+        return format!("a run reaches the depth limit before {property} is decided");
+    }
+    format!(
+        "a run leaves the model's boundary before {property} is decided; for liveness, bound the actions \
+         instead of using `within_boundary`"
+    )
+}

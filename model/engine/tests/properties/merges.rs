@@ -1,0 +1,172 @@
+//! States that only hash alike are not taken for one.
+
+use crate::search::verdict;
+use ringleader_engine::check::Listed;
+use ringleader_engine::generate::Tests;
+use ringleader_engine::spec::{Builder, Ending};
+use ringleader_engine::trace::Step;
+use ringleader_engine::{Model, Spec};
+use stateright::Expectation;
+use stateright::actor::{Actor, ActorModel, Id, Network, Out, model_timeout};
+use stateright::util::HashableHashSet;
+use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
+
+/// Moves jobs from one of stateright's sets to the next.
+struct Jobs;
+
+#[derive(Clone, Debug, Hash)]
+struct Lists {
+    pending: HashableHashSet<u8>,
+    dropped: HashableHashSet<u8>,
+}
+
+impl Model for Jobs {
+    type State = Lists;
+    type Action = u8;
+
+    fn init_states(&self) -> Vec<Lists> {
+        vec![Lists { pending: [1].into_iter().collect(), dropped: HashableHashSet::new() }]
+    }
+
+    fn actions(&self, lists: &Lists, actions: &mut Vec<u8>) {
+        actions.extend(lists.pending.iter().copied());
+    }
+
+    fn next_state(&self, lists: &Lists, job: u8) -> Option<Lists> {
+        let mut next = lists.clone();
+        next.pending.remove(&job);
+        next.dropped.insert(job);
+        Some(next)
+    }
+}
+
+#[test]
+fn adjacent_sets_of_stateright_are_told_apart() {
+    let jobs = || Spec::new("jobs", "", Jobs);
+    assert_eq!(
+        verdict(&jobs().always("KEPT", |_, it| it.dropped.is_empty()).build(), None),
+        "KEPT in 1"
+    );
+    assert_eq!(
+        verdict(&jobs().always_step("STILL", |_, _, _, _| false).build(), None),
+        "STILL in 1"
+    );
+    let ends = jobs().eventually("DROPPED", |_, it| it.pending.is_empty()).build();
+    assert_eq!(verdict(&ends, None), "holds in 2 states, 1 steps");
+    assert_eq!(Tests::generate(&Jobs, 10).unwrap().states(), 2);
+}
+
+/// Flips a bit, and counts the flips up to `end` in a field that its `Hash` leaves out.
+struct Flips {
+    end: u32,
+}
+
+#[derive(Clone, Debug)]
+struct Flipped {
+    bit: bool,
+    count: u32,
+}
+
+impl Hash for Flipped {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.bit.hash(hasher);
+    }
+}
+
+impl Model for Flips {
+    type State = Flipped;
+    type Action = ();
+
+    fn init_states(&self) -> Vec<Flipped> {
+        vec![Flipped { bit: false, count: 0 }]
+    }
+
+    fn actions(&self, _: &Flipped, actions: &mut Vec<()>) {
+        actions.push(());
+    }
+
+    fn next_state(&self, it: &Flipped, (): ()) -> Option<Flipped> {
+        Some(Flipped { bit: !it.bit, count: self.end.min(it.count + 1) })
+    }
+}
+
+#[test]
+fn a_field_that_the_hash_leaves_out_is_noticed_or_declared() {
+    let flips =
+        |end| Spec::new("flips", "", Flips { end }).always("FEW", |_, it| it.count != u32::MAX);
+    assert_eq!(
+        verdict(&flips(99).always("FEWER", |_, it| it.count < 50).build(), None),
+        "FEWER in 50"
+    );
+    assert!(
+        verdict(&flips(9).eventually("ENDS", |_, it| it.count == 9).build(), None)
+            .starts_with("holds")
+    );
+    let note = |builder: Builder<Flips>| {
+        let outcome = builder.build().check(None, 1, &mut |_, _| true);
+        assert!(matches!(outcome.ending, Ending::Holds) && outcome.states == 2, "{outcome:?}");
+        outcome.notes.concat()
+    };
+    assert!(
+        note(flips(9))
+            .starts_with("`Hash` merges states that differ (count: 0 → 2); a second search")
+    );
+    assert!(note(flips(u32::MAX - 1)).ends_with("the verdict assumes that it never does"));
+    assert!(note(flips(9).trust_hash()).starts_with("assumes"));
+}
+
+/// Actor 0 times out and passes a baton to actor 1, which then times out too.
+#[derive(Clone)]
+struct Baton;
+
+impl Actor for Baton {
+    type Msg = &'static str;
+    type Timer = ();
+    type State = bool;
+    type Random = ();
+    type Storage = ();
+
+    fn on_start(&self, id: Id, _: &Option<()>, out: &mut Out<Self>) -> bool {
+        if id == Id::from(0) {
+            out.set_timer((), model_timeout());
+        }
+        false
+    }
+
+    fn on_msg(&self, _: Id, _: &mut Cow<bool>, _: Id, _: &'static str, out: &mut Out<Self>) {
+        out.set_timer((), model_timeout());
+    }
+
+    fn on_timeout(&self, id: Id, fired: &mut Cow<bool>, (): &(), out: &mut Out<Self>) {
+        if id == Id::from(0) {
+            out.send(Id::from(1), "baton");
+        } else {
+            *fired.to_mut() = true;
+        }
+    }
+}
+
+#[test]
+fn the_timers_of_actors_are_told_apart_and_each_actor_has_a_column() {
+    let model = ActorModel::<Baton>::new((), ()).actors([Baton, Baton]);
+    let model = model.init_network(Network::new_unordered_nonduplicating([]));
+    let model = model.property(Expectation::Always, "NEVER", |_, it| !*it.actor_states[1]);
+    let spec = Spec::new("batons", "", model).build();
+    let Ending::Violated { mut trace, .. } = spec.check(None, 1, &mut |_, _| true).ending else {
+        panic!()
+    };
+    let places: Vec<_> =
+        trace.steps.iter().map(|it| (it.from, it.node, it.what.as_str())).collect();
+    assert_eq!(
+        places,
+        [(None, 0, "timeout: ()"), (Some(0), 1, "\"baton\""), (None, 1, "timeout: ()")]
+    );
+    assert_eq!(trace.nodes, 2);
+    // Earlier releases wrote the same trace in one column.
+    let plain = ["Timeout(Id(0), ())", "Id(0) → \"baton\" → Id(1)", "Timeout(Id(1), ())"];
+    trace.steps =
+        plain.map(|it| Step { node: 0, from: None, what: it.to_owned(), notes: Vec::new() }).into();
+    trace.nodes = 1;
+    assert_eq!(spec.replay(&trace).unwrap().violated, ["NEVER"]);
+}

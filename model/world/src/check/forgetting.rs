@@ -1,0 +1,176 @@
+//! Tests, on random runs, the claim that a forgotten message can have no further effect.
+//!
+//! A run keeps every message that its world has forgotten, and delivers some of them in each later state. Such a delivery
+//! must leave its receiver and the history as they are, or as a few deliveries of the world's own messages would. What the
+//! receiver sends in reply joins the forgotten messages.
+
+use super::audit::{PATIENCE, Taken, choose, repeat};
+use crate::report::counterexample::tell;
+use crate::world::clock::Clocks;
+use crate::world::node::{Node, Outbox, Stimulus};
+use crate::world::protocol::{Concern, Protocol};
+use crate::world::{Action, State, World};
+use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_engine::check::show;
+use ringleader_engine::search::random::Random;
+use rustc_hash::FxHashSet;
+use stateright::Model;
+
+const STEPS: usize = 80;
+/// In each state, so many of the older forgotten messages are tried, besides those that the last step forgot.
+const OLDER_TRIED: usize = 3;
+/// So many steps of the world may stand for one forgotten message: a request, its write, and the reply.
+const DETOUR_MAX: usize = 3;
+/// Longer than any timeout of a model.
+const LONG_AFTER: Tick = Tick(1 << 20);
+
+/// Returns an error that names a forgotten message which still has an effect, if the samples show one.
+pub(super) fn test<P: Protocol>(world: &World<P>, random: &mut Random) -> Result<(), String> {
+    if !world.bounds().collect {
+        return Ok(());
+    }
+    let world = world.with_all_promises();
+    repeat(PATIENCE, &mut |taken| {
+        Walk { world: &world, state: world.first_state(), forgotten: Vec::new() }
+            .take(taken, random)
+    })
+}
+
+/// A random run.
+struct Walk<'w, P: Protocol> {
+    world: &'w World<P>,
+    state: State,
+    /// The deliveries that only a world which forgets nothing would offer.
+    forgotten: Vec<Action>,
+}
+
+impl<P: Protocol> Walk<'_, P> {
+    fn take(mut self, taken: &mut Taken, random: &mut Random) -> Result<(), String> {
+        let (world, mut tried) = (self.world, 0);
+        for id in 0..world.protocol().nodes() {
+            let mut out = Outbox::default();
+            Node::first_start(world.protocol(), ReplicaId(id), &mut out);
+            self.note_forgotten(self.deliveries(id, out));
+        }
+        for _ in 0..STEPS {
+            let older: Vec<_> = (0..OLDER_TRIED.min(tried)).map(|_| random.below(tried)).collect();
+            let new = std::mem::replace(&mut tried, self.forgotten.len())..self.forgotten.len();
+            for at in older.into_iter().chain(new) {
+                self.deliver(&self.forgotten[at].clone())?;
+            }
+            let Some((action, next)) = choose(world, &self.state, random) else { break };
+            taken.insert((self.state.clone(), action.clone()));
+            let mut known = self.sent_by(&action);
+            // With prompt clocks, a delivery removes its message.
+            known.extend(
+                world
+                    .arrivals(&self.state)
+                    .filter(|it| *it != action || !world.protocol().clocks().is_prompt()),
+            );
+            self.state = next;
+            self.note_forgotten(known);
+        }
+        Ok(())
+    }
+
+    /// The deliveries of the messages that a node has sent.
+    fn deliveries(&self, id: u8, out: Outbox<P>) -> Vec<Action> {
+        out.sends
+            .into_iter()
+            .map(|(to, message)| self.world.arrival_of(id, to.0, message).0)
+            .collect()
+    }
+
+    /// The deliveries of the messages that an action sends in the present state.
+    fn sent_by(&self, action: &Action) -> Vec<Action> {
+        let Self { world, state, .. } = self;
+        let Some((id, what)) = world.stimulus(state, action) else { return Vec::new() };
+        let node = world.nodes_of(state)[usize::from(id.0)];
+        self.deliveries(id.0, node.after(world.protocol(), &what, world.fsync_of(state, action)).1)
+    }
+
+    /// Keeps those of these deliveries that the present state lacks.
+    fn note_forgotten(&mut self, deliveries: Vec<Action>) {
+        let left: Vec<_> = self.world.arrivals(&self.state).collect();
+        for delivery in deliveries {
+            if !left.contains(&delivery)
+                && !self.forgotten.contains(&delivery)
+                && !self.has_no_gist(&delivery)
+            {
+                self.forgotten.push(delivery);
+            }
+        }
+    }
+
+    /// Whether the protocol says that a message does change its receiver, but in no way that matters. A few steps cannot
+    /// test that claim.
+    fn has_no_gist(&self, delivery: &Action) -> bool {
+        let Self { world, state, .. } = self;
+        let Some((to, Stimulus::Deliver { from, message })) = world.stimulus(state, delivery)
+        else {
+            return false;
+        };
+        let (seen, protocol) = (world.snapshot(state), world.protocol());
+        let receiver = (seen.nodes[usize::from(to.0)], seen.views[usize::from(to.0)]);
+        protocol.concerns(from, &message, receiver, world.crashes_left(state) > 0)
+            == Concern::Teaches
+            && protocol.gist(&message, receiver).is_none()
+    }
+
+    /// Tries the delivery of a forgotten message, and stays in the present state.
+    fn deliver(&mut self, delivery: &Action) -> Result<(), String> {
+        let (Some(to), Some(next)) = (delivery.subject(), self.world.moved(&self.state, delivery))
+        else {
+            return Ok(());
+        };
+        let wanted = self.lasting(&next, to);
+        if self.lasting(&self.state, to) == wanted {
+            self.note_forgotten(self.sent_by(delivery));
+            return Ok(());
+        }
+        if self.can_reach(&|it| self.lasting(it, to) == wanted) {
+            return Ok(());
+        }
+        let step = tell(self.world, &self.state, delivery);
+        Err(format!(
+            "`concerns`, `awaits` or `gist` lets the world forget a message that still has an effect, which would hide \
+             states: {} ({})",
+            show(&step),
+            step.notes.join("; ")
+        ))
+    }
+
+    /// The history, and a node without the messages that wait for its disk. With clocks, the node is taken long
+    /// afterwards, because a repeated message may renew a timeout, which only makes the node ignore more for a while.
+    fn lasting(&self, state: &State, id: u8) -> (Node<P>, &P::Ghost) {
+        let (protocol, node) = (self.world.protocol(), self.world.nodes_of(state)[usize::from(id)]);
+        let mut node = node.without_sends(&|_, _| true);
+        if protocol.clocks() != Clocks::Off {
+            node = node.long_after(LONG_AFTER);
+        }
+        (node, self.world.ghost_of(state))
+    }
+
+    /// Whether a few deliveries and writes lead from the present state to one that is wanted.
+    fn can_reach(&self, is_wanted: &dyn Fn(&State) -> bool) -> bool {
+        let (mut level, mut seen, mut actions) =
+            (vec![self.state.clone()], FxHashSet::default(), Vec::new());
+        for _ in 0..DETOUR_MAX {
+            for state in std::mem::take(&mut level) {
+                self.world.actions(&state, &mut actions);
+                let steps = actions.drain(..).filter(|it| {
+                    matches!(it, Action::Deliver { .. } | Action::Hear { .. } | Action::Persist(_))
+                });
+                level.extend(
+                    steps
+                        .filter_map(|it| self.world.moved(&state, &it))
+                        .filter(|it| seen.insert(it.clone())),
+                );
+            }
+            if level.iter().any(is_wanted) {
+                return true;
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,213 @@
+//! A [`WorldSpec`] as the command line knows it.
+
+use super::WorldSpec;
+use crate::check::{panics, safety};
+use crate::report::counterexample::{describe_start, replay};
+use crate::report::explorer::{Explorer, Readable};
+use crate::world::node::Fsync;
+use crate::world::protocol::{Bounded, Kind};
+use crate::world::{ACTION_KINDS, NO_HALT};
+use ringleader_engine::check::{
+    Answer, Listed, Options, Progress, Query, ReplayError, Replayed, Report, specs,
+};
+use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC};
+use ringleader_engine::search::{RandomWalk, WalkReport};
+use ringleader_engine::spec::Parameter;
+use ringleader_engine::{Parameters, Tier};
+use ringleader_trace::Trace;
+use stateright::Model;
+use std::net::SocketAddr;
+use std::panic::Location;
+
+impl<P: Bounded> WorldSpec<P> {
+    /// This model with the crashes and the stops that the user has chosen.
+    fn with_parameters(&self, parameters: &mut Parameters) -> Self {
+        let mut spec = self.clone();
+        spec.bounds.crashes = parameters.get("crashes", self.bounds.crashes, 0..=u8::MAX);
+        // The goal of a search for traps is written for the nodes that its model lets stop.
+        if self.goal.is_none() {
+            spec.stops =
+                parameters.get("stops", self.stops, 0..=self.protocol.nodes().max(self.stops));
+        }
+        spec
+    }
+}
+
+impl<P: Bounded> Listed for WorldSpec<P> {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn question(&self) -> &'static str {
+        self.question
+    }
+
+    fn subject(&self) -> &'static str {
+        self.protocol.subject()
+    }
+
+    fn is_served(&self) -> bool {
+        self.protocol.is_served()
+    }
+
+    fn disclaimed(&self) -> Vec<&'static str> {
+        let mut triggers = self.protocol.triggers();
+        triggers.retain(|it| !it.is_possible);
+        self.triggered_by(&triggers)
+    }
+
+    fn built_in(&self) -> Vec<&'static str> {
+        if self.protocol.reports_halts() { vec![NO_PANIC] } else { vec![NO_HALT, NO_PANIC] }
+    }
+
+    fn tier(&self) -> Tier {
+        self.tier
+    }
+
+    fn has_one_state_space(&self) -> bool {
+        self.of_runs.is_empty()
+    }
+
+    fn initial_state(&self, _: &Trace) -> Vec<String> {
+        describe_start(&self.world_with(false))
+    }
+
+    fn how_to_excuse(&self, unreached: &[&str]) -> Option<String> {
+        let kinds: Vec<_> = unreached.iter().filter(|it| ACTION_KINDS.contains(it)).collect();
+        (!kinds.is_empty())
+            .then(|| format!("if the protocol has no such steps, add `.unreachable(&{kinds:?})`"))
+    }
+
+    fn describe_bounds(&self) -> String {
+        let fsync = match self.bounds.fsync {
+            Fsync::OwnStep { pending_max } => format!("up to {pending_max} pending fsyncs"),
+            Fsync::OwnStepUntilLastCrash { pending_max } => {
+                format!("up to {pending_max} pending fsyncs until the last crash")
+            }
+            Fsync::Immediate => "instant fsync".to_owned(),
+        };
+        let crashes = self.bounds.crashes;
+        let plural = if crashes == 1 { "" } else { "es" };
+        let stops = match self.stops {
+            0 => String::new(),
+            1 => ", 1 node stops for good".to_owned(),
+            stops => format!(", {stops} nodes stop for good"),
+        };
+        let text =
+            format!("{}, {crashes} crash{plural}{stops}, {fsync}", self.protocol.describe_bounds());
+        let mut restrictions = self.protocol.restrictions();
+        if !self.assumptions.is_lossy {
+            restrictions.push("no loss for the properties of runs".to_owned());
+        }
+        if self.protocol.clocks().is_prompt() && (crashes > 0 || self.stops > 0) {
+            restrictions.push(
+                "steps are atomic, and nodes fail only while no message is on its way".to_owned(),
+            );
+        }
+        if restrictions.is_empty() { text } else { format!("{text}; {}", restrictions.join(", ")) }
+    }
+
+    fn properties(&self) -> Vec<&'static str> {
+        if let Some(goal) = &self.goal {
+            return vec![goal.name];
+        }
+        let disclaimed = self.disclaimed();
+        let claimed = self.invariants().into_iter().filter(|name| !disclaimed.contains(name));
+        claimed.chain(self.of_runs.iter().map(|it| it.name)).collect()
+    }
+
+    fn expected(&self) -> Option<&'static str> {
+        self.expected
+    }
+
+    fn pinned(&self) -> usize {
+        self.pinned
+    }
+
+    fn nodes(&self) -> u8 {
+        self.protocol.nodes()
+    }
+
+    fn judges_states(&self, property: &str) -> bool {
+        let is_of_steps = self.of_runs.iter().any(|it| it.name == property && !it.is_liveness);
+        is_of_steps
+            || [NO_PANIC, NO_PROPERTY_PANIC].contains(&property)
+            || self.world_with(false).property_names().iter().any(|it| it.0 == property)
+    }
+
+    fn check(
+        &self,
+        property: Option<&str>,
+        options: Options,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
+        self.answer(&Query::new(property, options), progress).report
+    }
+
+    fn roam(
+        &self,
+        how: RandomWalk,
+        progress: &mut dyn FnMut(u64),
+    ) -> (WalkReport, Option<(&'static str, Trace)>) {
+        let walks = || safety::random_walk(self.name, &self.world(), how, progress);
+        let (of_states, violated) =
+            panics::explained_walks(self.name, &|| self.world(), how, walks);
+        if violated.is_some() || self.of_runs.iter().all(|it| it.is_liveness) {
+            return (of_states, violated);
+        }
+        specs::random_walk(&self.runs(self.world_with(false)), how, progress)
+    }
+
+    fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {
+        let of_runs = || specs::replay(&self.runs(self.world_with(false)), trace);
+        if self.is_of_runs(&trace.property) {
+            return of_runs();
+        }
+        let of_states = replay(&self.world_with(false), trace);
+        // Either search may have met a panic.
+        let shows = |it: &Replayed| it.violated.contains(&trace.property.as_str());
+        if trace.property == NO_PROPERTY_PANIC && !of_states.as_ref().is_ok_and(shows) {
+            return of_runs().ok().filter(shows).map_or(of_states, Ok);
+        }
+        of_states
+    }
+
+    fn explore(&self, address: SocketAddr) {
+        let _ = Readable(Explorer(self.world_with(false))).checker().serve(address);
+    }
+
+    fn answer(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
+        let mut query = query.clone();
+        query.property = query.property.or(self.expected);
+        panics::explained(self.name, &|| self.world_for(&query), || self.decide(&query, progress))
+    }
+
+    fn situations(&self) -> Vec<&'static str> {
+        let situations = self.of_states().into_iter().filter(|it| it.kind == Kind::Sometimes);
+        let is_sought = |name: &&str| self.goal.is_none() && !self.unreachable.contains(name);
+        situations.map(|it| it.name).filter(is_sought).collect()
+    }
+
+    fn is_example(&self, trace: &Trace) -> bool {
+        let mut world = self.world_with(false);
+        world.set_properties(self.never(&trace.property));
+        replay(&world, trace).is_ok_and(|it| it.violated.contains(&trace.property.as_str()))
+    }
+
+    fn parameters(&self) -> Vec<Parameter> {
+        let mut parameters = Parameters::default();
+        let _ = self.with_parameters(&mut parameters);
+        parameters.read()
+    }
+
+    fn adjusted(&self, choices: &[(String, u64)]) -> Result<Box<dyn Listed>, String> {
+        let mut parameters = Parameters::new(choices);
+        let spec = self.with_parameters(&mut parameters);
+        parameters.finish_all()?;
+        Ok(Box::new(spec))
+    }
+
+    fn pinned_at(&self) -> Option<&'static Location<'static>> {
+        self.pinned_at
+    }
+}
