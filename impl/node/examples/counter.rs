@@ -1,32 +1,37 @@
-//! A replicated counter. Run `counter init ID DIRECTORY ADDRESS...` once for each member, and then
-//! `counter run` with the same arguments. It reads lines: a number to add, `get` or `leader`.
+//! A replicated counter. Run `counter init ID DIRECTORY ADDRESS...` once for each member, and then `counter run` with the
+//! same arguments. It reads lines: a number is added, `get` prints the count, and `leader` the leader's id.
 
-use ringleader_node::embed::{BoxError, Config, Member, StateMachine};
+use ringleader_node::embed::typed::{Member, StateMachine};
+use ringleader_node::embed::{BoxError, Config, Halt};
+use serde::{Deserialize, Serialize};
 
-#[derive(Default)]
-struct Counter(u64);
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Counter {
+    count: u64,
+}
 
 impl StateMachine for Counter {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
-        let Ok(amount) = String::from_utf8_lossy(command).parse() else {
-            return b"not a number".to_vec();
-        };
-        self.0 = self.0.saturating_add(amount);
-        self.0.to_string().into_bytes()
+    type Command = u64;
+    type Answer = u64;
+    type Query = ();
+    type Reply = u64;
+
+    fn apply(&mut self, _index: u64, amount: u64) -> Result<u64, Halt> {
+        self.count = self.count.saturating_add(amount);
+        Ok(self.count)
     }
 
-    fn query(&self, _query: &[u8]) -> Vec<u8> {
-        self.0.to_string().into_bytes()
+    fn query(&self, (): ()) -> u64 {
+        self.count
     }
+}
 
-    fn snapshot(&self) -> Vec<u8> {
-        self.0.to_le_bytes().to_vec()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        self.0 = u64::from_le_bytes(snapshot.try_into()?);
-        Ok(())
-    }
+fn answer(member: &Member<Counter>, line: &str) -> Result<String, BoxError> {
+    Ok(match line {
+        "get" => member.query(&()).wait()?.to_string(),
+        "leader" => format!("{:?}", member.report().leader),
+        amount => member.apply(&amount.parse()?).wait()?.to_string(),
+    })
 }
 
 pub(crate) fn run(arguments: &[String]) -> Result<(), BoxError> {
@@ -41,13 +46,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), BoxError> {
     };
     println!("ready");
     for line in std::io::stdin().lines() {
-        let answer = match line?.as_str() {
-            "get" => member.query("").wait(),
-            "leader" => member.status().wait().map(|it| format!("{:?}", it.leader).into()),
-            amount => member.apply(amount).wait(),
-        };
-        match answer {
-            Ok(answer) => println!("{}", String::from_utf8(answer)?),
+        match answer(&member, &line?) {
+            Ok(answer) => println!("{answer}"),
             Err(error) => println!("error: {error}"),
         }
     }

@@ -3,7 +3,7 @@
 //! It reads lines: `KEY=VALUE` stores a value and prints the old one, `KEY=` deletes it, and `KEY` reads it.
 
 use redb::{Database, Durability, ReadableDatabase, Table, TableDefinition};
-use ringleader_node::embed::{BoxError, Config, DiskStateMachine, Error, Member, Records};
+use ringleader_node::embed::{Batch, BoxError, Config, DiskStateMachine, Error, Member, Records};
 use std::path::Path;
 
 const ITEMS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("items");
@@ -22,6 +22,15 @@ fn split(pair: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((&pair[..at], &pair[at + 1..]))
 }
 
+fn put(items: &mut Items, command: &[u8]) -> Result<Vec<u8>, BoxError> {
+    let old = match split(command) {
+        None => return Ok(b"error: not KEY=VALUE".to_vec()),
+        Some((key, [])) => items.remove(key)?,
+        Some((key, value)) => items.insert(key, value)?,
+    };
+    Ok(old.map(|it| it.value().to_vec()).unwrap_or_default())
+}
+
 impl Store {
     pub(crate) fn open(directory: &Path) -> Result<Self, BoxError> {
         if !directory.try_exists()? {
@@ -34,18 +43,16 @@ impl Store {
         Ok(store)
     }
 
-    /// Changes the items and the applied index in one transaction, which only a later `sync` makes durable.
-    fn write<T>(
+    /// Changes the items and stores the index that `change` returns, in one transaction. Only `sync` makes it durable.
+    fn write(
         &self,
-        index: u64,
-        change: impl FnOnce(&mut Items) -> Result<T, BoxError>,
-    ) -> Result<T, BoxError> {
+        change: impl FnOnce(&mut Items) -> Result<u64, BoxError>,
+    ) -> Result<(), BoxError> {
         let mut transaction = self.0.begin_write()?;
         transaction.set_durability(Durability::None)?;
-        let result = change(&mut transaction.open_table(ITEMS)?)?;
+        let index = change(&mut transaction.open_table(ITEMS)?)?;
         transaction.open_table(APPLIED)?.insert((), index)?;
-        transaction.commit()?;
-        Ok(result)
+        Ok(transaction.commit()?)
     }
 }
 
@@ -55,14 +62,13 @@ impl DiskStateMachine for Store {
     }
 
     fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
-        self.write(index, |items| {
-            let old = match split(command) {
-                None => return Ok(b"error: not KEY=VALUE".to_vec()),
-                Some((key, [])) => items.remove(key)?,
-                Some((key, value)) => items.insert(key, value)?,
-            };
-            Ok(old.map(|it| it.value().to_vec()).unwrap_or_default())
-        })
+        let mut answer = Vec::new();
+        self.write(|items| put(items, command).map(|it| answer = it).map(|()| index))?;
+        Ok(answer)
+    }
+
+    fn apply_batch(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
+        self.write(|items| batch.run(|_index, command| put(items, command)))
     }
 
     fn query(&self, key: &[u8]) -> Result<Vec<u8>, BoxError> {
@@ -94,18 +100,18 @@ impl DiskStateMachine for Store {
         transaction.commit()?;
         let mut records = records.peekable();
         while records.peek().is_some() {
-            self.write(0, |items| {
+            self.write(|items| {
                 let mut bytes = 0;
                 while let Some(record) = records.next_if(|_| bytes < BATCH_BYTES).transpose()? {
                     let (key, value) = split(&record).ok_or("a record is not KEY=VALUE")?;
                     items.insert(key, value)?;
                     bytes += record.len();
                 }
-                Ok(())
+                Ok(0)
             })?;
             self.sync()?;
         }
-        self.write(index, |_| Ok(()))
+        self.write(|_| Ok(index))
     }
 }
 

@@ -37,6 +37,10 @@ pub(crate) const OVERTAKEN_MAX: Duration = Duration::from_millis(1_500);
 /// largest number of entries in flight (1,024) at 8 KiB each, and beyond that one of the longest frames.
 pub const LINK_BUFFER_BYTES_MAX: usize = 8 << 20;
 
+/// Bytes of answers that wait for room in that buffer. The work behind an answer is done, so an answer is dropped only if
+/// its peer has asked for far more than it reads.
+pub(crate) const LINK_ANSWER_BYTES_MAX: usize = 256 << 20;
+
 /// Further bytes for heartbeats, votes and acknowledgements when that buffer is full: one of the longest
 /// frames, by which the buffer may be overfull, and 1 MiB.
 pub(crate) const LINK_RESERVE_BYTES: usize =

@@ -13,6 +13,7 @@ use ringleader_wire::peer::{Payload, PeerFrame, Ticket};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -71,17 +72,19 @@ impl Services {
         request: Bytes,
     ) -> Result<Bytes, CallError> {
         let Some(mishap) = system::mishap(Call::Service) else {
-            return self.call_once(to, service, request).await;
+            return self.call_once(to, service, request, CALL_TIMEOUT).await;
         };
         let errors = (CallError::NotSent, CallError::Unknown);
-        Box::pin(mishap.befall(self.call_once(to, service, request), errors)).await
+        Box::pin(mishap.befall(self.call_once(to, service, request, CALL_TIMEOUT), errors)).await
     }
 
-    async fn call_once(
+    /// Makes a call that ends as unknown after `patience`.
+    pub(crate) async fn call_once(
         self: &Rc<Self>,
         to: NodeId,
         service: u8,
         request: Bytes,
+        patience: Duration,
     ) -> Result<Bytes, CallError> {
         let made = &self.made[usize::from(service)];
         if request.len() > CALL_BYTES_MAX || made.get() >= CALLS_MAX {
@@ -98,7 +101,7 @@ impl Services {
         } else if !self.network.push(to, &PeerFrame::Call(request_id, service, Payload(request))) {
             return Err(CallError::NotSent);
         }
-        match timeout(CALL_TIMEOUT, answer).await {
+        match timeout(patience, answer).await {
             Ok(Ok(Some(Payload(answer)))) => Ok(answer),
             Ok(Ok(None)) => Err(CallError::NotSent),
             Ok(Err(_)) | Err(_) => Err(CallError::Unknown),

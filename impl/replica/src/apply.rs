@@ -78,9 +78,9 @@ impl<S: ReplicatedState> Replica<S> {
         }
         if self.can_apply() {
             let limit = LogIndex(self.apply_upto.0.min(self.applied.0 + APPLY_ENTRIES_MAX));
-            self.apply_next()?;
+            self.apply_next(&mut more)?;
             while self.applied < limit && !self.applying.is_pending && more() {
-                self.apply_next()?;
+                self.apply_next(&mut more)?;
             }
             let upto = self.applied;
             let peers = self.group.voters().iter().chain(self.group.learner());
@@ -148,7 +148,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.state.set_members(logged.unwrap_or_else(|| self.group.first_members()));
     }
 
-    fn apply_next(&mut self) -> Result<(), StateError> {
+    fn apply_next(&mut self, more: &mut impl FnMut() -> bool) -> Result<(), StateError> {
         let index = self.applied.next();
         let entry = self.group.log().entry(index).expect("entries are held until applied");
         match &entry.payload {
@@ -161,7 +161,11 @@ impl<S: ReplicatedState> Replica<S> {
                 }
             }
             Payload::Command(command) => {
-                let applied = self.apply_command(index, command);
+                let applied = match self.state.advance(index, command, more) {
+                    Ok(true) => self.apply_command(index, command),
+                    Ok(false) => return Ok(()),
+                    Err(error) => Err(error),
+                };
                 if unless_pending(applied)?.is_none() {
                     self.applying.is_pending = true;
                     self.applying.prefetch_upto = LogIndex(index.0 + PREFETCH_ENTRIES);

@@ -345,9 +345,16 @@ impl<S: ReplicatedState> Replica<S> {
             }
         }
         if let Some(sending) = self.snapshots.sending.get_mut(&to) {
-            sending.seeking = sending.seek(number)?.then_some((number, term));
-            if sending.seeking.is_some() {
-                return Ok(());
+            match sending.seek(number) {
+                Ok(true) => {
+                    sending.seeking = Some((number, term));
+                    return Ok(());
+                }
+                Ok(false) => sending.seeking = None,
+                Err(error) if error.is_abandoned_transfer() => {
+                    self.snapshots.sending.remove(&to);
+                }
+                Err(error) => return Err(error),
             }
         }
         let sending = self.snapshots.sending.get(&to);

@@ -32,7 +32,21 @@ impl StateError {
     pub fn is_pending(&self) -> bool {
         self.0.is::<Pending>()
     }
+
+    /// A failure of [`StateSnapshot::next_part`] that has left the state sound. The replica abandons that transfer,
+    /// and begins another.
+    pub(crate) fn abandoned_transfer() -> Self {
+        Self::new(AbandonedTransfer)
+    }
+
+    pub(crate) fn is_abandoned_transfer(&self) -> bool {
+        self.0.is::<AbandonedTransfer>()
+    }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("a snapshot could not be read")]
+struct AbandonedTransfer;
 
 #[derive(Debug, thiserror::Error)]
 #[error("the storage has to wait for its disk")]
@@ -78,6 +92,21 @@ pub trait ReplicatedState:
     /// When the storage below fails.
     fn apply_unasked(&mut self, index: LogIndex, command: &Command) -> Result<(), StateError> {
         self.apply(index, command).map(drop)
+    }
+
+    /// Does a part of the work of a long command, for as long as `more` returns true, and returns whether that work is
+    /// done. The replica attends to its peers between the parts, and applies the command after the last one.
+    ///
+    /// # Errors
+    /// When the storage below fails.
+    #[doc(hidden)]
+    fn advance(
+        &mut self,
+        _index: LogIndex,
+        _command: &Command,
+        _more: &mut dyn FnMut() -> bool,
+    ) -> Result<bool, StateError> {
+        Ok(true)
     }
 
     /// Starts to fetch what applying this command will read. The replica calls it for entries that are

@@ -35,6 +35,13 @@ impl ClusterId {
         Self(u128::from_be_bytes(bytes))
     }
 
+    /// The inverse of [`ClusterId::from_bytes`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn to_bytes(self) -> [u8; 16] {
+        self.0.to_be_bytes()
+    }
+
     /// Its two halves, combined by exclusive or.
     #[doc(hidden)]
     #[must_use]

@@ -20,6 +20,7 @@ mod forgetting;
 mod founding;
 mod global;
 mod history;
+mod member_changes;
 mod member_table;
 mod partition;
 // For the checker's catalog. It is no part of the stable interface.
@@ -61,6 +62,7 @@ pub fn all() -> Vec<Spec> {
         global::specs,
         partition::specs,
         member_table::specs,
+        member_changes::specs,
         sleep::specs,
         transaction::specs,
         admission::specs,

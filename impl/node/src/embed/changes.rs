@@ -2,13 +2,14 @@
 //!
 //! A membership change has up to three steps, and each can be repeated. A log entry first records what the member is to
 //! be, so that no id is used twice and every member learns a new address. Then the leader is called to change Raft's
-//! configuration. After a removal, a last entry drops the member from the member table.
+//! configuration. After a removal, a last entry drops the member from the member table. Between the first two steps
+//! the change is pending, and another entry can cancel it.
 
 use super::config::check_member;
 use super::directory::owner_of;
 use super::error::Error;
-use super::report::{Peer, Role, peers};
-use super::service::{Service, refused, result_of};
+use super::report::{Peer, PendingChange, Role};
+use super::service::{RETRY_DELAY, Service, State, refused, result_of};
 use super::upkeep::{FENCE_SERVICE, LOG_SERVICE};
 use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
 use bytes::Bytes;
@@ -18,17 +19,25 @@ use ringleader_core::host::member_table::{Edit, Standing};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::recovery::{Verdict, force};
 use ringleader_replica::embed::{
-    EmbeddedState, GROUP, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, Request, TableEdit,
+    Amendment, GROUP, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, Request, Response, TableEdit,
 };
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use tokio::time::Instant;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// Calls to the leader: an operation and an id, which has one byte if it is below 64. The answer is [`DONE`] or empty.
 pub(super) const CHANGE_SERVICE: u8 = 0;
 pub(super) const ADD: u8 = 0;
 const REMOVE: u8 = 1;
 const TRANSFER: u8 = 2;
+pub(super) const DEMOTE: u8 = 3;
 const DONE: &[u8] = &[1];
+
+/// A member's address is corrected only if it has not answered there for this long.
+const SILENCE_MIN: Duration = Duration::from_secs(1);
+
+const CANCELLED: &str = "the change was cancelled";
 
 /// How an attempt has failed.
 pub(super) enum Setback {
@@ -47,7 +56,7 @@ fn refusal<T>(why: impl Into<String>) -> Result<T, Setback> {
 
 fn answer_of(outcome: Outcome) -> Result<Vec<u8>, Setback> {
     match outcome {
-        Outcome::Done(answer) => match result_of(&answer) {
+        Outcome::Done(answer) => match result_of(Response::decode(&answer)) {
             Err(Error::Refused(why)) if [NEEDS_TABLE, NO_FREE_SLOT, OUTDATED].contains(&&*why) => {
                 passing(why)
             }
@@ -58,7 +67,7 @@ fn answer_of(outcome: Outcome) -> Result<Vec<u8>, Setback> {
     }
 }
 
-impl<S: EmbeddedState> Service<S> {
+impl<S: State> Service<S> {
     /// Repeats an attempt until the timeout. Once an outcome was unknown, so is that of the call.
     async fn repeat<T>(&self, attempt: impl AsyncFn() -> Result<T, Setback>) -> Result<T, Error> {
         let (began, mut is_in_doubt) = (Instant::now(), false);
@@ -94,9 +103,7 @@ impl<S: EmbeddedState> Service<S> {
 
     pub(super) async fn membership(&self) -> Result<BTreeMap<u64, Peer>, Error> {
         let members = self.repeat(async || self.read_members().await).await?;
-        let describe =
-            |raft: Option<&_>| peers(&self.node, &members, raft, &self.applied_by.borrow());
-        Ok(self.with_replica(|it| describe(Some(it.group()))).unwrap_or_else(|| describe(None)))
+        Ok(self.peers(&members))
     }
 
     async fn write(&self, request: Request<'_>) -> Result<(), Setback> {
@@ -109,6 +116,15 @@ impl<S: EmbeddedState> Service<S> {
         self.write(Request::Edit(TableEdit { founders: self.founders, edit, address })).await
     }
 
+    async fn amend(&self, node: NodeId, amendment: Amendment<'_>) -> Result<(), Setback> {
+        if !self.is_founded() {
+            return passing(
+                "this change needs every member to run this release of the library, and to have been connected since",
+            );
+        }
+        self.write(Request::Amend(self.founders, node, amendment)).await
+    }
+
     /// Adds a member. Without an address, it makes a learner a voter.
     pub(super) async fn admit(
         &self,
@@ -117,11 +133,77 @@ impl<S: EmbeddedState> Service<S> {
         votes: bool,
     ) -> Result<(), Error> {
         address.map_or(Ok(()), |it| check_member(id, it)).map_err(Error::Refused)?;
-        let node = NodeId(id);
+        let (node, is_recorded) = (NodeId(id), Cell::new(false));
+        self.repeat(async || {
+            let mut members = self.read_members().await?;
+            if !is_recorded.get() {
+                if let Some(address) = address
+                    && self.has_wrong_address(&members, node, address).await
+                {
+                    self.amend(node, Amendment::Move(address)).await?;
+                    members = self.read_members().await?;
+                }
+            } else if members.member(node).is_some_and(|it| it.1 == Standing::Learner) {
+                return refusal(CANCELLED);
+            }
+            self.record_admission(&members, node, address, votes).await?;
+            is_recorded.set(true);
+            if votes { self.call_leader(ADD, node).await } else { Ok(()) }
+        })
+        .await
+    }
+
+    /// Whether a member that does not vote was added with another address than this one, and does not answer there.
+    async fn has_wrong_address(&self, members: &Members, node: NodeId, address: &str) -> bool {
+        let listed = members.member(node).filter(|it| !members.voters.contains(it.0.slot));
+        if listed.is_none() || members.added().get(&node).is_none_or(|known| known == address) {
+            return false;
+        }
+        let began = Instant::now();
+        while !self.node.answers(node) && began.elapsed() < SILENCE_MIN {
+            sleep(RETRY_DELAY).await;
+        }
+        // A member with an id from 64 on may have announced the right address by itself.
+        !self.node.answers(node) || self.node.address(node).as_deref() == Some(address)
+    }
+
+    pub(super) async fn demote(&self, id: u64) -> Result<(), Error> {
+        let (node, is_recorded) = (NodeId(id), Cell::new(false));
+        self.repeat(async || {
+            match self.read_members().await?.member(node) {
+                Some((_, Standing::Learner)) => {}
+                Some((_, Standing::Voter)) if is_recorded.get() => return refusal(CANCELLED),
+                Some(_) | None => self.amend(node, Amendment::Demote).await?,
+            }
+            is_recorded.set(true);
+            self.call_leader(DEMOTE, node).await
+        })
+        .await
+    }
+
+    pub(super) async fn cancel_change(&self, id: u64) -> Result<(), Error> {
+        // What the member is to stay, once an attempt may have said so.
+        let (node, wanted) = (NodeId(id), Cell::new(None));
         self.repeat(async || {
             let members = self.read_members().await?;
-            self.record_admission(&members, node, address, votes).await?;
-            if votes { self.call_leader(ADD, node).await } else { Ok(()) }
+            let Some((member, standing)) = members.member(node) else {
+                return refusal(format!("{id} is not the id of a present member"));
+            };
+            if wanted.get() != Some(standing) {
+                let (amendment, stays) =
+                    match PendingChange::of(standing, members.voters.contains(member.slot)) {
+                        None => return refusal(format!("no change of member {id} is pending")),
+                        Some(PendingChange::Promotion) => (Amendment::Demote, Standing::Learner),
+                        Some(PendingChange::Demotion | PendingChange::Removal) => {
+                            (Amendment::Reinstate, Standing::Voter)
+                        }
+                    };
+                wanted.set(Some(stays));
+                self.amend(node, amendment).await?;
+            }
+            // Raft may have begun the change meanwhile, and must then take it back.
+            let operation = if wanted.get() == Some(Standing::Voter) { ADD } else { DEMOTE };
+            self.call_leader(operation, node).await
         })
         .await
     }
@@ -180,24 +262,34 @@ impl<S: EmbeddedState> Service<S> {
     }
 
     pub(super) async fn remove(&self, id: u64) -> Result<(), Error> {
-        self.repeat(async || self.try_to_remove(NodeId(id)).await).await
+        let is_recorded = Cell::new(false);
+        self.repeat(async || self.try_to_remove(NodeId(id), &is_recorded).await).await
     }
 
-    pub(super) async fn try_to_remove(&self, node: NodeId) -> Result<(), Setback> {
+    /// `is_recorded` says whether the member was marked as leaving before. If it no longer is, the removal was cancelled.
+    pub(super) async fn try_to_remove(
+        &self,
+        node: NodeId,
+        is_recorded: &Cell<bool>,
+    ) -> Result<(), Setback> {
         let members = self.read_members().await?;
         match (members.table(), node.configured()) {
             _ if members.member(node).is_some_and(|it| it.1 == Standing::Leaving) => {}
+            _ if is_recorded.get() && members.member(node).is_some() => return refusal(CANCELLED),
             (None, Some(slot)) => self.write(Request::Retire(slot)).await?,
             (None, None) => return refusal("no member has or had this id"),
             (Some(_), _) => self.edit(Edit::Retire(node), "").await?,
         }
+        is_recorded.set(true);
         self.call_leader(REMOVE, node).await?;
         if members.table().is_none() {
             return Ok(());
         }
-        // The removal has happened, and the leader's upkeep repeats this step if it fails.
-        drop(self.edit(Edit::Unlist(node), "").await);
-        Ok(())
+        // The removal has happened, and the leader's upkeep repeats this step if it fails. But a cancellation may have won.
+        match self.edit(Edit::Unlist(node), "").await {
+            Err(Setback::Passing(Error::Unavailable(why))) if why == OUTDATED => passing(why),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// Moves the leadership. It avoids reads, which would wait for a leader whose state machine is slow.
@@ -264,6 +356,12 @@ impl<S: EmbeddedState> Service<S> {
         let members = self.applied_members();
         self.learn(&members);
         let is_unlisted = |slot: &ReplicaId| members.listed().iter().all(|it| it.0.slot != *slot);
+        let is_in_raft = |slot: &ReplicaId| {
+            let holds = |it: &ringleader_replica::Replica<S>| {
+                it.group().voters().contains(*slot) || it.group().learner() == Some(*slot)
+            };
+            members.voters.contains(*slot) || self.with_replica(holds) != Some(false)
+        };
         let change = match (operation, members.member(node)) {
             (ADD, Some((member, Standing::Voter))) if members.voters.contains(member.slot) => {
                 return true;
@@ -279,15 +377,13 @@ impl<S: EmbeddedState> Service<S> {
             {
                 // Without a table, a cancelled add is unlisted at once, and Raft may still be waiting for it.
                 let slot = found.map(|it| it.0.slot).or(node.configured().filter(is_unlisted));
-                let is_in_raft = |slot: &ReplicaId| {
-                    let holds = |it: &ringleader_replica::Replica<S>| {
-                        it.group().voters().contains(*slot) || it.group().learner() == Some(*slot)
-                    };
-                    members.voters.contains(*slot) || self.with_replica(holds) != Some(false)
-                };
                 let Some(slot) = slot.filter(is_in_raft) else { return true };
                 Change::Remove(slot)
             }
+            (DEMOTE, Some((member, Standing::Learner))) if is_in_raft(&member.slot) => {
+                Change::Remove(member.slot)
+            }
+            (DEMOTE, Some((_, Standing::Learner))) => return true,
             (TRANSFER, _) if node == self.node.id() => return true,
             // A transfer holds up writes, so none begins that cannot succeed. The caller sees its end by itself.
             (TRANSFER, Some((member, _)))
@@ -302,7 +398,7 @@ impl<S: EmbeddedState> Service<S> {
     }
 
     /// Refuses a recovery on a member that was removed, or beside one that runs and so is not lost.
-    fn require_solitude(&self) -> Result<(), Error> {
+    async fn require_solitude(&self) -> Result<(), Error> {
         let members = self.applied_members();
         let is_leaving = members.member(self.node.id()).is_some_and(|it| it.1 == Standing::Leaving);
         // A member that has forced its configuration cannot go back.
@@ -313,14 +409,18 @@ impl<S: EmbeddedState> Service<S> {
                 "this member was removed, so its state is outdated".to_owned(),
             ));
         }
-        let runs = |it: &NodeId| {
-            (self.node.is_reachable(*it) || self.node.answers(*it)) && !members.has_left(*it)
-        };
-        self.node.peers().into_iter().find(runs).map_or(Ok(()), |other| {
-            Err(Error::Refused(format!(
-                "member {other} still runs; stop all other members before a recovery"
-            )))
-        })
+        for other in self.node.peers().into_iter().filter(|&it| !members.has_left(it)) {
+            // A cluster that has removed this member refuses its connections, but it still runs.
+            if self.node.is_reachable(other)
+                || self.node.answers(other)
+                || self.node.0.network.finds_running(other).await
+            {
+                return Err(Error::Refused(format!(
+                    "member {other} still runs; stop all other members before a recovery"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Makes this member the only one, with all that its log holds.
@@ -332,12 +432,16 @@ impl<S: EmbeddedState> Service<S> {
         if !is_alone {
             // A read takes long enough for a member that has just started to connect to those that run.
             drop(self.read_members().await);
-            self.require_solitude()?;
+            self.require_solitude().await?;
             let survivor = self.node.with_host(|host| host.survivor(GROUP)).flatten();
             let Verdict::Force(forced) = force(survivor.as_slice()) else {
                 return refuse("this member has no state");
             };
-            if self.with_replica(|it| it.state().held() > it.group().log().last()) != Some(false) {
+            let is_ahead = |it: &ringleader_replica::Replica<S>| {
+                let (ledger, raft) = (it.state().ledger(), it.group());
+                ledger.held() > ledger.index_of(raft, raft.log().last())
+            };
+            if self.with_replica(is_ahead) != Some(false) {
                 return refuse(
                     "this member has not caught up with its last snapshot, so choose another one",
                 );
@@ -354,7 +458,7 @@ impl<S: EmbeddedState> Service<S> {
         let recorded = self
             .until("this member has not elected itself", |it| it.group().is_leader().then_some(()));
         recorded.await.map_err(|_| Error::Unknown)?;
-        self.require_solitude()?;
+        self.require_solitude().await?;
         self.repeat(async || self.edit(Edit::KeepOnly(own), "").await).await?;
         // A restart must know the lost members before it hears from any of them.
         self.take_snapshot().await.map(drop).map_err(|_| Error::Unknown)

@@ -1,5 +1,6 @@
 //! The settings of an embedded member, with their defaults and checks.
 
+use super::agreement::identity;
 use super::directory;
 use super::error::Error;
 use crate::limits::ADDRESS_LENGTH_MAX;
@@ -10,13 +11,13 @@ use ringleader_core::host::NodeId;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Tuning;
-use ringleader_replica::embed::group_config;
-use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
+use ringleader_replica::embed::{Lineage, Origin, group_config};
+use ringleader_replica::flight::Replay;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::TcpListener;
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A shorter secret could be guessed from one recorded handshake.
@@ -42,6 +43,8 @@ pub struct Config {
     election_timeout: Duration,
     pub(super) timeout: Duration,
     snapshot_interval: usize,
+    pub(super) version: u64,
+    pub(super) compare_interval: Duration,
 }
 
 impl Config {
@@ -69,6 +72,8 @@ impl Config {
             election_timeout: Duration::from_millis(300),
             timeout: Duration::from_secs(10),
             snapshot_interval: Tuning::default().checkpoint_bytes,
+            version: 0,
+            compare_interval: Duration::from_secs(1),
         }
     }
 
@@ -86,10 +91,15 @@ impl Config {
         Self { id, addresses, joins: true, ..Self::new(name, founders, 0, directory) }
     }
 
-    /// Says where a member with an id below 64 is, this one included. It overrides the address of a founder, and the
-    /// one that the member was added with. A member with a higher id tells the others its address by itself.
-    pub fn address(mut self, id: u8, address: impl Into<String>) -> Self {
-        self.addresses.insert(id.into(), address.into());
+    /// [`Config::member_address`] for an id below 256.
+    pub fn address(self, id: u8, address: impl Into<String>) -> Self {
+        self.member_address(id.into(), address)
+    }
+
+    /// Says where a member is, this one included. It overrides the address of a founder, and the one that the member was
+    /// added with. A member with an id from 64 on also tells its address to those that it reaches, and that then counts.
+    pub fn member_address(mut self, id: u64, address: impl Into<String>) -> Self {
+        self.addresses.insert(id, address.into());
         self
     }
 
@@ -122,8 +132,8 @@ impl Config {
         Self { election_timeout, ..self }
     }
 
-    /// For how long a call is retried: 10 s by default. The last attempt may take 5 s more, and twice that
-    /// for a membership change.
+    /// For how long a call is retried: 10 s by default, and at least 2 s for a command or a read. The last attempt may
+    /// take 5 s more, and twice that for a membership change. A query that has begun to run is never interrupted.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
@@ -132,6 +142,19 @@ impl Config {
     /// 32 MiB by default.
     pub fn snapshot_interval(self, bytes: usize) -> Self {
         Self { snapshot_interval: bytes, ..self }
+    }
+
+    /// The version of the application in this process, which is 0 by default. The member announces it to the cluster, and
+    /// [`apply_requiring`](super::Member::apply_requiring) fails while some member has a lower one than it requires. Raise the version
+    /// whenever a release adds a command or changes what one does.
+    pub fn version(self, version: u64) -> Self {
+        Self { version, ..self }
+    }
+
+    /// How often the members compare the [digests](super::StateMachine::digest) of their states while this member leads and
+    /// commands arrive: at most every second by default. Raise it if a digest reads the whole state.
+    pub fn compare_interval(self, compare_interval: Duration) -> Self {
+        Self { compare_interval, ..self }
     }
 
     /// Creates the data directory. Call it once in a member's life, as a deliberate step, and never because
@@ -145,6 +168,26 @@ impl Config {
         self.data_directory().create()
     }
 
+    /// [`Config::init`] for a founder of a new cluster whose first state is that of a
+    /// [`backup`](super::Member::backup). Give every founder the same file. The new cluster may have any name and founders,
+    /// and no member of the old one can join it.
+    ///
+    /// # Errors
+    /// Those of [`Config::init`]. [`Error::Config`] also says that the backup is missing or damaged.
+    pub fn init_from(&self, backup: impl AsRef<Path>) -> Result<(), Error> {
+        self.check().map_err(Error::Config)?;
+        if self.origin() != Origin::Founder {
+            let why = "only a founder starts from a backup; a member that joins gets its state from the leader";
+            return Err(Error::Config(why.to_owned()));
+        }
+        self.data_directory().create_from(backup.as_ref(), self.founders())
+    }
+
+    /// The origin of this member's directory, if that is empty.
+    pub(super) fn origin(&self) -> Origin {
+        if self.id < self.founders.len() as u64 { Origin::Founder } else { Origin::Joiner }
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         let (addresses, mut seen) = (self.all_addresses(), BTreeSet::new());
         if !(1..=ReplicaSet::IDS.into()).contains(&self.founders.len()) {
@@ -154,11 +197,6 @@ impl Config {
             check_member(id, address)?;
             if !seen.insert(address) {
                 return Err(format!("two members have the address {address}"));
-            }
-            if id != self.id && NodeId(id).configured().is_none() {
-                return Err(format!(
-                    "member {id} tells its address by itself, because its id is not below 64"
-                ));
             }
         }
         if !addresses.contains_key(&self.id) {
@@ -188,6 +226,20 @@ impl Config {
         let is_replaced = |it: &String| self.joins && self.addresses.get(&self.id) == Some(it);
         let founders = (0..).zip(self.founders.iter().cloned()).filter(|(_, it)| !is_replaced(it));
         founders.chain(self.addresses.clone()).collect()
+    }
+
+    /// The addresses that were given for other members with ids from 64 on.
+    pub(super) fn joined_addresses(&self) -> impl Iterator<Item = (NodeId, String)> {
+        let all = self.addresses.iter().map(|(&id, address)| (NodeId(id), address.clone()));
+        all.filter(|(node, _)| node.0 != self.id && node.configured().is_none())
+    }
+
+    /// The ids that this member's cluster may have.
+    pub(super) fn lineage(&self, origin: Origin, is_on_disk: bool) -> Lineage {
+        // Members whose states are of different kinds could not exchange snapshots, so they must not connect.
+        let mut settings = self.cluster_id();
+        settings[15] ^= u8::from(is_on_disk);
+        Lineage { settings, origin }
     }
 
     /// The slots of the founders.
@@ -230,7 +282,12 @@ impl Config {
     }
 
     /// The node's options. The settings must have passed [`Config::check`].
-    pub(super) fn node_options(&self, incarnation: u64, is_on_disk: bool) -> NodeOptions {
+    pub(super) fn node_options(
+        &self,
+        incarnation: u64,
+        lineage: Lineage,
+        final_id: Option<[u8; 16]>,
+    ) -> NodeOptions {
         let (id, mut addresses) = (NodeId(self.id), self.all_addresses());
         let joined = id.configured().is_none().then(|| addresses.remove(&self.id)).flatten();
         let configured = |(id, address)| Some((NodeId(id).configured()?, address));
@@ -247,17 +304,17 @@ impl Config {
             tuning: Tuning {
                 checkpoint_bytes: interval,
                 held_back_bytes: interval.saturating_mul(8),
+                // Checking the recording tests this library, and would slow down the application's debug builds.
+                replay: Replay::OnRequest,
                 ..default
             },
             incarnation,
             skew: None,
             evidence: Some(self.directory.clone()),
         };
-        // Members whose states are of different kinds could not exchange snapshots, so they must not connect.
-        let mut cluster = self.cluster_id();
-        cluster[15] ^= u8::from(is_on_disk);
-        let identity = Identity::new(Some(ClusterId::from_bytes(cluster)), FeatureLevel::THIRD);
-        let options = NodeOptions::new(options, Cluster::fixed(identity, self.secret.as_deref()));
+        let identity = identity(final_id.unwrap_or(lineage.provisional()));
+        let cluster = Cluster::embedded(identity, lineage, self.secret.as_deref());
+        let options = NodeOptions::new(options, cluster);
         NodeOptions { joined: joined.map(|address| (id, address)), ..options }
     }
 }

@@ -5,11 +5,19 @@
 
 use super::error::Error;
 use ring::digest::{SHA256, digest};
+use ringleader_core::host::witness::Runs;
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_replica::embed::backup::Backup;
+use ringleader_replica::embed::{DiskStateMachine, GROUP, Origin};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
 use ringleader_storage::engine::Engine;
 use ringleader_storage::store::{BTREE_FILE, FLAT_FILE, Store, StoreOptions};
 use ringleader_storage::wal::{self, OpenError, Recovered, Wal};
+use ringleader_wire::codec;
+use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::{self, BufReader};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -18,6 +26,14 @@ const STORE_MEMORY_BYTES: usize = 64 << 20;
 
 /// The store's record that marks a member whose state is on disk.
 const ON_DISK: &[u8] = b"ed";
+
+/// The store's records of the directory's [`Origin`], of the cluster's final id, and of the member's latest starts.
+pub(super) const ORIGIN: &[u8] = b"eo";
+pub(super) const FINAL_ID: &[u8] = b"ei";
+const RUNS: &[u8] = b"es";
+
+/// The copy of the backup that a state on disk restores at its first start.
+const SEED_FILE: &str = "backup.seed";
 
 /// The owner of a member's log and store: seven bytes of the cluster's id above the member's id, or a hash of both if
 /// the member's id needs more than a byte.
@@ -36,6 +52,10 @@ pub(super) struct Opened {
     pub(super) wal: Wal,
     pub(super) recovered: Recovered,
     pub(super) store: Store,
+    pub(super) origin: Origin,
+    pub(super) final_id: Option<[u8; 16]>,
+    /// The member's starts, this one included. Its peers tell an old copy of the directory by them.
+    pub(super) runs: Runs,
 }
 
 pub(super) struct Directory<'a> {
@@ -51,6 +71,38 @@ impl<'a> Directory<'a> {
     }
 
     pub(super) fn create(&self) -> Result<(), Error> {
+        let (disk, store) = self.create_store()?;
+        self.create_log(&disk, &store).map(drop)
+    }
+
+    /// Creates the directory of a founder whose first state is that of a backup.
+    pub(super) fn create_from(&self, backup: &Path, founders: ReplicaSet) -> Result<(), Error> {
+        let unusable = |error: &dyn Display| {
+            Error::Config(format!("cannot use the backup {}: {error}", backup.display()))
+        };
+        let opened = open_backup(backup).map_err(|it| unusable(&it))?;
+        let (is_on_disk, (disk, store)) = (opened.header().is_on_disk, self.create_store()?);
+        if is_on_disk {
+            let seed = self.path.join(SEED_FILE);
+            let copied = fs::copy(backup, &seed).and_then(|_| File::open(&seed)?.sync_all());
+            copied.map_err(|error| self.error(format!("{SEED_FILE}: {error}")))?;
+        }
+        let seeded = opened.seed(store.view(GROUP.0), founders);
+        let (checksum, records) = seeded.map_err(|error| {
+            // A later `init` must not find the copy. The first error is the one to report.
+            let _ = fs::remove_file(self.path.join(SEED_FILE));
+            unusable(&error)
+        })?;
+        store.set_record(ORIGIN, Some(&Origin::Backup(checksum).encode()));
+        store.set_record(ON_DISK, is_on_disk.then_some(&[]));
+        let mut wal = self.create_log(&disk, &store)?;
+        for record in records {
+            wal.append(GROUP.0, &record.bytes);
+        }
+        wal.commit().map(drop).map_err(|error| self.error(error))
+    }
+
+    fn create_store(&self) -> Result<(Arc<dyn Disk>, Store), Error> {
         let disk = self.lock()?;
         match Wal::open(&disk, wal::Options::new(self.owner)) {
             Err(OpenError::NotFound) => {}
@@ -61,11 +113,35 @@ impl<'a> Directory<'a> {
         if store.views().into_iter().any(|view| store.view(view).applied() > 0) {
             return Err(self.error("it holds a snapshot, and its log is lost"));
         }
-        store.flush().map_err(|error| self.error(error))?;
-        Wal::create(&disk, wal::Options::new(self.owner)).map(drop).map_err(|it| self.log_error(it))
+        if store.record(RUNS).is_some() {
+            return Err(self.error("a member has run in it, and its log is lost"));
+        }
+        Ok((disk, store))
     }
 
-    pub(super) fn open(&self, is_on_disk: bool) -> Result<Opened, Error> {
+    fn create_log(&self, disk: &Arc<dyn Disk>, store: &Store) -> Result<Wal, Error> {
+        store.flush().map_err(|error| self.error(error))?;
+        Wal::create(disk, wal::Options::new(self.owner)).map_err(|it| self.log_error(it))
+    }
+
+    /// Gives a state on disk the backup from which its directory was initialized, unless an earlier start has done so.
+    pub(super) fn restore_seed(
+        &self,
+        opened: &Opened,
+        machine: &mut dyn DiskStateMachine,
+    ) -> Result<(), Error> {
+        let failed = |error: io::Error| self.error(format!("{SEED_FILE}: {error}"));
+        let seed = self.path.join(SEED_FILE);
+        if matches!(opened.origin, Origin::Backup(_)) && seed.try_exists().map_err(failed)? {
+            open_backup(&seed).map_err(failed)?.restore(machine).map_err(Error::failed)?;
+            fs::remove_file(&seed).map_err(failed)?;
+        }
+        // No command may be applied while a crash could bring the file back.
+        opened.disk.sync_directory().map_err(failed)
+    }
+
+    /// Opens the directory, and records a start with the random id `run`. `origin` is that of a directory without entries.
+    pub(super) fn open(&self, is_on_disk: bool, origin: Origin, run: u64) -> Result<Opened, Error> {
         if !self.path.try_exists().map_err(|error| self.error(error))? {
             return Err(self.log_error(OpenError::NotFound));
         }
@@ -82,10 +158,7 @@ impl<'a> Directory<'a> {
                     self.error("it keeps its state on disk, so it needs a `DiskStateMachine`")
                 );
             }
-            (false, true) if is_unused => {
-                store.set_record(ON_DISK, Some(&[]));
-                store.flush().map_err(|error| self.error(error))?;
-            }
+            (false, true) if is_unused => store.set_record(ON_DISK, Some(&[])),
             (false, true) => {
                 return Err(
                     self.error("it keeps its state in memory, so it needs a `StateMachine`")
@@ -93,7 +166,21 @@ impl<'a> Directory<'a> {
             }
             (true, true) | (false, false) => {}
         }
-        Ok(Opened { disk, wal, recovered, store })
+        let damaged = || self.error(format!("{file} has a damaged record"));
+        let origin = match store.record(ORIGIN) {
+            Some(record) => Origin::decode(&record).ok_or_else(damaged)?,
+            None if is_unused => origin,
+            None => Origin::Earlier,
+        };
+        let final_id = store.record(FINAL_ID).map(|it| it.try_into().map_err(|_| damaged()));
+        let runs = store.record(RUNS).map(|it| codec::decode(&it, COMMAND_LENGTH_MAX));
+        let mut runs: Runs = runs.transpose().map_err(|_| damaged())?.unwrap_or_default();
+        runs.begin(run, wal.durable().0);
+        let record = codec::encode(&runs, COMMAND_LENGTH_MAX).expect("few runs are kept");
+        store.set_record(RUNS, Some(&record));
+        store.set_record(ORIGIN, Some(&origin.encode()));
+        store.flush().map_err(|error| self.error(error))?;
+        Ok(Opened { disk, wal, recovered, store, origin, final_id: final_id.transpose()?, runs })
     }
 
     fn lock(&self) -> Result<Arc<dyn Disk>, Error> {
@@ -140,6 +227,10 @@ impl<'a> Directory<'a> {
     fn error(&self, cause: impl Display) -> Error {
         Error::Directory(self.path.to_owned(), cause.to_string())
     }
+}
+
+fn open_backup(path: &Path) -> io::Result<Backup<BufReader<File>>> {
+    Backup::open(BufReader::new(File::open(path)?))
 }
 
 /// The file of the store that the directory has, or that this build creates.

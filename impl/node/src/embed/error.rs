@@ -20,11 +20,16 @@ pub enum Error {
     /// Repeating the request will not help: it is too long or invalid, or the query panicked.
     #[error("the request was refused: {0}")]
     Refused(String),
+    /// The command has had no effect, because it requires a version of the application that some member lacks. Try again
+    /// once all members are upgraded.
+    #[error("the command was refused: {0}")]
+    NeedsUpgrade(String),
     /// The command was applied, or the query has run, but its answer of this length is dropped.
     #[error("the request was carried out, but its answer of {0} bytes exceeds {BYTES_MAX}")]
     AnswerTooLong(u64),
     /// The command was applied. Its answer did not arrive, and the retry reached a member that has restored its
-    /// [`DiskStateMachine`](super::DiskStateMachine) since, or has had to drop the answer.
+    /// [`DiskStateMachine`](super::DiskStateMachine) since, or has had to drop the answer. A typed member
+    /// also says this of an answer that it cannot decode.
     #[error("the command was applied, but its answer is lost")]
     AnswerLost,
     /// This member has stopped. [`Member::stopped`](super::Member::stopped) says why.
@@ -46,7 +51,7 @@ pub enum Error {
     #[error("data directory {}: {}", .0.display(), .1)]
     Directory(PathBuf, String),
     /// The member could not start or go on: its port is taken, its disk has failed, its state machine
-    /// has failed, or a recovery has given it up.
+    /// has failed or differs from the others, its directory is an old copy, or a recovery has given it up.
     #[error("the member failed: {0}")]
     Failed(String),
 }

@@ -1,6 +1,6 @@
 //! A durable replicated state machine over TCP, from one trait.
 //!
-//! Implement [`StateMachine`], describe the cluster in a [`Config`], and start a [`Member`] in each process.
+//! Implement [`typed::StateMachine`], or [`StateMachine`] for an encoding of your own. Describe the cluster in a [`Config`], and start a [`Member`] in each process.
 //! The member runs the same [`Node`](crate::Node), log and store as the database does, on threads of its
 //! own. `examples/counter.rs` is a whole program, and `docs/guide/embedding.md` is the guide.
 //!
@@ -23,23 +23,33 @@
 //! For a state that does not fit in memory, implement [`DiskStateMachine`] and call [`Member::start_on_disk`], as
 //! `examples/redb_store.rs` does.
 
-// `changes` and `upkeep` extend `service`, which runs on the thread of `thread`. `member` is the handle of that thread.
+// `member` is the handle of the thread of `thread`, and calls reach that thread through the queues of `lane`. The thread
+// runs a `service`, which `commands`, `reads`, `changes`, `upkeep`, `agreement` and `backup` extend.
+mod agreement;
+mod backup;
 mod changes;
+mod commands;
 mod config;
 mod directory;
 mod error;
+mod lane;
 mod member;
 mod pending;
+mod reads;
 mod report;
 mod service;
 mod thread;
 #[cfg(feature = "tls")]
 mod tls;
+pub mod typed;
 mod upkeep;
+mod window;
 
 pub use config::Config;
 pub use error::Error;
 pub use member::Member;
 pub use pending::Pending;
-pub use report::{Peer, Report, Role, Status};
-pub use ringleader_replica::embed::{BYTES_MAX, BoxError, DiskStateMachine, Records, StateMachine};
+pub use report::{Peer, PendingChange, Report, Role, Status};
+pub use ringleader_replica::embed::{
+    BYTES_MAX, Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine,
+};

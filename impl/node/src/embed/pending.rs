@@ -1,22 +1,121 @@
 //! A result that threads and tasks of any runtime can wait for.
 
 use super::error::Error;
+use super::lane::Permit;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 /// The result of a call that has begun. Block with [`Pending::wait`], or `.await` it on any runtime.
-/// Dropping it does not cancel the call.
+///
+/// Dropping it does not cancel a command or an operator's call. It does cancel a read that has not run, and a command of a
+/// [waiting](super::Member::waiting) handle that has not been sent.
 #[must_use = "the call goes on, but its result is lost"]
-pub struct Pending<T>(Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>);
+pub struct Pending<T>(Inner<T>);
+
+enum Inner<T> {
+    /// The one allocation of a call.
+    Slot(Arc<dyn Source<T>>),
+    Future(Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>),
+}
+
+/// A [`Slot`] without its bound on `T`, so that every [`Pending`] is `Send`.
+trait Source<T>: Send + Sync {
+    fn poll(&self, context: &mut Context<'_>) -> Poll<Result<T, Error>>;
+}
+
+struct Slot<T>(Mutex<State<T>>);
+
+enum State<T> {
+    Open(Option<Waker>),
+    Ended(Result<T, Error>),
+    Taken,
+}
+
+impl<T> Slot<T> {
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<T: Send> Source<T> for Slot<T> {
+    fn poll(&self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
+        let mut state = self.lock();
+        match std::mem::replace(&mut *state, State::Taken) {
+            State::Ended(result) => Poll::Ready(result),
+            State::Open(waker) => {
+                let waker = waker.filter(|it| it.will_wake(context.waker()));
+                *state = State::Open(waker.or_else(|| Some(context.waker().clone())));
+                Poll::Pending
+            }
+            State::Taken => panic!("the result of this call was returned before"),
+        }
+    }
+}
+
+/// The member's end of a call. It holds the call's share of a budget, and fails the call if it is dropped.
+pub(super) struct Reply<T> {
+    /// `None` once the call has ended.
+    open: Option<(Arc<Slot<T>>, Permit)>,
+    /// Whether the call may have had an effect.
+    pub(super) is_in_doubt: bool,
+}
+
+impl<T> Reply<T> {
+    /// Ends the call, unless it has ended.
+    pub(super) fn send(&mut self, result: Result<T, Error>) {
+        let Some((slot, permit)) = self.open.take() else { return };
+        // The caller may make its next call at once.
+        drop(permit);
+        let before = std::mem::replace(&mut *slot.lock(), State::Ended(result));
+        if let State::Open(Some(waker)) = before {
+            waker.wake();
+        }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.open.is_none()
+    }
+
+    /// Whether nobody can take the result any more.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.open.as_ref().is_none_or(|(slot, _)| Arc::strong_count(slot) == 1)
+    }
+}
+
+impl<T> Drop for Reply<T> {
+    fn drop(&mut self) {
+        self.send(Err(if self.is_in_doubt { Error::Unknown } else { Error::Stopped }));
+    }
+}
+
+impl<T: Send + 'static> Pending<T> {
+    /// The two ends of a call.
+    pub(super) fn open(permit: Permit) -> (Reply<T>, Self) {
+        let slot = Arc::new(Slot(Mutex::new(State::Open(None))));
+        let reply = Reply { open: Some((Arc::clone(&slot), permit)), is_in_doubt: false };
+        (reply, Self(Inner::Slot(slot)))
+    }
+
+    pub(super) fn failed(error: Error) -> Self {
+        Self::new(std::future::ready(Err(error)))
+    }
+}
 
 impl<T> Pending<T> {
     pub(super) fn new(result: impl Future<Output = Result<T, Error>> + Send + 'static) -> Self {
         // A tokio task that has used up its budget would otherwise never wake from `wait`.
-        Self(Box::pin(tokio::task::coop::unconstrained(result)))
+        Self(Inner::Future(Box::pin(tokio::task::coop::unconstrained(result))))
+    }
+
+    fn poll_with(&mut self, context: &mut Context<'_>) -> Poll<Result<T, Error>> {
+        match &mut self.0 {
+            Inner::Slot(slot) => slot.poll(context),
+            Inner::Future(future) => future.as_mut().poll(context),
+        }
     }
 
     /// Blocks this thread until the call has ended. A [`StateMachine`](super::StateMachine) must not call
@@ -27,7 +126,7 @@ impl<T> Pending<T> {
     pub fn wait(mut self) -> Result<T, Error> {
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
         loop {
-            match self.0.as_mut().poll(&mut Context::from_waker(&waker)) {
+            match self.poll_with(&mut Context::from_waker(&waker)) {
                 Poll::Ready(result) => return result,
                 Poll::Pending => thread::park(),
             }
@@ -42,7 +141,7 @@ impl<T> Pending<T> {
     pub fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
         let (waker, began) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now());
         loop {
-            match self.0.as_mut().poll(&mut Context::from_waker(&waker)) {
+            match self.poll_with(&mut Context::from_waker(&waker)) {
                 Poll::Ready(result) => return Some(result),
                 Poll::Pending => thread::park_timeout(timeout.checked_sub(began.elapsed())?),
             }
@@ -54,7 +153,7 @@ impl<T> Future for Pending<T> {
     type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        self.0.as_mut().poll(context)
+        self.poll_with(context)
     }
 }
 

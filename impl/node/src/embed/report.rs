@@ -1,13 +1,11 @@
 //! What a member knows about itself and the others.
 
 use super::error::Error;
-use crate::node::Node;
-use ringleader_core::group::Group;
+use super::service::{Service, State};
 use ringleader_core::host::NodeId;
 use ringleader_core::host::member_table::Standing;
-use ringleader_replica::embed::{EmbeddedState, GROUP, Members};
-use ringleader_replica::host::Host;
-use ringleader_wire::Command;
+use ringleader_replica::Replica;
+use ringleader_replica::embed::{GROUP, Members};
 use std::collections::BTreeMap;
 
 /// The last entry that each member has applied.
@@ -24,9 +22,9 @@ pub enum Role {
     Learner,
     /// It votes.
     Follower,
-    /// It votes, and has begun an election.
+    /// It votes, and has begun an election, or has won one and is still applying the log.
     Candidate,
-    /// It leads, as far as it knows. A leader that is cut off or paused learns late that it was replaced.
+    /// It leads, as far as it knows, and has applied every command of earlier leaders. A leader that is cut off or paused learns late that it was replaced.
     Leader,
     /// It knows that it was removed.
     Removed,
@@ -35,6 +33,8 @@ pub enum Role {
 }
 
 /// What one member knows at the moment. Another member may know better.
+///
+/// Its indexes are those that `apply_at` gets: each command has one of its own, even if it shares a log entry with others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
@@ -54,12 +54,43 @@ pub struct Report {
     pub applied: u64,
     /// The index of the last entry in this member's snapshot.
     pub snapshot: u64,
-    /// The index of the last entry that this member has trimmed from its log.
+    /// The index of the last entry that this member has trimmed from its log, or a lower one.
     pub trimmed: u64,
     /// All members by id, this one included, as of the last applied entry.
     pub members: BTreeMap<u64, Peer>,
     /// Why the last attempt to connect to some member failed, however long ago.
     pub connection_error: Option<String>,
+    /// Why the state machine last failed to give a snapshot, however long ago. The member tries again by itself.
+    pub snapshot_error: Option<String>,
+    /// The [version](super::Config::version) of the application in this process.
+    pub version: u64,
+    /// The highest version that a command may require: the lowest of the members' versions, or one that a command has
+    /// required before.
+    pub cluster_version: u64,
+}
+
+/// A membership change that was requested, and has not taken effect. The leader carries it out as soon as it can, unless
+/// it is [cancelled](super::Member::cancel_change).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PendingChange {
+    /// The member is to become a voter.
+    Promotion,
+    /// The voter is to become a learner.
+    Demotion,
+    /// The voter is to be removed.
+    Removal,
+}
+
+impl PendingChange {
+    pub(super) fn of(standing: Standing, votes: bool) -> Option<Self> {
+        match (standing, votes) {
+            (Standing::Voter, false) => Some(Self::Promotion),
+            (Standing::Learner, true) => Some(Self::Demotion),
+            (Standing::Leaving, true) => Some(Self::Removal),
+            (Standing::Voter, true) | (Standing::Learner | Standing::Leaving, false) => None,
+        }
+    }
 }
 
 /// A member, as another one or itself sees it.
@@ -72,8 +103,16 @@ pub struct Peer {
     pub votes: bool,
     /// Whether a connection to it is open.
     pub is_connected: bool,
-    /// How many committed entries it is not known to have applied. Only the leader knows.
+    /// How many committed log entries it is not known to have applied. An entry holds one command or a batch. Only the
+    /// leader knows.
     pub lag: Option<u64>,
+    /// The change that waits to take effect.
+    pub pending: Option<PendingChange>,
+    /// The [version](super::Config::version) of the application that it has announced last.
+    pub version: u64,
+    /// Whether its state had the same [digest](super::StateMachine::digest) as this member's when the two were last
+    /// compared. It is `None` if they have not been compared, and for this member itself.
+    pub agrees: Option<bool>,
 }
 
 impl Report {
@@ -88,85 +127,99 @@ impl Report {
     pub fn leads(&self, term: u64) -> bool {
         self.is_leader() && self.term == term
     }
+}
 
-    /// The report of a node. `was_removed` says whether another member's table has shown that.
-    pub(super) fn of<S: EmbeddedState>(
-        node: &Node<S>,
-        was_removed: bool,
-        applied: &AppliedBy,
-    ) -> Self {
-        let role = if was_removed { Role::Removed } else { Role::Joining };
-        let connection_error = node.0.network.last_failure();
-        let empty = Self { id: node.id().0, role, connection_error, ..Self::default() };
-        node.with_host(|host| Self::of_replica(node, host, &empty, applied))
-            .flatten()
-            .unwrap_or(empty)
+impl<S: State> Service<S> {
+    pub(super) fn report(&self) -> Report {
+        // Another member's table may show the removal.
+        let was_removed = self.offered.borrow().has_left(self.node.id());
+        let empty = Report {
+            id: self.node.id().0,
+            role: if was_removed { Role::Removed } else { Role::Joining },
+            connection_error: self.node.0.network.last_failure(),
+            snapshot_error: self.bridge.snapshot_failures().1,
+            version: self.agreement.version,
+            ..Report::default()
+        };
+        self.with_replica(|it| self.report_of(it, &empty)).unwrap_or(empty)
     }
 
-    fn of_replica<S: EmbeddedState>(
-        node: &Node<S>,
-        host: &Host<S>,
-        empty: &Self,
-        applied: &AppliedBy,
-    ) -> Option<Self> {
-        let replica = host.replica(GROUP)?;
+    fn report_of(&self, replica: &Replica<S>, empty: &Report) -> Report {
+        let (node, ledger) = (&self.node, replica.state().ledger());
         let (raft, members, status) =
             (replica.group(), replica.state().members(), replica.status());
         let role = match members.member(node.id()) {
-            _ if raft.is_leader() => Role::Leader,
-            _ if raft.is_candidate() => Role::Candidate,
+            _ if raft.is_leader() && has_applied_own_term(replica) => Role::Leader,
+            _ if raft.is_leader() || raft.is_candidate() => Role::Candidate,
             _ if node.0.local.is_member(GROUP, replica) => Role::Follower,
-            _ if members.voters.contains(raft.id()) => Role::Removed,
             Some((_, Standing::Learner)) => Role::Learner,
+            _ if members.voters.contains(raft.id()) => Role::Removed,
             Some((_, Standing::Leaving)) => Role::Removed,
             None if members.has_left(node.id()) => Role::Removed,
             Some((_, Standing::Voter)) | None => empty.role,
         };
         // A member that does not campaign would otherwise name a dead leader for ever.
         let leader =
-            host.leader(GROUP).filter(|&it| role == Role::Follower || node.is_reachable(it));
-        Some(Self {
+            node.leader(GROUP).filter(|&it| role == Role::Follower || node.is_reachable(it));
+        let (index_of, peers) = (|entry| ledger.index_of(raft, entry), self.peers(members));
+        let lowest_version = peers.values().map(|it| it.version).min().unwrap_or_default();
+        Report {
             role,
             leader: leader.map(|it| it.0),
             term: status.term.0,
-            last_entry: (raft.log().end().term.0, status.last.0),
-            committed: status.commit.0,
-            applied: status.applied.0,
-            snapshot: replica.checkpointed().0,
-            trimmed: status.start.0,
-            members: peers(node, members, Some(raft), applied),
+            last_entry: (raft.log().end().term.0, index_of(status.last)),
+            committed: index_of(status.commit),
+            applied: index_of(status.applied),
+            snapshot: index_of(replica.checkpointed()),
+            trimmed: index_of(status.start),
+            members: peers,
+            cluster_version: lowest_version.max(ledger.required_version()),
             ..empty.clone()
-        })
+        }
+    }
+
+    /// Describes the members. This member knows their lag if it leads.
+    pub(super) fn peers(&self, members: &Members) -> BTreeMap<u64, Peer> {
+        let (node, applied, comparisons) =
+            (&self.node, self.applied_by.borrow(), self.comparisons());
+        let mut all = BTreeMap::new();
+        for (member, standing) in members.listed() {
+            let votes = members.voters.contains(member.slot);
+            if !votes && standing == Standing::Leaving {
+                continue;
+            }
+            let lag = |replica: &Replica<S>| {
+                let raft = Some(replica.group()).filter(|it| it.is_leader())?;
+                let logged = raft.progress(member.slot).map_or(0, |it| it.matched.0);
+                // Without a table, a member may run a release that does not say what it has applied.
+                let unknown = if members.table().is_some() { 0 } else { logged };
+                let held = logged.min(applied.get(&member.node).copied().unwrap_or(unknown));
+                Some(if member.node == node.id() {
+                    0
+                } else {
+                    raft.commit().0.saturating_sub(held)
+                })
+            };
+            let version = self.with_replica(|it| it.state().ledger().version_of(member.node));
+            let peer = Peer {
+                address: node.address(member.node).unwrap_or_default(),
+                votes,
+                is_connected: node.is_reachable(member.node),
+                lag: self.with_replica(lag).flatten(),
+                pending: PendingChange::of(standing, votes),
+                version: version.unwrap_or_default(),
+                agrees: comparisons.get(&member.node).copied(),
+            };
+            all.insert(member.node.0, peer);
+        }
+        all
     }
 }
 
-/// Describes the members. `raft` knows their lag if it leads.
-pub(super) fn peers<S: EmbeddedState>(
-    node: &Node<S>,
-    members: &Members,
-    raft: Option<&Group<Command>>,
-    applied: &AppliedBy,
-) -> BTreeMap<u64, Peer> {
-    let leader = raft.filter(|it| it.is_leader());
-    let mut all = BTreeMap::new();
-    for (member, standing) in members.listed() {
-        let votes = members.voters.contains(member.slot);
-        let lag = leader.map(|raft| {
-            let logged = raft.progress(member.slot).map_or(0, |it| it.matched.0);
-            // Without a table, a member may run a release that does not say what it has applied.
-            let unknown = if members.table().is_some() { 0 } else { logged };
-            let held = logged.min(applied.get(&member.node).copied().unwrap_or(unknown));
-            if member.node == node.id() { 0 } else { raft.commit().0.saturating_sub(held) }
-        });
-        if votes || standing != Standing::Leaving {
-            let address = node.address(member.node).unwrap_or_default();
-            all.insert(
-                member.node.0,
-                Peer { address, votes, is_connected: node.is_reachable(member.node), lag },
-            );
-        }
-    }
-    all
+/// Whether a replica has applied an entry of its present term, and so every command of earlier leaders.
+pub(super) fn has_applied_own_term<S: State>(replica: &Replica<S>) -> bool {
+    let raft = replica.group();
+    raft.log().term_at(replica.status().applied) == Some(raft.term())
 }
 
 /// An id as the calls of the first release have it.
@@ -197,9 +250,9 @@ pub struct Status {
 }
 
 impl Status {
-    pub(super) fn of<S: EmbeddedState>(node: &Node<S>) -> Result<Self, Error> {
-        let Report { id, leader, term, applied, trimmed, connection_error, .. } =
-            Report::of(node, false, &AppliedBy::new());
+    pub(super) fn of<S: State>(service: &Service<S>) -> Result<Self, Error> {
+        let Report { id, leader, term, applied, trimmed, connection_error, .. } = service.report();
+        let node = &service.node;
         let connected = node.peers().into_iter().filter(|&it| node.is_reachable(it));
         let connected = connected.map(|NodeId(id)| short_id(id)).collect::<Result<_, _>>()?;
         let (id, leader) = (short_id(id)?, leader.map(short_id).transpose()?);

@@ -1,28 +1,41 @@
-//! Carries out the commands, queries and snapshots of a [`Member`](super::Member) on the node's thread, and retries
-//! them. The modules `changes` and `upkeep` add to [`Service`].
+//! [`Service`]: what the tasks on a member's thread share. The modules `commands`, `reads`, `changes`, `upkeep`,
+//! `agreement` and `backup` add to it.
 
+use super::agreement::Agreement;
 use super::config::Config;
 use super::error::Error;
+use super::lane::Deadline;
 use super::report::{AppliedBy, Report};
 use crate::input::Input;
+use crate::limits::{LEADERLESS_MAX, REQUEST_TIMEOUT};
 use crate::node::Node;
-use crate::outcome::{Outcome, RefusedBecause};
-use ringleader_core::ids::LogIndex;
+use crate::outcome::RefusedBecause;
+use ringleader_core::host::member_table::Standing;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Replica;
-use ringleader_replica::embed::{Call, Caller, EmbeddedState, GROUP, Members, Request, Response};
-use ringleader_wire::Command;
+use ringleader_replica::embed::{Bridge, EmbeddedState, GROUP, Members, Response};
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The wait before a call is tried again.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-pub(super) struct Service<S: EmbeddedState> {
+/// The state of a member, whose machine can be lent to another thread.
+pub(super) trait State: EmbeddedState<Machine: Send> {}
+
+impl<S: EmbeddedState<Machine: Send>> State for S {}
+
+pub(super) struct Service<S: State> {
     pub(super) node: Node<S>,
-    caller: RefCell<Caller>,
+    pub(super) bridge: Rc<Bridge>,
+    /// Tells the task of the commands that answers have arrived, or that the leader or the cluster's id has changed.
+    pub(super) stirred: Rc<Notify>,
+    /// Whoever holds it may take the machine from its place.
+    pub(super) lending: Mutex<()>,
+    pub(super) agreement: Agreement,
     pub(super) timeout: Duration,
     pub(super) cluster: [u8; 16],
     pub(super) founders: ReplicaSet,
@@ -37,16 +50,20 @@ pub(super) struct Service<S: EmbeddedState> {
     pub(super) given_up_by: Cell<Option<(u64, Instant)>>,
 }
 
-impl<S: EmbeddedState> Service<S> {
+impl<S: State> Service<S> {
     pub(super) fn new(
         node: Node<S>,
         config: &Config,
-        caller: u64,
+        (bridge, stirred): (Rc<Bridge>, Rc<Notify>),
+        agreement: Agreement,
         reports: watch::Sender<Report>,
     ) -> Self {
         Self {
             node,
-            caller: RefCell::new(Caller::new(caller)),
+            bridge,
+            stirred,
+            lending: Mutex::new(()),
+            agreement,
             timeout: config.timeout,
             cluster: config.cluster_id(),
             founders: config.founders(),
@@ -71,85 +88,23 @@ impl<S: EmbeddedState> Service<S> {
         let _ = self.node.0.inputs.send(input).await;
     }
 
-    pub(super) async fn apply(&self, command: &[u8]) -> Result<Vec<u8>, Error> {
-        let mut call = self.caller.borrow_mut().begin();
-        let result = self.apply_once(&mut call, command).await;
-        self.caller.borrow_mut().end(call);
-        result
+    /// The deadline of a queue that has just begun. However short the timeout is, a call waits out an election.
+    pub(super) fn deadline(&self) -> Deadline {
+        Deadline { timeout: self.timeout.max(LEADERLESS_MAX), progress: std::time::Instant::now() }
     }
 
-    async fn apply_once(&self, call: &mut Call, command: &[u8]) -> Result<Vec<u8>, Error> {
-        let began = Instant::now();
-        loop {
-            let request = self.caller.borrow().request(call, command);
-            let error = match self.node.write(GROUP, &[], request).await {
-                Outcome::Done(answer) => match Response::decode(&answer) {
-                    Some(Response::Expired(index)) => {
-                        if !self.caller.borrow_mut().renew(call, index) {
-                            return Err(Error::Unknown);
-                        }
-                        Error::Unavailable("the session has expired".to_owned())
-                    }
-                    _ => return result_of(&answer),
-                },
-                Outcome::Refused(why) => refused(why),
-                Outcome::Unknown => {
-                    call.doubt();
-                    Error::Unknown
-                }
+    /// Whether this member is sent every command, as a voter or a learner.
+    pub(super) fn has_own_copy(&self) -> bool {
+        let has_one = |replica: &Replica<S>| {
+            let is_listed = || {
+                let listed = replica.state().members().table()?.member(self.node.id());
+                listed.filter(|(own, standing)| {
+                    own.slot == replica.group().id() && *standing != Standing::Leaving
+                })
             };
-            if !self.may_retry(began, &error).await {
-                return Err(if call.is_in_doubt() { Error::Unknown } else { error });
-            }
-        }
-    }
-
-    pub(super) async fn query(&self, query: &[u8]) -> Result<Vec<u8>, Error> {
-        let query = Request::Query(query).encode();
-        self.read(|| self.node.read(GROUP, &[], query.clone())).await
-    }
-
-    pub(super) async fn query_stale(&self, query: &[u8]) -> Result<Vec<u8>, Error> {
-        let query = Request::Query(query).encode();
-        if self.is_learner() {
-            return self.read_here(&query, LogIndex::ZERO).await;
-        }
-        self.read(|| self.node.read_eventual(GROUP, &[], query.clone())).await
-    }
-
-    /// A read by read index (Ongaro's dissertation, section 6.4): the leader says how far this member must have applied.
-    pub(super) async fn query_local(&self, query: &[u8]) -> Result<Vec<u8>, Error> {
-        let votes = self.with_replica(|it| self.node.0.local.is_member(GROUP, it)) == Some(true);
-        if self.node.leader(GROUP) == Some(self.node.id()) || !(votes || self.is_learner()) {
-            return self.query(query).await;
-        }
-        let index = match self.read(|| self.node.read(GROUP, &[], Request::Applied.encode())).await
-        {
-            Ok(index) => u64::from_le_bytes(index.try_into().map_err(|_| Error::Unknown)?),
-            // The leader runs an earlier release.
-            Err(Error::Refused(_)) => return self.query(query).await,
-            Err(error) => return Err(error),
+            self.node.0.local.is_member(GROUP, replica) || is_listed().is_some()
         };
-        self.read_here(&Request::Query(query).encode(), LogIndex(index)).await
-    }
-
-    fn is_learner(&self) -> bool {
-        let is_learner = |it: &Replica<S>| {
-            it.state().members().learners().iter().any(|own| own.slot == it.group().id())
-        };
-        self.with_replica(|it| {
-            is_learner(it) && it.state().members().member(self.node.id()).is_some()
-        }) == Some(true)
-    }
-
-    /// Reads this member's own state, once that has applied `index`.
-    async fn read_here(&self, query: &Command, index: LogIndex) -> Result<Vec<u8>, Error> {
-        let read = self.until("this member lags behind the leader", |replica| {
-            let state = replica.readable_eventually().filter(|it| it.applied() >= index)?;
-            // A read of either state fails only by being pending.
-            state.read(query).ok()
-        });
-        result_of(&read.await?)
+        self.with_replica(has_one) == Some(true)
     }
 
     /// Takes a snapshot of all that is applied, and returns its index.
@@ -157,9 +112,19 @@ impl<S: EmbeddedState> Service<S> {
         let applied = self.with_replica(|it| it.state().applied());
         let applied =
             applied.ok_or_else(|| Error::Refused("this member has no state".to_owned()))?;
+        let (failures, _) = self.bridge.snapshot_failures();
         self.tell(Input::Checkpoint(GROUP)).await;
-        let taken = |it: &Replica<S>| Some(it.checkpointed()).filter(|&index| index >= applied);
-        Ok(self.until("the snapshot is still being taken", taken).await?.0)
+        let taken = |it: &Replica<S>| match self.bridge.snapshot_failures() {
+            _ if it.checkpointed() >= applied => {
+                Some(Ok(it.state().ledger().index_of(it.group(), it.checkpointed())))
+            }
+            // A state on disk is only synced, so a failure belongs to some transfer.
+            (count, Some(why)) if count > failures && !S::IS_ON_DISK => {
+                Some(Err(Error::Unavailable(why)))
+            }
+            _ => None,
+        };
+        self.until("the snapshot is still being taken", taken).await?
     }
 
     /// Looks at the replica after each turn of the driver, until `look` finds something or the call times out.
@@ -176,24 +141,11 @@ impl<S: EmbeddedState> Service<S> {
                 }
             }
         };
-        let patience = self.timeout.max(crate::limits::REQUEST_TIMEOUT);
-        timeout(patience, found).await.map_err(|_| Error::Unavailable(obstacle.to_owned()))
-    }
-
-    pub(super) async fn read<F: Future<Output = Outcome>>(
-        &self,
-        attempt: impl Fn() -> F,
-    ) -> Result<Vec<u8>, Error> {
-        let began = Instant::now();
-        loop {
-            let error = match attempt().await {
-                Outcome::Done(answer) => return result_of(&answer),
-                Outcome::Refused(why) => refused(why),
-                Outcome::Unknown => refused(RefusedBecause::TimedOut),
-            };
-            if !self.may_retry(began, &error).await {
-                return Err(error);
-            }
+        let patience = self.timeout.max(REQUEST_TIMEOUT);
+        tokio::select! {
+            biased;
+            found = timeout(patience, found) => found.map_err(|_| Error::Unavailable(obstacle.to_owned())),
+            () = self.node.stopped() => Err(Error::Stopped),
         }
     }
 
@@ -207,14 +159,19 @@ impl<S: EmbeddedState> Service<S> {
     }
 }
 
-pub(super) fn result_of(answer: &Command) -> Result<Vec<u8>, Error> {
-    match Response::decode(answer) {
+pub(super) fn result_of(response: Option<Response<'_>>) -> Result<Vec<u8>, Error> {
+    match response {
         Some(Response::Done(answer)) => Ok(answer.to_vec()),
         Some(Response::TooLong(length)) => Err(Error::AnswerTooLong(length)),
         Some(Response::Refused(reason)) => Err(Error::Refused(reason.to_owned())),
+        Some(Response::NeedsUpgrade(reason)) => Err(Error::NeedsUpgrade(reason.to_owned())),
         Some(Response::Lost) => Err(Error::AnswerLost),
         Some(_) | None => Err(Error::Unknown),
     }
+}
+
+pub(super) fn no_leader() -> Error {
+    Error::Unavailable("no leader was reached in time".to_owned())
 }
 
 /// The error of a call whose last attempt was refused.
@@ -223,7 +180,7 @@ pub(super) fn refused(why: RefusedBecause) -> Error {
     match why {
         RefusedBecause::Stopping => Error::Stopped,
         // The usual messages of these two state the time limit of one attempt, but a call makes several.
-        RefusedBecause::NoLeader => Error::Unavailable("no leader was reached in time".to_owned()),
+        RefusedBecause::NoLeader => no_leader(),
         RefusedBecause::TimedOut => {
             Error::Unavailable("the read was not answered in time".to_owned())
         }

@@ -1,63 +1,135 @@
 //! The thread behind a [`Member`](super::Member): it starts the node, and serves calls until the node has ended.
 
+use super::agreement::Agreement;
+use super::commands::Command;
 use super::config::Config;
 use super::directory::Opened;
 use super::error::Error;
+use super::lane::{Budget, Lane, Work};
+use super::pending::Reply;
+use super::reads::{Kind, Read};
 use super::report::{Peer, Report, Role, Status};
-use super::service::Service;
+use super::service::{Service, State};
 use crate::node::Node;
 use ring::rand::{SystemRandom, generate};
 use ringleader_replica::embed::{
-    DiskStateMachine, Embedded, EmbeddedState, GROUP, Limits, OnDisk, StateMachine, Workers,
+    Bridge, DiskStateMachine, Embedded, GROUP, Limits, OnDisk, StateMachine, Workers,
 };
 use ringleader_replica::host::States;
-use std::collections::BTreeMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
-pub(super) type Reply<T> = oneshot::Sender<Result<T, Error>>;
+thread_local! {
+    /// Whether this is one of the threads on which a member runs the application's code.
+    pub(super) static IS_MEMBERS_THREAD: Cell<bool> = const { Cell::new(false) };
+}
 
-/// A call on its way to the node's thread.
+/// An operator's call. These are rare and take several steps, so each gets a task.
 pub(super) enum Job {
-    Apply(Vec<u8>, Reply<Vec<u8>>),
-    Query(Vec<u8>, Reply<Vec<u8>>),
-    QueryLocal(Vec<u8>, Reply<Vec<u8>>),
-    QueryStale(Vec<u8>, Reply<Vec<u8>>),
-    Admit { id: u64, address: Option<String>, votes: bool, reply: Reply<()> },
-    Remove(u64, Reply<()>),
+    Change(Change, Reply<()>),
     Membership(Reply<BTreeMap<u64, Peer>>),
-    Transfer(u64, Reply<()>),
     Snapshot(Reply<u64>),
-    Recover(Reply<()>),
+    Backup(PathBuf, Reply<u64>),
     Status(Reply<Status>),
+}
+
+/// An operator's call that changes the cluster.
+pub(super) enum Change {
+    Admit { id: u64, address: Option<String>, votes: bool },
+    Demote(u64),
+    Remove(u64),
+    Cancel(u64),
+    Transfer(u64),
+    Recover,
+}
+
+impl Work for Job {
+    fn is_abandoned(&self, _: bool) -> bool {
+        false
+    }
+
+    fn fail(&mut self, error: Error) {
+        match self {
+            Self::Change(_, reply) => reply.send(Err(error)),
+            Self::Membership(reply) => reply.send(Err(error)),
+            Self::Snapshot(reply) | Self::Backup(_, reply) => reply.send(Err(error)),
+            Self::Status(reply) => reply.send(Err(error)),
+        }
+    }
+}
+
+/// The calls on their way to the thread, each kind with its budget.
+#[derive(Default)]
+pub(super) struct Lanes {
+    pub(super) commands: (Budget, Lane<Command>),
+    /// By [`Kind`].
+    pub(super) reads: (Budget, [Lane<Read>; Kind::ALL.len()]),
+    pub(super) jobs: (Budget, Lane<Job>),
+    pub(super) stop: Notify,
 }
 
 /// The thread's ends of the channels to its handle.
 pub(super) struct Channels {
-    pub(super) started: std::sync::mpsc::Sender<()>,
-    pub(super) jobs: mpsc::UnboundedReceiver<(Job, OwnedSemaphorePermit)>,
-    pub(super) stop: Arc<Notify>,
+    pub(super) started: oneshot::Sender<()>,
+    pub(super) lanes: Arc<Lanes>,
     pub(super) reports: watch::Sender<Report>,
 }
 
+/// Closes the lanes and the report, however the thread ends.
+struct Ending(Arc<Lanes>, watch::Sender<Report>);
+
+impl Lanes {
+    fn close(&self) {
+        self.commands.1.close();
+        self.reads.1.iter().for_each(Lane::close);
+        self.jobs.1.close();
+    }
+}
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.close();
+        self.1.send_modify(|it| (it.role, it.leader) = (Role::Stopped, None));
+    }
+}
+
+/// What a state needs of its member.
+struct Surroundings<'a> {
+    opened: &'a Opened,
+    random: u64,
+    bridge: Rc<Bridge>,
+    /// To be notified when a job of the state has ended.
+    progress: Arc<Notify>,
+}
+
+/// The states of a host, and the applied index of the machine if that stores one.
+type Made<S> = Result<(States<S>, u64), Error>;
+
 pub(super) fn in_memory(
     config: &Config,
-    machine: impl StateMachine + 'static,
+    machine: impl StateMachine + Send + 'static,
     channels: Channels,
 ) -> Result<(), Error> {
-    run(config, channels, |opened, _, _| {
-        Ok(Embedded::states(machine, opened.store.clone(), Limits::default()))
+    run(config, channels, |Surroundings { opened, bridge, .. }| {
+        Ok((Embedded::states(machine, opened.store.clone(), Limits::default(), bridge), 0))
     })
 }
 
 pub(super) fn on_disk(
     config: &Config,
-    machine: Box<dyn DiskStateMachine>,
+    mut machine: Box<dyn DiskStateMachine>,
     channels: Channels,
 ) -> Result<(), Error> {
-    run(config, channels, |opened, seed, progress| {
+    run(config, channels, |Surroundings { opened, random, bridge, progress }| {
+        config.data_directory().restore_seed(opened, &mut *machine)?;
+        let held = machine.applied().map_err(|error| {
+            Error::Failed(format!("the state machine's `applied` failed: {error}"))
+        })?;
         let workers = Workers::new(move |job| {
             let progress = Arc::clone(&progress);
             spawn_blocking(move || {
@@ -66,75 +138,95 @@ pub(super) fn on_disk(
             });
         });
         let storage = (opened.store.clone(), Arc::clone(&opened.disk));
-        OnDisk::states(machine, storage, (Limits::default(), seed), workers).map_err(Error::failed)
+        Ok((OnDisk::states(machine, storage, (Limits::default(), random, bridge), workers), held))
     })
 }
 
-/// Runs a member. `states` gets a random number, and what to notify when a job of the state has ended. The port, the
-/// directory and the state machine are released when it returns.
-fn run<S: EmbeddedState>(
+/// Runs a member. The port, the directory and the state machine are released when it returns.
+fn run<S: State>(
     config: &Config,
     channels: Channels,
-    states: impl FnOnce(&Opened, u64, Arc<Notify>) -> Result<States<S>, Error>,
+    states: impl FnOnce(Surroundings<'_>) -> Made<S>,
 ) -> Result<(), Error> {
-    let random = generate(&SystemRandom::new()).map_err(|_| Error::failed("no random numbers"))?;
-    let (seed, reports) = (u64::from_le_bytes(random.expose()), channels.reports.clone());
+    let _ending = Ending(Arc::clone(&channels.lanes), channels.reports.clone());
+    // The thread runs nothing else, so every line that it logs names the member.
+    let _span = tracing::error_span!("member", id = config.id).entered();
+    IS_MEMBERS_THREAD.set(true);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
+        .thread_name(format!("member-{}", config.id))
+        .on_thread_start(|| IS_MEMBERS_THREAD.set(true))
         .build()
         .map_err(Error::failed)?;
-    let result = LocalSet::new().block_on(&runtime, serve(config, channels, seed, states));
-    reports.send_modify(|it| (it.role, it.leader) = (Role::Stopped, None));
-    result
+    LocalSet::new().block_on(&runtime, serve(config, channels, states))
 }
 
-async fn serve<S: EmbeddedState>(
+fn random() -> Result<u64, Error> {
+    let random = generate(&SystemRandom::new()).map_err(|_| Error::failed("no random numbers"))?;
+    Ok(u64::from_le_bytes(random.expose()))
+}
+
+async fn serve<S: State>(
     config: &Config,
-    Channels { started, mut jobs, stop, reports }: Channels,
-    seed: u64,
-    states: impl FnOnce(&Opened, u64, Arc<Notify>) -> Result<States<S>, Error>,
+    Channels { started, lanes, reports }: Channels,
+    states: impl FnOnce(Surroundings<'_>) -> Made<S>,
 ) -> Result<(), Error> {
-    let (opened, progress) =
-        (config.data_directory().open(S::IS_ON_DISK)?, Arc::new(Notify::new()));
-    let states = states(&opened, seed, Arc::clone(&progress))?;
-    let Opened { wal, recovered, disk, store } = opened;
-    let (node, mut running) = Node::start(
-        config.node_options(seed, S::IS_ON_DISK),
-        wal,
-        &recovered,
-        states,
-        config.bind()?,
-    )
-    .map_err(Error::failed)?;
+    let (random, progress, stirred) = (random()?, Arc::new(Notify::new()), Rc::new(Notify::new()));
+    let opened = config.data_directory().open(S::IS_ON_DISK, config.origin(), random)?;
+    let woken = Rc::clone(&stirred);
+    let bridge = Rc::new(Bridge::new(config.version, random, move || woken.notify_one()));
+    let (states, held) = states(Surroundings {
+        opened: &opened,
+        random,
+        bridge: Rc::clone(&bridge),
+        progress: Arc::clone(&progress),
+    })?;
+    let Opened { wal, recovered, disk, store, origin, final_id, runs } = opened;
+    let (lineage, log_end) = (config.lineage(origin, S::IS_ON_DISK), wal.durable().0);
+    let options = config.node_options(random, lineage, final_id);
+    let (node, mut running) =
+        Node::start(options, wal, &recovered, states, config.bind()?).map_err(Error::failed)?;
     drop((recovered, disk, store));
-    let service = Rc::new(Service::new(node.clone(), config, seed, reports));
-    service
-        .with_replica(|it| it.state().check_start(it.group()))
-        .transpose()
+    let local = &node.0.local;
+    local
+        .with_replica(GROUP, |it| it.state().check_start(it.group()))
+        .unwrap_or_else(|| OnDisk::check_start_without_replica(held))
         .map_err(Error::failed)?;
+    config.joined_addresses().for_each(|(member, address)| node.set_address(member, address));
+    let agreement = Agreement::new(config, lineage, random);
+    let service =
+        Rc::new(Service::new(node.clone(), config, (bridge, stirred), agreement, reports));
+    service.follow_identity()?;
     service.listen();
+    spawn_local(node.start_witness(runs, log_end));
     spawn_local(resume_after_jobs(node.clone(), progress));
+    spawn_local(serve_lanes(Rc::clone(&service), Arc::clone(&lanes), random));
     // `Member::start` waits for it.
     let _ = started.send(());
-    let serve = async {
-        while let Some((job, permit)) = jobs.recv().await {
-            spawn_local(carry_out(Rc::clone(&service), job, permit));
-        }
-    };
     let result = tokio::select! {
         ended = &mut running => return ended.map_err(Error::failed),
+        by = node.contradicted() => Err(Error::failed(format!(
+            "member {by} knows of data that this member has forgotten, so its directory is an old copy or was \
+             initialized again, or member {by} is left over from an earlier cluster; replace the outdated member \
+             by one with a new id"
+        ))),
         error = service.keep_up() => Err(error),
         () = service.tidy_table() => Ok(()),
-        () = stop.notified() => Ok(()),
-        () = serve => Ok(()),
+        () = service.keep_agreement() => Ok(()),
+        () = lanes.stop.notified() => Ok(()),
     };
-    jobs.close();
+    if let Err(error) = &result {
+        tracing::error!(%error, "this member stops");
+    }
+    lanes.close();
     node.hand_over().await;
+    // The last snapshot needs the machine.
+    let _turn = service.lending.lock().await;
     node.stop().await;
     running.await.map_err(Error::failed).and(result)
 }
 
-async fn resume_after_jobs<S: EmbeddedState>(node: Node<S>, progress: Arc<Notify>) {
+async fn resume_after_jobs<S: State>(node: Node<S>, progress: Arc<Notify>) {
     loop {
         progress.notified().await;
         node.0.local.change_host(|host| host.repeat_pending(GROUP));
@@ -142,36 +234,53 @@ async fn resume_after_jobs<S: EmbeddedState>(node: Node<S>, progress: Arc<Notify
     }
 }
 
-/// The caller may have dropped its [`Pending`](super::Pending), so no reply is checked. The rare calls are boxed, which
-/// keeps the task of a command small.
-async fn carry_out<S: EmbeddedState>(
-    service: Rc<Service<S>>,
-    job: Job,
-    _permit: OwnedSemaphorePermit,
-) {
+/// Serves all calls, once no peer shows that this member has forgotten data. Each lane has a task, which outlives the
+/// request to stop, so that the calls in flight can end during the hand-over.
+async fn serve_lanes<S: State>(service: Rc<Service<S>>, lanes: Arc<Lanes>, caller: u64) {
+    service.node.cleared().await;
+    for kind in Kind::ALL {
+        let (service, lanes) = (Rc::clone(&service), Arc::clone(&lanes));
+        spawn_local(async move { service.serve_reads(&lanes.reads.1[kind as usize], kind).await });
+    }
+    spawn_local({
+        let (service, lanes) = (Rc::clone(&service), Arc::clone(&lanes));
+        async move { service.serve_commands(&lanes.commands.1, caller).await }
+    });
+    let mut jobs = VecDeque::new();
+    loop {
+        lanes.jobs.1.take(&mut jobs);
+        for job in jobs.drain(..) {
+            spawn_local(carry_out(Rc::clone(&service), job.work));
+        }
+        lanes.jobs.1.filled(1).await;
+    }
+}
+
+async fn carry_out<S: State>(service: Rc<Service<S>>, job: Job) {
     match job {
-        Job::Apply(command, reply) => drop(reply.send(service.apply(&command).await)),
-        Job::Query(query, reply) => drop(reply.send(service.query(&query).await)),
-        Job::QueryLocal(query, reply) => {
-            drop(reply.send(Box::pin(service.query_local(&query)).await));
+        Job::Change(change, mut reply) => {
+            reply.is_in_doubt = true;
+            let result = match change {
+                Change::Admit { id, address, votes } => {
+                    service.admit(id, address.as_deref(), votes).await
+                }
+                Change::Demote(id) => service.demote(id).await,
+                Change::Remove(id) => service.remove(id).await,
+                Change::Cancel(id) => service.cancel_change(id).await,
+                Change::Transfer(id) => service.transfer(id).await,
+                Change::Recover => service.recover_alone().await,
+            };
+            answer(&service, reply, result);
         }
-        Job::QueryStale(query, reply) => {
-            drop(reply.send(Box::pin(service.query_stale(&query)).await));
-        }
-        Job::Admit { id, address, votes, reply } => {
-            answer(&service, reply, Box::pin(service.admit(id, address.as_deref(), votes)).await);
-        }
-        Job::Remove(id, reply) => answer(&service, reply, Box::pin(service.remove(id)).await),
-        Job::Membership(reply) => answer(&service, reply, Box::pin(service.membership()).await),
-        Job::Transfer(id, reply) => answer(&service, reply, Box::pin(service.transfer(id)).await),
-        Job::Snapshot(reply) => answer(&service, reply, Box::pin(service.take_snapshot()).await),
-        Job::Recover(reply) => answer(&service, reply, Box::pin(service.recover_alone()).await),
-        Job::Status(reply) => drop(reply.send(Status::of(&service.node))),
+        Job::Membership(reply) => answer(&service, reply, service.membership().await),
+        Job::Snapshot(reply) => answer(&service, reply, service.take_snapshot().await),
+        Job::Backup(path, reply) => answer(&service, reply, service.backup(path).await),
+        Job::Status(mut reply) => reply.send(Status::of(&service)),
     }
 }
 
 /// Answers a call, after the report shows what this member knows of its effect.
-fn answer<S: EmbeddedState, T>(service: &Service<S>, reply: Reply<T>, result: Result<T, Error>) {
+fn answer<S: State, T>(service: &Service<S>, mut reply: Reply<T>, result: Result<T, Error>) {
     service.publish();
-    drop(reply.send(result));
+    reply.send(result);
 }

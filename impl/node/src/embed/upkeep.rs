@@ -3,17 +3,20 @@
 //! A member that is new, or was down while the leader joined, cannot get the table from the log: it must know the
 //! leader's address and slot before it accepts any entry. So every member also sends its table to all others.
 
-use super::changes::{ADD, CHANGE_SERVICE, Setback};
+use super::agreement::NOTE_SERVICE;
+use super::changes::{ADD, CHANGE_SERVICE, DEMOTE, Setback};
 use super::error::Error;
-use super::report::Report;
-use super::service::Service;
+use super::reads::QUERY_SERVICE;
+use super::report::has_applied_own_term;
+use super::service::{Service, State};
 use crate::input::Input;
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
 use ringleader_core::host::member_table::{MemberTable, Standing};
 use ringleader_core::ids::LogIndex;
 use ringleader_replica::Replica;
-use ringleader_replica::embed::{EmbeddedState, GROUP, Members};
+use ringleader_replica::embed::{GROUP, Members};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -49,7 +52,7 @@ const SPREAD_INTERVAL: Duration = Duration::from_secs(1);
 /// With fewer free slots the leader releases some, so that a later replacement need not wait for a dead member.
 const FREE_SLOTS_MIN: u32 = 8;
 
-impl<S: EmbeddedState> Service<S> {
+impl<S: State> Service<S> {
     /// Answers the other members. Call it before the node's tasks have run.
     pub(super) fn listen(self: &Rc<Self>) {
         let service = Rc::clone(self);
@@ -64,6 +67,13 @@ impl<S: EmbeddedState> Service<S> {
                 service.serve_log_start(&request).await.0.to_le_bytes().to_vec().into()
             })
         });
+        let service = Rc::clone(self);
+        self.node.serve(QUERY_SERVICE, move |_, request| {
+            let service = Rc::clone(&service);
+            Box::pin(async move { service.serve_queries(request).await })
+        });
+        let service = Rc::clone(self);
+        self.node.listen(NOTE_SERVICE, move |from, message| service.on_note(from, &message));
         for number in [ADDRESS_SERVICE, TABLE_SERVICE] {
             let decode =
                 if number == TABLE_SERVICE { Members::decode_with_table } else { Members::decode };
@@ -94,6 +104,7 @@ impl<S: EmbeddedState> Service<S> {
         self.node.on_change(move |_| {
             service.publish();
             service.changed.notify_one();
+            service.stirred.notify_one();
         });
         self.learn(&self.applied_members());
         self.publish();
@@ -125,7 +136,11 @@ impl<S: EmbeddedState> Service<S> {
         }
         for (node, address) in members.added() {
             // A member with a higher id may have moved, and has then announced its address.
-            if node.configured().is_some() || self.node.address(node).is_none() {
+            let is_corrected = || {
+                let first = self.offered.borrow().added().remove(&node);
+                first.is_some_and(|it| it != address) && !self.node.is_reachable(node)
+            };
+            if node.configured().is_some() || self.node.address(node).is_none() || is_corrected() {
                 self.node.set_address(node, address);
             }
         }
@@ -134,14 +149,6 @@ impl<S: EmbeddedState> Service<S> {
             self.offered.replace(members.clone());
             self.changed.notify_one();
         }
-    }
-
-    pub(super) fn report(&self) -> Report {
-        Report::of(
-            &self.node,
-            self.offered.borrow().has_left(self.node.id()),
-            &self.applied_by.borrow(),
-        )
     }
 
     pub(super) fn publish(&self) {
@@ -157,7 +164,7 @@ impl<S: EmbeddedState> Service<S> {
     /// Runs until this member must stop.
     pub(super) async fn keep_up(&self) -> Error {
         let mut last_spread = (Instant::now() - SPREAD_INTERVAL, None);
-        let mut last_told = None;
+        let (mut last_told, mut snapshot_failures) = (None, 0);
         loop {
             if let Some((by, _)) = self.given_up_by.get().filter(|it| it.1 <= Instant::now()) {
                 return Error::failed(format!(
@@ -169,7 +176,16 @@ impl<S: EmbeddedState> Service<S> {
                     "an invariant of Raft is broken; the data directory holds a crash dump",
                 );
             }
+            if let Err(error) = self.follow_identity().and_then(|()| self.check_digests()) {
+                return error;
+            }
+            if let (count, Some(error)) = self.bridge.snapshot_failures()
+                && std::mem::replace(&mut snapshot_failures, count) < count
+            {
+                tracing::warn!(error, "cannot read a snapshot, which will be tried again");
+            }
             self.follow_table().await;
+            self.send_note(false);
             self.publish();
             let version = self.offered.borrow().table().map(MemberTable::version);
             if last_spread.0.elapsed() >= SPREAD_INTERVAL
@@ -177,6 +193,7 @@ impl<S: EmbeddedState> Service<S> {
                 || self.has_silent_learner()
             {
                 last_spread = (Instant::now(), version);
+                self.send_note(true);
                 self.spread();
                 last_told = None;
             }
@@ -186,7 +203,18 @@ impl<S: EmbeddedState> Service<S> {
                 self.node.send(leader, APPLIED_SERVICE, index.to_le_bytes().to_vec().into());
                 last_told = applied;
             }
-            let _ = timeout(REPORT_INTERVAL, self.changed.notified()).await;
+            let _ = timeout(REPORT_INTERVAL, self.next_change()).await;
+        }
+    }
+
+    /// Waits until the role, the leader or the members may have changed.
+    async fn next_change(&self) {
+        let is_new_leader = |it: &Replica<S>| it.group().is_leader() && !has_applied_own_term(it);
+        if self.with_replica(is_new_leader) != Some(true) {
+            return self.changed.notified().await;
+        }
+        while self.with_replica(is_new_leader) == Some(true) {
+            self.node.0.local.next_turn().await;
         }
     }
 
@@ -261,13 +289,19 @@ impl<S: EmbeddedState> Service<S> {
             };
             // A step that fails is tried again in the next round.
             for (member, _) in table.members().filter(|it| it.1 == Standing::Leaving) {
-                drop(self.try_to_remove(member.node).await);
+                drop(self.try_to_remove(member.node, &Cell::new(true)).await);
             }
             for (member, _) in table
                 .members()
                 .filter(|it| it.1 == Standing::Voter && !members.voters.contains(it.0.slot))
             {
                 self.call(self.node.id(), ADD, member.node).await;
+            }
+            for (member, _) in table
+                .members()
+                .filter(|it| it.1 == Standing::Learner && members.voters.contains(it.0.slot))
+            {
+                self.call(self.node.id(), DEMOTE, member.node).await;
             }
             if table.free_slots().size() < FREE_SLOTS_MIN {
                 drop(self.release_slots(table).await);

@@ -6,7 +6,8 @@ use ring::hmac;
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_wire::cluster::{FeatureLevel, Identity, Proof};
+use ringleader_replica::embed::Lineage;
+use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity, Proof};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -34,6 +35,8 @@ struct Shared {
     old_connections: Cell<usize>,
     /// The level that the cluster is expected to reach.
     final_level: Cell<FeatureLevel>,
+    /// The ids that an embedded member may have. It begins with a provisional one instead of none.
+    lineage: Cell<Option<Lineage>>,
 }
 
 impl Cluster {
@@ -48,14 +51,35 @@ impl Cluster {
             supported: RefCell::default(),
             old_connections: Cell::new(0),
             final_level: Cell::new(FeatureLevel::SUPPORTED),
+            lineage: Cell::new(None),
         }))
     }
 
-    /// The view of a cluster whose level never rises.
-    pub(crate) fn fixed(identity: Identity, secret: Option<&[u8]>) -> Self {
+    /// The view of an embedded member, whose cluster's level never rises.
+    pub(crate) fn embedded(identity: Identity, lineage: Lineage, secret: Option<&[u8]>) -> Self {
         let cluster = Self::new(identity, secret);
         cluster.0.final_level.set(identity.level);
+        cluster.0.lineage.set(Some(lineage));
         cluster
+    }
+
+    pub(crate) fn is_embedded(&self) -> bool {
+        self.0.lineage.get().is_some()
+    }
+
+    /// What this node would know after it has learned an identity, or `None` if that names another cluster.
+    pub(crate) fn merged_with(&self, theirs: Identity) -> Option<Identity> {
+        let ours = self.identity();
+        let mut merged = ours.merged(theirs);
+        if let (Some(lineage), Some(own), Some(other)) =
+            (self.0.lineage.get(), ours.cluster, theirs.cluster)
+        {
+            let id = lineage.meet(own.to_bytes(), other.to_bytes())?;
+            merged.cluster = Some(ClusterId::from_bytes(id));
+        } else if are_foreign(ours, theirs) {
+            return None;
+        }
+        Some(merged)
     }
 
     /// Replaces the secret for new connections. Peers may also have one of the `accepted` secrets.
@@ -105,13 +129,8 @@ impl Cluster {
     /// cluster.
     #[must_use]
     pub fn learn(&self, identity: Identity) -> bool {
-        if are_foreign(self.identity(), identity) {
-            return false;
-        }
-        self.0.identity.send_if_modified(|known| {
-            let merged = known.merged(identity);
-            std::mem::replace(known, merged) != merged
-        });
+        let Some(merged) = self.merged_with(identity) else { return false };
+        self.0.identity.send_if_modified(|known| std::mem::replace(known, merged) != merged);
         self.0.changed.notify_waiters();
         true
     }

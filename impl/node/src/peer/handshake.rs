@@ -111,6 +111,33 @@ impl Peers {
         self.cluster.as_ref().and_then(Cluster::tls).or_else(|| self.tls.clone())
     }
 
+    /// The text of an error. For an embedded member it names the library's settings instead of the server's.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other texts need few changes")]
+    pub(crate) fn explain(&self, error: &HandshakeError) -> String {
+        if !self.cluster.as_ref().is_some_and(Cluster::is_embedded) {
+            return error.to_string();
+        }
+        let text = match error {
+            HandshakeError::Rejected(_, Rejection::Secret) => {
+                "the two members do not have the same peer secret: check `Config::secret`"
+            }
+            HandshakeError::Rejected(_, Rejection::Misdirected) => {
+                "another member listens at that address, or one of the two members has not been added or was removed"
+            }
+            HandshakeError::Rejected(_, Rejection::Foreign) => {
+                "the two members belong to different clusters: their names, founders, backups or kinds of state differ, \
+                 or one is left over from an earlier cluster or runs an earlier release of the library"
+            }
+            _ => {
+                return error
+                    .to_string()
+                    .replace("peer_tls", "`Config::tls`")
+                    .replace("a peer address", "a member's address");
+            }
+        };
+        text.to_owned()
+    }
+
     /// The other nodes.
     pub(crate) fn others(&self) -> Vec<NodeId> {
         self.addresses.nodes().into_iter().filter(|&peer| peer != self.id).collect()
@@ -307,7 +334,7 @@ impl Peers {
             return Ok(());
         }
         let ours = cluster.identity();
-        if are_foreign(ours, theirs.identity) {
+        if cluster.merged_with(theirs.identity).is_none() {
             return Err(Rejection::Foreign);
         }
         if theirs.identity.level > FeatureLevel::SUPPORTED || ours.level > theirs.supported {

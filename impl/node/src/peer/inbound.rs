@@ -120,7 +120,7 @@ impl Inbound {
             && !is_expected
             && warned.len() < WARNINGS_MAX
             && warned.insert((address.ip(), claims, reason));
-        let claims = claims.map(|it| it.0);
+        let (claims, error) = (claims.map(|it| it.0), self.network.peers.explain(error));
         if is_news {
             tracing::warn!(%address, claims, reason = %error, "refused a node on the peer port");
         } else {

@@ -1,9 +1,9 @@
 //! The sending side of one connection: a bounded buffer of encoded frames, and the loop that writes it.
 //!
-//! A frame that finds no connection or no room is dropped, as on a network.
+//! A frame that finds no connection or no room is dropped, as on a network. Only answers wait for either.
 
 use super::witness::SharedWitness;
-use crate::limits::{LINK_BUFFER_BYTES_MAX, LINK_RESERVE_BYTES};
+use crate::limits::{LINK_ANSWER_BYTES_MAX, LINK_BUFFER_BYTES_MAX, LINK_RESERVE_BYTES};
 use ringleader_core::group::Message;
 use ringleader_core::host::GroupId;
 use ringleader_wire::Command;
@@ -12,6 +12,7 @@ use ringleader_wire::frame::{self, Frame, GroupNumber};
 use ringleader_wire::packet::Packet;
 use ringleader_wire::peer::{self, PeerFrame};
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -27,6 +28,8 @@ struct Shared {
     buffer: RefCell<Vec<u8>>,
     /// Encoded answers that wait for the next connection.
     parked: RefCell<Vec<u8>>,
+    /// Encoded answers that wait for room in the buffer, and their length.
+    overflow: RefCell<(VecDeque<Vec<u8>>, usize)>,
     /// The group that the last [`Frame::Group`] on this connection has named.
     last: Cell<GroupNumber>,
     /// The highest feature level that the peer supports. `None` while the link is down.
@@ -96,7 +99,14 @@ impl Link {
     pub(crate) fn push_answer(&self, frame: &PeerFrame) {
         let mut parked = self.0.parked.borrow_mut();
         if self.is_up() {
-            self.push(frame);
+            let (answers, bytes) = &mut *self.0.overflow.borrow_mut();
+            let is_buffered = answers.is_empty() && self.push(frame);
+            if !is_buffered && self.has_third_level() && *bytes < LINK_ANSWER_BYTES_MAX {
+                let mut answer = Vec::new();
+                frame.encode_into(&mut answer);
+                *bytes += answer.len();
+                answers.push_back(answer);
+            }
         } else if parked.len() < LINK_BUFFER_BYTES_MAX {
             frame.encode_into(&mut parked);
         }
@@ -167,6 +177,20 @@ impl Open {
             batch.clear();
             // One long burst must not keep its memory for ever.
             batch.shrink_to(LINK_BUFFER_BYTES_MAX / 8);
+            self.take_overflow();
+        }
+    }
+
+    /// Moves some waiting answers into the buffer. They are few at a time, so that heartbeats pass between them.
+    fn take_overflow(&self) {
+        let (answers, bytes) = &mut *self.0.overflow.borrow_mut();
+        let before = *bytes;
+        while before - *bytes < LINK_BUFFER_BYTES_MAX / 8
+            && let Some(answer) = answers.pop_front()
+        {
+            *bytes -= answer.len();
+            self.0.buffer.borrow_mut().extend(answer);
+            self.0.filled.notify_one();
         }
     }
 }
@@ -175,6 +199,7 @@ impl Drop for Open {
     fn drop(&mut self) {
         self.0.supported.set(None);
         self.0.buffer.take();
+        self.0.overflow.take();
     }
 }
 
@@ -185,4 +210,32 @@ fn is_short(message: &Message<Command>) -> bool {
         return entries.is_empty();
     }
     !matches!(message, Message::SnapshotPart { .. } | Message::Pulled { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringleader_wire::frame::Incarnation;
+    use ringleader_wire::peer::{Response, Ticket};
+    use tokio::io::AsyncReadExt;
+
+    #[tokio::test(start_paused = true)]
+    async fn answers_beyond_the_buffer_wait_for_a_slow_peer() {
+        let (link, mut expected) = (Link::default(), Vec::new());
+        let open = link.open(FeatureLevel::THIRD, None);
+        for number in 0..3 * (LINK_BUFFER_BYTES_MAX as u64 >> 20) {
+            let answer = Response::Done(vec![7; 1 << 20].into());
+            let frame = PeerFrame::Response(Ticket::new(Incarnation(1), number), answer);
+            link.push_answer(&frame);
+            frame.encode_into(&mut expected);
+        }
+        let ((sending, mut receiving), mut found) =
+            (tokio::io::duplex(1 << 20), vec![0; expected.len()]);
+        let reading = receiving.read_exact(&mut found);
+        tokio::select! {
+            error = open.write_to(sending, None) => panic!("{error}"),
+            read = tokio::time::timeout(std::time::Duration::from_secs(1), reading) => assert!(read.is_ok()),
+        }
+        assert!(found == expected);
+    }
 }

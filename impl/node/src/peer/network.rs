@@ -223,6 +223,15 @@ impl Network {
         self.peers.compare().await;
     }
 
+    /// Whether a node that may belong to this cluster listens at a peer's address, even one that refuses this node.
+    pub(crate) async fn finds_running(&self, peer: NodeId) -> bool {
+        let Some(cluster) = self.cluster() else { return false };
+        match self.peers.probe(cluster, peer).await {
+            Ok(report) => cluster.merged_with(report.identity).is_some(),
+            Err(error) => matches!(error, HandshakeError::Rejected(..)),
+        }
+    }
+
     /// The node has stopped.
     pub(crate) fn close(&self) {
         self.peers.addresses.close();
@@ -281,7 +290,9 @@ impl Network {
                     {
                         self.witness.give_up_on(to);
                     }
-                    if error.is_misconfiguration() && !std::mem::replace(&mut warned, true) {
+                    let (is_misconfiguration, error) =
+                        (error.is_misconfiguration(), self.peers.explain(&error));
+                    if is_misconfiguration && !std::mem::replace(&mut warned, true) {
                         tracing::warn!(peer, %address, reason = %error, "cannot use a peer");
                     } else if !reported {
                         tracing::info!(peer, %address, %error, "peer is down");

@@ -31,6 +31,8 @@ pub(crate) struct SharedWitness {
     is_unsaved: Cell<bool>,
     /// The nodes that a recovery has given up. What they remember does not count: it may have gone on from an old copy.
     pub(super) fenced: RefCell<std::collections::BTreeSet<NodeId>>,
+    /// The peers whose last connection began without a greeting, so that they run a release without any.
+    pub(crate) ungreeted: RefCell<std::collections::BTreeSet<NodeId>>,
 }
 
 /// What the greeting on a connection has shown.
@@ -140,6 +142,7 @@ impl SharedWitness {
                 return true;
             }
             (Arrived::Peer(PeerFrame::Message(GREETING_SERVICE, greeting)), _) => {
+                self.ungreeted.borrow_mut().remove(&from);
                 let greeting = codec::decode(&greeting.0, COMMAND_LENGTH_MAX);
                 *greeted = greeting.map_or(Greeted::Refused, |it| self.on_greeting(from, &it));
             }
@@ -156,6 +159,7 @@ impl SharedWitness {
             (_, Greeted::Accepted { .. }) => return true,
             (_, Greeted::NotYet) => {
                 *greeted = Greeted::Accepted { run: None };
+                self.ungreeted.borrow_mut().insert(from);
                 self.give_up_on(from);
                 return true;
             }

@@ -2,14 +2,17 @@
 
 mod cluster;
 mod guide;
+mod identity;
 mod large_state;
 mod leaders;
 mod locks;
 mod members;
 mod on_disk;
+mod overload;
 mod processes;
 mod recovery;
 mod starting;
+mod upgrades;
 
 use ringleader_node::embed::{
     BYTES_MAX, BoxError, Config, Error, Member, Pending, Report, StateMachine,
@@ -37,12 +40,17 @@ impl StateMachine for Tape {
             b"panic" => panic!("as requested"),
             b"long" => vec![0; BYTES_MAX + 1],
             b"thread" => std::thread::current().name().unwrap().into(),
+            b"slow" => {
+                std::thread::sleep(Duration::from_millis(100));
+                Vec::new()
+            }
             b"all" => self.0.clone(),
             _ => self.0.len().to_string().into_bytes(),
         }
     }
 
     fn snapshot(&self) -> Vec<u8> {
+        assert!(!self.0.starts_with(b"slow"), "as requested");
         self.0.clone()
     }
 

@@ -1,6 +1,6 @@
 //! The client's side of a session: it numbers commands, and knows when a retry is safe.
 
-use super::encoding::{CommandId, Request, SessionId};
+use super::encoding::{CommandId, Commands, Items, Request, SessionId};
 use ringleader_wire::Command;
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ pub struct Caller {
     open: BTreeSet<u64>,
 }
 
-/// One command on its way. Give it back to [`Caller::end`], so that the table can drop its answer.
+/// One command or batch on its way. Give it back to [`Caller::end`], so that the table can drop its answer.
 #[derive(Debug)]
 pub struct Call {
     session: SessionId,
@@ -21,6 +21,12 @@ pub struct Call {
 }
 
 impl Call {
+    /// Its number, which grows with each call of its caller.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+
     /// Notes that an attempt has ended with an unknown outcome.
     pub fn doubt(&mut self) {
         self.is_in_doubt = true;
@@ -47,23 +53,46 @@ impl Caller {
         Call { session: self.session, number: self.last_number, is_in_doubt: false }
     }
 
-    /// The write for an attempt of a call. It may be sent any number of times.
+    /// The write for an attempt of a call, in the first version. It may be sent any number of times.
     #[must_use]
     pub fn request(&self, call: &Call, command: &[u8]) -> Command {
+        Request::Apply(self.id_of(call), command).encode()
+    }
+
+    /// The same for a batch of commands that need the version `required` of the application. Every attempt of the call
+    /// must carry the same commands.
+    #[must_use]
+    pub fn batch<'a>(
+        &self,
+        call: &Call,
+        required: u64,
+        commands: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> Command {
+        let length = commands.clone().map(|it| size_of::<u32>() + it.len()).sum();
+        let (mut items, mut count) = (Vec::with_capacity(length), 0);
+        for command in commands {
+            Items::push(&mut items, &[command]);
+            count += 1;
+        }
+        Request::Batch(self.id_of(call), Commands { required, count, items: Items(&items) })
+            .encode()
+    }
+
+    fn id_of(&self, call: &Call) -> CommandId {
         let first_open = self.open.first().copied().unwrap_or(call.number);
-        let id = CommandId { session: call.session, number: call.number, first_open };
-        Request::Apply(id, command).encode()
+        CommandId { session: call.session, number: call.number, first_open }
     }
 
     /// Handles [`Response::Expired`](super::Response::Expired), and returns whether the call may go on. One
     /// that is in doubt may not: it would get a new id, and could be applied twice.
     #[must_use]
     pub fn renew(&mut self, call: &mut Call, index: u64) -> bool {
-        if call.session == self.session {
-            self.session.since = index;
-        }
+        // Perhaps only its answer was evicted. The session then lives on, and still orders the later calls.
         if call.is_in_doubt {
             return false;
+        }
+        if call.session == self.session {
+            self.session.since = index;
         }
         self.open.remove(&call.number);
         *call = self.begin();

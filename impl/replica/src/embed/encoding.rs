@@ -1,8 +1,9 @@
 //! The bytes of requests and responses. Logs and snapshots store them, so they never change within a
 //! version: see `docs/reference/storage-format.md`.
 
-use super::members::TableEdit;
+use super::members::{Amendment, TableEdit};
 use crate::state::StateError;
+use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_wire::Command;
@@ -12,6 +13,10 @@ use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 pub const BYTES_MAX: usize = 4 << 20;
 const _: () = assert!(BYTES_MAX + 64 <= COMMAND_LENGTH_MAX && BYTES_MAX < ANSWER_LENGTH_MAX);
 
+/// The most bytes of answers in the response to a batch, unless the first answer alone is longer. The caller takes the
+/// other answers from its own member's copy of the machine.
+pub const ANSWERS_BYTES_MAX: usize = 1 << 20;
+
 /// The first byte of a request. It tells an embedded cluster's requests from those of the database.
 const MAGIC: u8 = b'E';
 /// The first version of requests and snapshots. It is still written for all that it can express, so that an earlier
@@ -19,8 +24,57 @@ const MAGIC: u8 = b'E';
 pub(super) const VERSION: u8 = 1;
 /// The version that adds the member table and states on disk.
 pub(super) const SECOND_VERSION: u8 = 2;
+/// The version that adds batches, the cluster's id, versions of the application, digests and amendments.
+pub(super) const THIRD_VERSION: u8 = 3;
 
-/// Names a command, so that a retry is recognized.
+/// A sequence of byte strings, each after its length in four bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Items<'a>(pub &'a [u8]);
+
+impl Items<'_> {
+    /// Appends an item that consists of these parts.
+    ///
+    /// # Panics
+    /// If the item has 4 GiB or more.
+    pub fn push(out: &mut Vec<u8>, parts: &[&[u8]]) {
+        let length: usize = parts.iter().map(|it| it.len()).sum();
+        out.extend_from_slice(&u32::try_from(length).expect("items are short").to_le_bytes());
+        for part in parts {
+            out.extend_from_slice(part);
+        }
+    }
+}
+
+#[expect(clippy::copy_iterator, reason = "requests and responses hold items, and are `Copy`")]
+impl<'a> Iterator for Items<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let (length, rest) = self.0.split_first_chunk()?;
+        let (item, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        self.0 = rest;
+        Some(item)
+    }
+}
+
+/// The commands of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Commands<'a> {
+    /// The version of the application that they need.
+    pub(super) required: u64,
+    pub(super) count: u64,
+    pub(super) items: Items<'a>,
+}
+
+impl Commands<'_> {
+    /// Whether there are as many commands as the count says, and at least one.
+    pub(super) fn is_well_formed(&self) -> bool {
+        let mut items = self.items;
+        self.count > 0 && items.by_ref().count() as u64 == self.count && items.0.is_empty()
+    }
+}
+
+/// Names a command or a batch, so that a retry is recognized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandId {
     pub(super) session: SessionId,
@@ -57,20 +111,26 @@ pub enum Request<'a> {
     Applied,
     /// Writes: changes the member table.
     Edit(TableEdit<'a>),
+    /// Writes: applies commands once, and only after the session's earlier batches.
+    Batch(CommandId, Commands<'a>),
+    /// Writes: gives the cluster its id, unless it has one.
+    Found([u8; 16]),
+    /// Writes: records the version of the application that a member runs.
+    Announce(NodeId, u64),
+    /// Writes: has every member take a digest of its state.
+    Compare,
+    /// Writes: changes what a member is to be, or its address. The set holds the founders, for the conversion.
+    Amend(ReplicaSet, NodeId, Amendment<'a>),
 }
 
 impl<'a> Request<'a> {
     /// The request as a command of the host.
     #[must_use]
     pub fn encode(&self) -> Command {
-        let version = if matches!(self, Self::Edit(_)) { SECOND_VERSION } else { VERSION };
         let mut out = Writer(Vec::with_capacity(self.length_hint()));
-        out.u8(MAGIC).u8(version);
+        out.u8(MAGIC).u8(self.version());
         match *self {
-            Self::Apply(CommandId { session, number, first_open }, command) => {
-                out.u8(0).u64(session.caller).u64(session.since).u64(number).u64(first_open);
-                out.rest(command)
-            }
+            Self::Apply(id, command) => out.u8(0).command_id(id).rest(command),
             Self::Register(id, address) => out.u8(1).u8(id.0).rest(address.as_bytes()),
             Self::Retire(id) => out.u8(2).u8(id.0),
             Self::Query(query) => out.u8(3).rest(query),
@@ -78,12 +138,54 @@ impl<'a> Request<'a> {
             Self::Table => out.u8(5),
             Self::Applied => out.u8(6),
             Self::Edit(edit) => edit.encode(out.u8(7)),
+            Self::Batch(id, Commands { required, count, items }) => {
+                out.u8(8).command_id(id).u64(required).u64(count).rest(items.0)
+            }
+            Self::Found(cluster) => out.u8(9).rest(&cluster),
+            Self::Announce(node, version) => out.u8(10).u64(node.0).u64(version),
+            Self::Compare => out.u8(11),
+            Self::Amend(founders, node, amendment) => {
+                amendment.encode(out.u8(12).set(founders).u64(node.0))
+            }
         };
         out.0.into()
     }
 
+    fn version(&self) -> u8 {
+        match self {
+            Self::Apply(..)
+            | Self::Register(..)
+            | Self::Retire(_)
+            | Self::Query(_)
+            | Self::Members
+            | Self::Table
+            | Self::Applied => VERSION,
+            Self::Edit(_) => SECOND_VERSION,
+            Self::Batch(..)
+            | Self::Found(_)
+            | Self::Announce(..)
+            | Self::Compare
+            | Self::Amend(..) => THIRD_VERSION,
+        }
+    }
+
+    /// How many indexes an entry takes beyond its own. Each command of a batch has one, whether it is applied or not.
+    pub(super) fn extra_indexes(bytes: &[u8]) -> u64 {
+        match Request::decode(bytes) {
+            Ok(Some(Request::Batch(_, commands))) => commands.count.saturating_sub(1),
+            _ => 0,
+        }
+    }
+
     fn length_hint(&self) -> usize {
-        if let Self::Apply(_, bytes) | Self::Query(bytes) = self { 35 + bytes.len() } else { 0 }
+        if let Self::Apply(_, bytes)
+        | Self::Query(bytes)
+        | Self::Batch(_, Commands { items: Items(bytes), .. }) = self
+        {
+            51 + bytes.len()
+        } else {
+            0
+        }
     }
 
     /// `None` for bytes that are no request. A later version is an error: the members that understand it
@@ -94,7 +196,8 @@ impl<'a> Request<'a> {
             [MAGIC, SECOND_VERSION, 7, body @ ..] => {
                 Ok(TableEdit::decode(Reader(body)).map(Self::Edit))
             }
-            [MAGIC, version, ..] if *version > SECOND_VERSION => {
+            [MAGIC, THIRD_VERSION, body @ ..] => Ok(Self::decode_third(Reader(body))),
+            [MAGIC, version, ..] if *version > THIRD_VERSION => {
                 Err(later_version("request", *version))
             }
             _ => Ok(None),
@@ -103,11 +206,7 @@ impl<'a> Request<'a> {
 
     fn decode_body(mut body: Reader<'a>) -> Option<Self> {
         Some(match body.u8()? {
-            0 => {
-                let session = SessionId { caller: body.u64()?, since: body.u64()? };
-                let id = CommandId { session, number: body.u64()?, first_open: body.u64()? };
-                Self::Apply(id, body.0)
-            }
+            0 => Self::Apply(body.command_id()?, body.0),
             1 => Self::Register(body.id()?, str::from_utf8(body.0).ok()?),
             2 => Self::Retire(body.id()?),
             3 => Self::Query(body.0),
@@ -117,11 +216,25 @@ impl<'a> Request<'a> {
             _ => return None,
         })
     }
+
+    fn decode_third(mut body: Reader<'a>) -> Option<Self> {
+        Some(match body.u8()? {
+            8 => {
+                let (id, required, count) = (body.command_id()?, body.u64()?, body.u64()?);
+                Self::Batch(id, Commands { required, count, items: Items(body.0) })
+            }
+            9 => Self::Found(body.0.try_into().ok()?),
+            10 => Self::Announce(NodeId(body.u64()?), body.u64()?),
+            11 => Self::Compare,
+            12 => Self::Amend(body.set()?, NodeId(body.u64()?), Amendment::decode(body)?),
+            _ => return None,
+        })
+    }
 }
 
 pub(super) fn later_version(of: &str, found: u8) -> StateError {
     StateError::new(format!(
-        "a {of} has format version {found}; this program reads {SECOND_VERSION}"
+        "a {of} has format version {found}; this program reads {THIRD_VERSION}"
     ))
 }
 
@@ -140,10 +253,19 @@ pub enum Response<'a> {
     Refused(&'a str),
     /// The command was applied before, and this member no longer has its answer.
     Lost,
+    /// A batch was applied by this entry. The items are the responses to its first commands: see
+    /// [`ANSWERS_BYTES_MAX`].
+    Answers(u64, Items<'a>),
+    /// An earlier batch of the session has not been applied yet. This attempt has had no effect.
+    Early,
+    /// A batch has had no effect, because it needs a later version of the application than some member runs.
+    NeedsUpgrade(&'a str),
 }
 
 impl<'a> Response<'a> {
-    pub(super) fn of_answer(answer: &'a [u8]) -> Self {
+    /// The response that carries an answer of the machine.
+    #[must_use]
+    pub fn of_answer(answer: &'a [u8]) -> Self {
         if answer.len() > BYTES_MAX {
             Self::TooLong(answer.len() as u64)
         } else {
@@ -151,28 +273,48 @@ impl<'a> Response<'a> {
         }
     }
 
-    pub(super) fn encode(&self) -> Command {
-        let mut out = Writer::default();
+    /// Passes the parts of the encoding to `write`.
+    fn with_parts<T>(&self, write: impl FnOnce(&[&[u8]]) -> T) -> T {
         match *self {
-            Self::Done(answer) => out.u8(0).rest(answer),
-            Self::TooLong(length) => out.u8(1).u64(length),
-            Self::Expired(index) => out.u8(2).u64(index),
-            Self::Refused(reason) => out.u8(3).rest(reason.as_bytes()),
-            Self::Lost => out.u8(4),
-        };
-        out.0.into()
+            Self::Done(answer) => write(&[&[0], answer]),
+            Self::TooLong(length) => write(&[&[1], &length.to_le_bytes()]),
+            Self::Expired(index) => write(&[&[2], &index.to_le_bytes()]),
+            Self::Refused(reason) => write(&[&[3], reason.as_bytes()]),
+            Self::Lost => write(&[&[4]]),
+            Self::Answers(entry, items) => write(&[&[5], &entry.to_le_bytes(), items.0]),
+            Self::Early => write(&[&[6]]),
+            Self::NeedsUpgrade(reason) => write(&[&[7], reason.as_bytes()]),
+        }
+    }
+
+    pub(super) fn encode(&self) -> Command {
+        self.with_parts(|parts| parts.concat().into())
+    }
+
+    /// Appends the response as one of some [`Items`].
+    pub fn push_to(&self, items: &mut Vec<u8>) {
+        self.with_parts(|parts| Items::push(items, parts));
     }
 
     /// The response in a host's answer, or `None` if it holds none.
     #[must_use]
     pub fn decode(answer: &'a Command) -> Option<Self> {
-        let mut answer = Reader(answer.as_bytes());
+        Self::from_bytes(answer.as_bytes())
+    }
+
+    /// The response in an item, or `None` if it holds none.
+    #[must_use]
+    pub fn from_bytes(bytes: &'a [u8]) -> Option<Self> {
+        let mut answer = Reader(bytes);
         match answer.u8()? {
             0 => Some(Self::Done(answer.0)),
             1 => answer.u64().map(Self::TooLong),
             2 => answer.u64().map(Self::Expired),
             3 => str::from_utf8(answer.0).ok().map(Self::Refused),
             4 => Some(Self::Lost),
+            5 => Some(Self::Answers(answer.u64()?, Items(answer.0))),
+            6 => Some(Self::Early),
+            7 => str::from_utf8(answer.0).ok().map(Self::NeedsUpgrade),
             _ => None,
         }
     }
@@ -189,6 +331,15 @@ impl Writer {
 
     pub(super) fn u64(&mut self, value: u64) -> &mut Self {
         self.rest(&value.to_le_bytes())
+    }
+
+    /// A set of slots, as the bits of a number.
+    pub(super) fn set(&mut self, set: ReplicaSet) -> &mut Self {
+        self.u64(set.iter().map(|id| 1 << id.0).sum())
+    }
+
+    fn command_id(&mut self, CommandId { session, number, first_open }: CommandId) -> &mut Self {
+        self.u64(session.caller).u64(session.since).u64(number).u64(first_open)
     }
 
     /// A byte string after its length.
@@ -217,6 +368,16 @@ impl<'a> Reader<'a> {
 
     pub(super) fn u64(&mut self) -> Option<u64> {
         Some(u64::from_le_bytes(self.0.split_off(..8)?.try_into().ok()?))
+    }
+
+    pub(super) fn set(&mut self) -> Option<ReplicaSet> {
+        let bits = self.u64()?;
+        Some((0..ReplicaSet::IDS).filter(|id| bits >> id & 1 == 1).map(ReplicaId).collect())
+    }
+
+    fn command_id(&mut self) -> Option<CommandId> {
+        let session = SessionId { caller: self.u64()?, since: self.u64()? };
+        Some(CommandId { session, number: self.u64()?, first_open: self.u64()? })
     }
 
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {

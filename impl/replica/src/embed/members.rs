@@ -1,7 +1,7 @@
 //! The replicated list of members and their addresses.
 //!
 //! A cluster begins in the form of the first version: each member is a voter, and its id is its slot in Raft. The first
-//! learner, id above 63 or recovery converts that to a [`MemberTable`], for good.
+//! learner, id above 63, amendment or recovery converts that to a [`MemberTable`], for good.
 
 use super::encoding::{Reader, Writer};
 use ringleader_core::host::member_table::{Edit, EditRefusal, MemberTable, Standing};
@@ -21,6 +21,7 @@ pub const OUTDATED: &str = "the members have changed meanwhile";
 const USED_ID: &str = "another member has or had this id; choose an unused one";
 const UNKNOWN_ID: &str = "no member has or had this id";
 const LAST_VOTER: &str = "no member would be left to vote";
+const TOO_LATE: &str = "this member no longer votes, so it is too late to cancel the change";
 
 /// The table grows by a few bytes with each former member, so this suffices for 400,000 of them.
 const TABLE_BYTES_MAX: usize = super::BYTES_MAX;
@@ -60,6 +61,51 @@ impl<'a> TableEdit<'a> {
     pub(super) fn decode(mut body: Reader<'a>) -> Option<Self> {
         let (founders, edit) = codec::decode(body.bytes()?, TABLE_BYTES_MAX).ok()?;
         Some(Self { founders, edit, address: str::from_utf8(body.0).ok()? })
+    }
+}
+
+/// A change of a listed member that the second version lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Amendment<'a> {
+    /// The member is to be a learner.
+    Demote,
+    /// The member, which still votes, is to stay a voter.
+    Reinstate,
+    /// The member, which does not vote, is at this address.
+    Move(&'a str),
+}
+
+impl<'a> Amendment<'a> {
+    pub(super) fn encode(self, out: &mut Writer) -> &mut Writer {
+        match self {
+            Self::Demote => out.u8(0),
+            Self::Reinstate => out.u8(1),
+            Self::Move(address) => out.u8(2).rest(address.as_bytes()),
+        }
+    }
+
+    pub(super) fn decode(mut body: Reader<'a>) -> Option<Self> {
+        match body.u8()? {
+            0 => Some(Self::Demote),
+            1 => Some(Self::Reinstate),
+            2 => str::from_utf8(body.0).ok().map(Self::Move),
+            _ => None,
+        }
+    }
+}
+
+/// The response to a refused edit. The sessions of no version store it, so its wording may change.
+fn explain(refusal: EditRefusal) -> &'static str {
+    match refusal {
+        EditRefusal::UsedId => USED_ID,
+        EditRefusal::UnknownId => UNKNOWN_ID,
+        EditRefusal::Votes => {
+            "this member votes or is being promoted, and cannot become a learner by being added; demote it"
+        }
+        EditRefusal::NoFreeSlot => NO_FREE_SLOT,
+        EditRefusal::LastVoter => LAST_VOTER,
+        EditRefusal::Outdated => OUTDATED,
     }
 }
 
@@ -160,16 +206,7 @@ impl Members {
                 return Err(USED_ID);
             }
         }
-        let result = table.apply(index, edit, self.voters).map_err(|refusal| match refusal {
-            EditRefusal::UsedId => USED_ID,
-            EditRefusal::UnknownId => UNKNOWN_ID,
-            EditRefusal::Votes => {
-                "this member votes or is being promoted, and a voter cannot become a learner"
-            }
-            EditRefusal::NoFreeSlot => NO_FREE_SLOT,
-            EditRefusal::LastVoter => LAST_VOTER,
-            EditRefusal::Outdated => OUTDATED,
-        });
+        let result = table.apply(index, edit, self.voters).map_err(explain);
         if matches!(result, Ok(()) | Err(NO_FREE_SLOT)) {
             addresses.retain(|&node, _| table.member(node).is_some());
             *self =
@@ -178,13 +215,43 @@ impl Members {
         result
     }
 
+    /// Applies the entry `index`. An amendment that is refused converts nothing.
+    pub(super) fn amend(
+        &mut self,
+        (index, founders): (LogIndex, ReplicaSet),
+        node: NodeId,
+        amendment: Amendment<'_>,
+    ) -> Result<(), &'static str> {
+        let first = || (self.converted(founders, index), self.added());
+        let (mut table, mut addresses) = self.table.clone().unwrap_or_else(first);
+        match amendment {
+            Amendment::Demote => table.demote(node, self.voters).map_err(|it| {
+                if it == EditRefusal::UsedId {
+                    "this member is leaving or has left"
+                } else {
+                    explain(it)
+                }
+            })?,
+            Amendment::Reinstate => table.reinstate(node, self.voters).map_err(|_| TOO_LATE)?,
+            Amendment::Move(address) => {
+                let (member, standing) = table.member(node).ok_or(USED_ID)?;
+                if standing == Standing::Leaving || self.voters.contains(member.slot) {
+                    return Err(USED_ID);
+                }
+                address.clone_into(addresses.get_mut(&node).ok_or(USED_ID)?);
+                table.raise_version();
+            }
+        }
+        addresses.retain(|&node, _| table.member(node).is_some());
+        *self = Self { voters: self.voters, table: Some((table, addresses)), ..Self::default() };
+        Ok(())
+    }
+
     /// Their encoding in the first version, which leaves out the table.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
-        for set in [self.voters, self.retired] {
-            out.u64(set.iter().map(|id| 1 << id.0).sum());
-        }
+        out.set(self.voters).set(self.retired);
         for (id, address) in &self.addresses {
             out.u8(id.0).bytes(address.as_bytes());
         }
@@ -194,10 +261,8 @@ impl Members {
     /// The inverse of [`Members::encode`].
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let set = |bits: u64| (0..ReplicaSet::IDS).filter(move |id| bits >> id & 1 == 1);
         let mut bytes = Reader(bytes);
-        let voters = set(bytes.u64()?).map(ReplicaId).collect();
-        let retired = set(bytes.u64()?).map(ReplicaId).collect();
+        let (voters, retired) = (bytes.set()?, bytes.set()?);
         let mut addresses = BTreeMap::new();
         while !bytes.0.is_empty() {
             addresses.insert(bytes.id()?, str::from_utf8(bytes.bytes()?).ok()?.to_owned());

@@ -1,41 +1,60 @@
 //! Turns an application's [`StateMachine`] or [`DiskStateMachine`] into the state of a [`Host`](crate::host::Host).
 //!
 //! Applications use `ringleader_node::embed`, which runs it over TCP, and `ringleader_sim::embed`, which
-//! runs it under faults. Everything here but the two traits is for those two drivers.
+//! runs it under faults. Everything here but the traits and their types is for those two drivers.
 //!
-//! A [`Caller`] numbers a command and encodes it as a [`Request`]. The host replicates that, and
+//! A [`Caller`] numbers a batch of commands and encodes it as a [`Request`]. The host replicates that, and
 //! the state applies it unless its session table shows that it has done so before. The caller sends
 //! the same request again until a [`Response`] arrives.
 //!
 //! | Module | Contents |
 //! |---|---|
 //! | `machine` | the two traits, and the guard against their panics |
+//! | `typed` | the same traits for types that serde encodes |
+//! | `application` | what the ledger and a driver need of either kind of machine |
 //! | `encoding` | requests, responses, and the integers and byte strings of a snapshot |
-//! | `sessions` | the replicated table of answers, which makes a retry apply once |
+//! | `sessions` | the replicated table of answers, which makes a retry apply once and in order |
 //! | `members` | the replicated list of members and their addresses |
+//! | `identity` | the id that tells a cluster from an earlier one with the same settings |
 //! | `caller` | the client's side of a session |
-//! | `ledger` | the sessions and members of either adapter, and their image in the store |
+//! | `bridge` | what a state tells its own member without the log |
+//! | `ledger` | the replicated state of the library itself, and its image in the store |
+//! | `backup` | the file of a backup, and the first snapshot of a cluster that is founded from one |
 //! | `state` | the adapter for a machine in memory |
 //! | `on_disk` | the adapter for a machine with its own storage, and the transfer of its snapshots |
 
+mod application;
+#[doc(hidden)]
+pub mod backup;
+mod bridge;
 mod caller;
 mod encoding;
+mod identity;
 mod ledger;
 mod machine;
 mod members;
 mod on_disk;
 mod sessions;
 mod state;
+pub mod typed;
 
+#[doc(hidden)]
+pub use application::{Application, EmbeddedState, InMemory, Place};
+#[doc(hidden)]
+pub use bridge::Bridge;
 #[doc(hidden)]
 pub use caller::{Call, Caller};
 #[doc(hidden)]
-pub use encoding::{BYTES_MAX, CommandId, Request, Response};
+pub use encoding::{ANSWERS_BYTES_MAX, BYTES_MAX, CommandId, Commands, Items, Request, Response};
 #[doc(hidden)]
-pub use ledger::{EmbeddedState, Limits};
-pub use machine::{BoxError, DiskStateMachine, Records, StateMachine};
+pub use identity::{Lineage, Origin};
 #[doc(hidden)]
-pub use members::{Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, TableEdit};
+pub use ledger::{Ledger, Limits};
+#[doc(hidden)]
+pub use machine::guarded;
+pub use machine::{Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine};
+#[doc(hidden)]
+pub use members::{Amendment, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, TableEdit};
 #[doc(hidden)]
 pub use on_disk::{Job, OnDisk, Workers};
 #[doc(hidden)]

@@ -7,8 +7,12 @@
 //! commands, and the table remembers the last index at which any evicted session was used. An unknown
 //! session that began at or after that index cannot have been evicted, so it is new.
 //!
-//! Invariant:
+//! A batch counts as one command here.
+//!
+//! Invariants:
 //! * `ONCE-1` a command id is applied at most once, whatever was evicted.
+//! * `ORDER-1` a batch is applied only after each earlier batch of its session has been applied or given up. One that
+//!   was given up is not applied after a later one.
 
 use super::encoding::{CommandId, Reader, Response, SessionId, Writer};
 use ringleader_wire::Command;
@@ -52,29 +56,32 @@ impl Session {
 }
 
 impl Sessions {
-    /// The response to the command at `index`. It calls `apply` only for a command that is certainly new.
-    pub(super) fn once<E>(
-        &mut self,
-        index: u64,
-        id: CommandId,
-        apply: impl FnOnce() -> Result<Command, E>,
-    ) -> Result<Command, E> {
+    /// The response to the command at `index`, or `None` if that command is certainly new. It must then be applied, and
+    /// [`Sessions::record`] must follow. With `in_order`, a command that has overtaken another gets [`Response::Early`].
+    pub(super) fn admit(&mut self, index: u64, id: CommandId, in_order: bool) -> Option<Command> {
         if id.session.since < self.evicted_upto && !self.by_id.contains_key(&id.session) {
-            return Ok(Response::Expired(index).encode());
+            return Some(Response::Expired(index).encode());
         }
         let session = self.by_id.entry(id.session).or_default();
         session.used = index;
         self.bytes -= session.forget_below(id.first_open);
         if id.number < session.first_kept {
-            return Ok(Response::Expired(index).encode());
+            return Some(Response::Expired(index).encode());
         }
         if let Some(answer) = session.answers.get(&id.number) {
-            return Ok(answer.clone());
+            return Some(answer.clone());
         }
-        let answer = apply()?;
-        self.bytes += cost(&answer);
-        session.answers.insert(id.number, answer.clone());
-        Ok(answer)
+        let is_next =
+            id.number == session.first_kept || session.answers.contains_key(&(id.number - 1));
+        (in_order && !is_next).then(|| Response::Early.encode())
+    }
+
+    /// Keeps the response to a command that was admitted.
+    pub(super) fn record(&mut self, id: CommandId, response: Command) {
+        self.bytes += cost(&response);
+        let session = self.by_id.get_mut(&id.session).expect("nothing was evicted meanwhile");
+        let before = session.answers.insert(id.number, response);
+        assert!(before.is_none(), "ONCE-1: command {} is applied again", id.number);
     }
 
     /// Evicts sessions and answers until the table is within these bounds.

@@ -9,15 +9,18 @@ use crate::violation::Violation;
 use ringleader_core::ids::RequestId;
 use ringleader_replica::embed::{Call, Caller, Request, Response};
 use ringleader_replica::{Event as HostRequest, Outcome};
+use std::collections::BTreeSet;
+use std::ops::Range;
 
-/// Two clients share each caller, so that calls of one session overlap.
+/// Two clients share each caller, so that calls of one session overlap. The first caller sends single commands, as a
+/// member does in a cluster with an earlier release, and the others send batches.
 pub(super) const CLIENTS: usize = 6;
 const ATTEMPT_TIMEOUT: u64 = 400 * MS;
 
 /// A command or a query that has not ended.
 struct Operation {
-    /// The number of the command and its call. A query has none.
-    command: Option<(usize, Call)>,
+    /// The numbers of the commands and their call. A query has none.
+    command: Option<(Range<usize>, Call)>,
     /// The highest position that any client had seen when it began.
     seen: usize,
     /// Its open attempt.
@@ -34,20 +37,30 @@ pub(super) struct Clients {
     seen: usize,
     /// The commands that were reported to have no effect.
     refused: Vec<usize>,
+    /// For each caller, the commands whose order its session keeps.
+    ordered: [BTreeSet<usize>; CLIENTS / 2],
 }
 
 impl Clients {
     pub(super) fn new() -> Self {
         let callers = (0..CLIENTS as u64 / 2).map(Caller::new).collect();
-        let (operations, leader, next_command, finished, seen, refused) = Default::default();
-        Self { callers, operations, leader, next_command, finished, seen, refused }
+        let (operations, leader, next_command, finished, seen, refused, ordered) =
+            Default::default();
+        Self { callers, operations, leader, next_command, finished, seen, refused, ordered }
     }
 
     pub(super) fn are_done(&self) -> bool {
         self.finished == CLIENTS
     }
 
-    pub(super) fn check_refusals<M>(&self, oracle: &Oracle<M>) -> Result<(), Violation> {
+    /// Checks the order of each caller's commands, and that no refused command is applied.
+    pub(super) fn check_outcomes<M>(&self, oracle: &Oracle<M>) -> Result<(), Violation> {
+        for commands in &self.ordered {
+            if !commands.iter().filter_map(|&it| oracle.positions[it]).is_sorted() {
+                let detail = "the commands of one caller are applied in another order";
+                return Err(Violation::new("ORDER", detail.to_owned()));
+            }
+        }
         let applied = self.refused.iter().find(|&&it| oracle.positions[it].is_some());
         applied.map_or(Ok(()), |number| {
             Err(Violation::new("ONCE", format!("command {number} was refused and is applied")))
@@ -67,17 +80,28 @@ impl<U: Subject> World<'_, U> {
         }
         let operation = slot.get_or_insert_with(|| {
             let command = self.random.chance(700_000).then(|| {
-                clients.next_command += 1;
-                (clients.next_command - 1, caller.begin())
+                let (first, is_batch) = (clients.next_command, client >= 2);
+                let count = if is_batch { self.random.pick(&[1, 1, 2, 4]) } else { 1 };
+                clients.next_command = oracle.commands.len().min(first + count);
+                if is_batch {
+                    clients.ordered[client / 2].extend(first..clients.next_command);
+                }
+                (first..clients.next_command, caller.begin())
             });
             Operation { command, seen: clients.seen, attempt: None }
         });
         operation.attempt = Some(id);
         let request = match &operation.command {
-            Some((number, call)) => {
-                self.coverage.duplicates += u64::from(oracle.positions[*number].is_some());
-                let command = encode(*number, oracle.commands[*number].len());
-                HostRequest::Write { id, command: caller.request(call, &command) }
+            Some((numbers, call)) => {
+                self.coverage.duplicates += u64::from(oracle.positions[numbers.start].is_some());
+                let commands: Vec<_> =
+                    numbers.clone().map(|it| encode(it, oracle.commands[it].len())).collect();
+                let command = if client >= 2 {
+                    caller.batch(call, 0, commands.iter().map(Vec::as_slice))
+                } else {
+                    caller.request(call, &commands[0])
+                };
+                HostRequest::Write { id, command }
             }
             None => HostRequest::Read { id, query: Request::Query(&[]).encode() },
         };
@@ -104,24 +128,46 @@ impl<U: Subject> World<'_, U> {
         let mut is_answered = false;
         match (outcome, &mut operation.command) {
             (Outcome::Done(answer), command) => match (Response::decode(&answer), command) {
-                (Some(Response::Done(position)), command) => {
-                    let (position, number) = (decode(position), command.as_ref().map(|it| it.0));
-                    check_answer(&oracle, number, position, operation.seen)?;
-                    clients.seen = clients.seen.max(position);
-                    self.coverage.commands += u64::from(number.is_some());
-                    self.coverage.queries += u64::from(number.is_none());
+                (Some(Response::Done(position)), None) => {
+                    check_answer(&oracle, None, decode(position), operation.seen)?;
+                    clients.seen = clients.seen.max(decode(position));
+                    self.coverage.queries += 1;
                     (goes_on, is_answered) = (false, true);
                 }
-                (Some(Response::Expired(index)), Some((_, call))) => {
+                (
+                    Some(whole @ (Response::Done(_) | Response::Lost | Response::Answers(..))),
+                    Some((numbers, _)),
+                ) => {
+                    for (at, number) in numbers.clone().enumerate() {
+                        let response = if let Response::Answers(_, mut items) = whole {
+                            items.nth(at).and_then(Response::from_bytes)
+                        } else {
+                            Some(whole)
+                        };
+                        let position = if let Some(Response::Done(position)) = response {
+                            self.coverage.commands += 1;
+                            decode(position)
+                        } else if response == Some(Response::Lost) {
+                            self.coverage.lost_answers += 1;
+                            oracle.positions[number].unwrap_or(usize::MAX)
+                        } else {
+                            return Err(failure(format!("the response is {response:?}")));
+                        };
+                        check_answer(&oracle, Some(number), position, operation.seen)?;
+                        clients.seen = clients.seen.max(position);
+                    }
+                    (goes_on, is_answered) = (false, true);
+                }
+                (Some(Response::Expired(index)), Some((numbers, call))) => {
                     self.coverage.expiries += 1;
-                    goes_on &= caller.renew(call, index);
+                    if caller.renew(call, index) {
+                        // The call has a new number. A real member renews all of its calls together, in their order.
+                        clients.ordered[client / 2].retain(|it| !numbers.contains(it));
+                    } else {
+                        goes_on = false;
+                    }
                 }
-                (Some(Response::Lost), Some((number, _))) => {
-                    let position = oracle.positions[*number].unwrap_or(usize::MAX);
-                    check_answer(&oracle, Some(*number), position, operation.seen)?;
-                    self.coverage.lost_answers += 1;
-                    (goes_on, is_answered) = (false, true);
-                }
+                (Some(Response::Early), Some(_)) => self.coverage.overtakings += 1,
                 (Some(Response::Refused(reason)), _) => return Err(failure(reason)),
                 (other, _) => return Err(failure(format!("the response is {other:?}"))),
             },
@@ -136,8 +182,8 @@ impl<U: Subject> World<'_, U> {
         }
         if goes_on {
             clients.operations[client] = Some(Operation { attempt: None, ..operation });
-        } else if let Some((number, call)) = operation.command {
-            clients.refused.extend((!is_answered && !call.is_in_doubt()).then_some(number));
+        } else if let Some((numbers, call)) = operation.command {
+            clients.refused.extend(numbers.filter(|_| !is_answered && !call.is_in_doubt()));
             caller.end(call);
         }
         drop(oracle);

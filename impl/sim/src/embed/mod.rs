@@ -11,9 +11,10 @@
 //!
 //! | Check | It fails if |
 //! |---|---|
-//! | `AGREEMENT` | members apply different commands, or get different results: `apply` or `query` is not deterministic |
+//! | `AGREEMENT` | members apply different commands, or get different results: `apply`, `query` or `digest` is not deterministic |
 //! | `SNAPSHOT` | a restored member differs from the reference: `snapshot`, `restore` or `sync` loses something |
 //! | `ONCE` | a command is applied twice, or after it was refused, or is answered and not applied |
+//! | `ORDER` | the commands of one member are applied in another order than they were sent |
 //! | `LINEARIZABLE` | a query misses a command whose effect a client had seen before |
 //! | `FAILURE` | a method panics or fails, a state on disk has lost what it had synced, or a command or an answer is too long |
 //! | `LIVENESS` | the cluster does not catch up once the faults have ended |
@@ -28,6 +29,7 @@ mod world;
 pub use crate::random::Random;
 use crate::violation::Violation;
 use on_disk::WithFiles;
+use ringleader_replica::embed::typed::{self, Encoded};
 use ringleader_replica::embed::{BoxError, DiskStateMachine, StateMachine};
 use std::fmt;
 use std::ops::Range;
@@ -60,6 +62,8 @@ pub struct Coverage {
     pub interrupted_restores: u64,
     /// Retries that were told that their command was applied, by a state on disk that no longer had the answer.
     pub lost_answers: u64,
+    /// Batches that were turned back because they had overtaken an earlier one.
+    pub overtakings: u64,
 }
 
 /// A check that has failed.
@@ -115,6 +119,28 @@ pub fn simulate_on_disk<M: DiskStateMachine, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>
     each_seed(seeds, command, query, |seed, inputs, coverage| {
         world::run(seed, &WithFiles::new(&open)?, inputs, coverage)
     })
+}
+
+/// [`simulate`] for a [`typed::StateMachine`]. For one on disk, give [`simulate_on_disk`] an [`Encoded`] machine, and
+/// [encode](typed::encode) the commands and queries.
+///
+/// # Errors
+/// The first check that fails.
+///
+/// # Panics
+/// If a command or a query cannot be encoded.
+pub fn simulate_typed<M: typed::StateMachine>(
+    seeds: Range<u64>,
+    machine: impl Fn() -> M,
+    command: impl Fn(&mut Random) -> M::Command,
+    query: impl Fn(&mut Random) -> M::Query,
+) -> Result<Coverage, Failure> {
+    simulate(
+        seeds,
+        || Encoded(machine()),
+        |random| typed::encode(&command(random)).expect("the command can be encoded"),
+        |random| typed::encode(&query(random)).expect("the query can be encoded"),
+    )
 }
 
 /// Draws the commands and queries of each seed, and passes them to `run`.

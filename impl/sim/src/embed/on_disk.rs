@@ -2,16 +2,18 @@
 //!
 //! Those files are real, in a temporary directory, so that any database can be simulated. A crash replaces them by a
 //! copy: for a killed process by one made just before it was dropped, and for a loss of power by one made after the last
-//! `sync`.
+//! `sync`. Some databases hand each commit to the kernel, and others keep commits in memory until a sync. So that every
+//! database behaves in both ways, the simulation now and then syncs one behind its member's back.
 
 use super::member::failure;
-use super::oracle::{Answering, Observed, SharedOracle};
+use super::oracle::{Answering, Observed, SharedOracle, encode};
 use super::subject::{Subject, Surroundings};
 use crate::random::Random;
 use crate::violation::Violation;
-use ringleader_replica::embed::{BoxError, DiskStateMachine, OnDisk, Records};
+use ringleader_replica::embed::{Batch, BoxError, DiskStateMachine, OnDisk, Records};
 use ringleader_replica::host::States;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::{fs, io};
 use tempfile::TempDir;
 
@@ -76,6 +78,10 @@ impl<M: DiskStateMachine> Answering for DiskMachine<M> {
     fn query(&self, query: &[u8]) -> Vec<u8> {
         self.0.query(query).unwrap_or_else(|it| panic!("`query` failed: {it}"))
     }
+
+    fn digest(&self) -> Option<u64> {
+        self.0.digest().unwrap_or_else(|it| panic!("`digest` failed: {it}"))
+    }
 }
 
 impl<M: DiskStateMachine> Subject for WithFiles<'_, M> {
@@ -99,8 +105,8 @@ impl<M: DiskStateMachine> Subject for WithFiles<'_, M> {
         let applied = machine.observed.machine.0.applied().map_err(failure)?;
         machine.is_checked = applied == 0;
         machine.observed.set_position(machine.position_at(applied));
-        OnDisk::states(Box::new(machine), (it.store, it.disk), (it.limits, it.seed), it.workers)
-            .map_err(failure)
+        let settings = (it.limits, it.seed, Rc::default());
+        Ok(OnDisk::states(Box::new(machine), (it.store, it.disk), settings, it.workers))
     }
 
     fn crash(&self, member: u8, random: &mut Random, kill: impl FnOnce()) -> Result<(), Violation> {
@@ -139,12 +145,41 @@ impl<M: DiskStateMachine> DiskStateMachine for Member<M> {
         self.observed.machine.0.applied()
     }
 
-    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
+    fn apply(&mut self, _: u64, _: &[u8]) -> Result<Vec<u8>, BoxError> {
+        unreachable!("the adapter calls only `apply_batch`")
+    }
+
+    /// The reference calls `apply` for each command, so this also checks that the two methods agree.
+    fn apply_batch(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
         if !std::mem::replace(&mut self.is_checked, true) {
             self.observed.observe_restore(self.observed.position());
             self.observed.oracle.lock().reopens += 1;
         }
-        Ok(self.observed.observe_apply(index, command))
+        let (mut commands, mut answers) = (Vec::new(), Vec::new());
+        let last = batch.run(|index, command| {
+            let (number, position) = self.observed.before_apply(index, command);
+            commands.push((index, number, self.observed.oracle.lock().commands[number].clone()));
+            Ok(encode(position, 0))
+        })?;
+        let machine = &mut self.observed.machine.0;
+        machine.apply_batch(Batch::new(&mut |apply| {
+            for (index, number, command) in &commands {
+                answers.push((*number, apply(*index, command)?));
+            }
+            Ok(last)
+        }))?;
+        let applied = machine.applied()?;
+        if applied != last || answers.len() != commands.len() {
+            return Err(format!(
+                "after a batch up to the command {last}, `applied` returns {applied}"
+            )
+            .into());
+        }
+        if self.random.chance(200_000) {
+            machine.sync()?;
+        }
+        self.observed.observe_batch(answers);
+        Ok(())
     }
 
     fn query(&self, _: &[u8]) -> Result<Vec<u8>, BoxError> {

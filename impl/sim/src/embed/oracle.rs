@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(super) trait Answering {
     fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8>;
     fn query(&self, query: &[u8]) -> Vec<u8>;
+    fn digest(&self) -> Option<u64>;
 }
 
 /// The oracle, as the world and all members share it. A run has one thread, but a machine on disk must be `Send`.
@@ -40,6 +41,7 @@ struct Step {
     applied: Option<(usize, Vec<u8>)>,
     /// The answer to each query.
     answers: Vec<Vec<u8>>,
+    digest: Option<u64>,
 }
 
 pub(super) struct Oracle<M> {
@@ -104,10 +106,14 @@ impl<M: Answering> Oracle<M> {
         if let Some(length) = inputs.chain(outputs).map(Vec::len).find(|&it| it > BYTES_MAX) {
             self.fail("FAILURE", format!("{length} bytes exceed the limit of {BYTES_MAX}"));
         }
-        self.steps.push(Step { applied, answers });
+        self.steps.push(Step { applied, answers, digest: self.reference.digest() });
         let answer = number.map(|it| (it, self.twin.apply(index, &self.commands[it])));
         let answers = self.queries.iter().map(|it| self.twin.query(it)).collect();
-        self.compare(self.position(), &Step { applied: answer, answers }, false);
+        self.compare(
+            self.position(),
+            &Step { applied: answer, answers, digest: self.twin.digest() },
+            false,
+        );
     }
 
     /// Compares what a copy has answered at a position with the reference.
@@ -118,9 +124,17 @@ impl<M: Answering> Oracle<M> {
         let queries = self.queries.iter().zip(&found.answers).zip(&expected.answers);
         let mut all =
             applied.chain(queries.map(|((query, found), it)| ("query", query, found, it)));
-        let Some((kind, input, found, expected)) = all.find(|it| it.2 != it.3) else { return };
         let (check, copy) =
             if was_restored { ("SNAPSHOT", "a restored copy") } else { ("AGREEMENT", "one copy") };
+        let Some((kind, input, found, expected)) = all.find(|it| it.2 != it.3) else {
+            if found.digest.zip(expected.digest).is_some_and(|(found, expected)| found != expected)
+            {
+                let detail =
+                    format!("after {position} commands, {copy} has another digest than the others");
+                self.fail(check, detail);
+            }
+            return;
+        };
         let (input, found, expected) = (show(input), show(found), show(expected));
         let detail = format!(
             "after {position} commands, {copy} answers the {kind} {input} with {found}, and another \
@@ -190,7 +204,11 @@ impl<M: Answering> Observed<M> {
     fn check(&self, applied: Option<(usize, Vec<u8>)>) {
         let mut oracle = self.oracle.lock();
         let answers = oracle.queries.iter().map(|it| self.machine.query(it)).collect();
-        oracle.compare(self.position(), &Step { applied, answers }, self.was_restored);
+        oracle.compare(
+            self.position(),
+            &Step { applied, answers, digest: self.machine.digest() },
+            self.was_restored,
+        );
     }
 
     /// The first call makes the reference answer its queries, where the adapter catches a panic.
@@ -201,13 +219,28 @@ impl<M: Answering> Observed<M> {
         }
     }
 
-    pub(super) fn observe_apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
+    /// Notes that this copy is about to apply a command. Returns the command's number, and the position after it.
+    pub(super) fn before_apply(&self, index: u64, command: &[u8]) -> (usize, usize) {
         self.begin();
         let (number, position) = (decode(command), self.position.fetch_add(1, Relaxed) + 1);
         self.oracle.lock().before_apply(position, index, number);
+        (number, position)
+    }
+
+    pub(super) fn observe_apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
+        let (number, position) = self.before_apply(index, command);
         let answer = self.machine.apply(index, &self.oracle.lock().commands[number]);
         self.check(Some((number, answer)));
         encode(position, 0)
+    }
+
+    /// Checks the numbers and answers of the commands that the machine has just applied as one batch.
+    pub(super) fn observe_batch(&self, applied: Vec<(usize, Vec<u8>)>) {
+        for (position, applied) in (self.position() + 1 - applied.len()..).zip(applied) {
+            let step = Step { applied: Some(applied), answers: Vec::new(), digest: None };
+            self.oracle.lock().compare(position, &step, self.was_restored);
+        }
+        self.check(None);
     }
 
     pub(super) fn observe_query(&self) -> Vec<u8> {

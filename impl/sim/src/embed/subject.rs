@@ -7,6 +7,7 @@ use ringleader_replica::embed::{BoxError, Embedded, EmbeddedState, Limits, State
 use ringleader_replica::host::States;
 use ringleader_storage::disk::Disk;
 use ringleader_storage::store::Store;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
@@ -56,11 +57,15 @@ pub(super) struct MemoryMachine<M>(M);
 
 impl<M: StateMachine> Answering for MemoryMachine<M> {
     fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
-        self.0.apply_at(index, command)
+        self.0.try_apply(index, command).unwrap_or_else(|it| panic!("it has halted: {it}"))
     }
 
     fn query(&self, query: &[u8]) -> Vec<u8> {
         self.0.query(query)
+    }
+
+    fn digest(&self) -> Option<u64> {
+        self.0.digest()
     }
 }
 
@@ -78,7 +83,7 @@ impl<M: StateMachine + 'static> Subject for InMemory<'_, M> {
         oracle: &SharedOracle<Self::Machine>,
     ) -> Result<States<Self::State>, Violation> {
         let machine = Observed::new(MemoryMachine((self.0)()), oracle, &it.position);
-        Ok(Embedded::states(machine, it.store, it.limits))
+        Ok(Embedded::states(machine, it.store, it.limits, Rc::default()))
     }
 }
 

@@ -77,8 +77,8 @@ pub(super) fn run(
     coverage: &mut Coverage,
 ) -> Result<(), Violation> {
     let mut random = Random::fork(seed, 1);
-    // Tiny limits, so that a short run reaches them.
-    let bytes = random.pick(&[300, 1500]);
+    // Tiny limits, so that a short run reaches them. With the greatest, members crash before their first snapshot.
+    let bytes = random.pick(&[300, 300, 1500, 1500, 1 << 20]);
     let tuning = Tuning {
         checkpoint_bytes: bytes,
         base_interval_bytes: 2 * bytes,
@@ -120,7 +120,7 @@ impl<U: Subject> World<'_, U> {
         while let Some((at, event)) = self.queue.next().filter(|&(at, _)| at < DURATION_MAX) {
             self.now = at;
             if matches!(event, Event::Fault) && self.clients.are_done() && self.has_settled() {
-                return self.clients.check_refusals(&self.oracle.lock());
+                return self.clients.check_outcomes(&self.oracle.lock());
             }
             let handled = self.handle(event);
             self.oracle.lock().violation.take().map_or(handled, Err)?;

@@ -70,7 +70,8 @@ fn the_runs_reach_every_fault() {
     let coverage = run(4..12, Flaw::None).unwrap();
     println!("{coverage:?}");
     let Coverage { duplicates, expiries, crashes, partitions, restores, transfers, .. } = coverage;
-    let rare = [duplicates, expiries, crashes, partitions, restores, transfers];
+    let rare =
+        [duplicates, expiries, crashes, partitions, restores, transfers, coverage.overtakings];
     assert!(rare.iter().all(|&it| it >= 10) && coverage.membership_changes >= 10);
     assert!(coverage.commands > 8 * 80 && coverage.queries > 8 * 20);
 }

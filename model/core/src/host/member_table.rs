@@ -3,12 +3,15 @@
 //! The table issues the group's [`PeerList`], as the control plane does for the database. Members have ids of 63 bits
 //! that are never reused, and each holds one of Raft's few slots for its life. A member joins with [`Edit::Admit`],
 //! before Raft adds it. It leaves with [`Edit::Retire`], then Raft's removal, and then [`Edit::Unlist`]. Its slot is
-//! held back until [`Edit::Release`].
+//! held back until [`Edit::Release`]. A voter becomes a learner with [`MemberTable::demote`] and then Raft's removal,
+//! and keeps its slot. Until Raft has removed a voter, [`MemberTable::reinstate`] cancels either change.
 //!
 //! Invariants:
 //! * `SLOT-1` a slot gets a new holder only once no member's log names it for the previous one. A new member would
 //!   otherwise replay an old configuration, and take itself for a voter of it.
 //! * `SLOT-2` every voter is listed.
+//! * `PENDING-1` whatever changes are pending, some member is meant to vote.
+//! * `PENDING-2` a member that Raft has removed while it was leaving never returns.
 
 use super::peer_list::{Member, NodeId, PeerList};
 use crate::group::Membership;
@@ -166,11 +169,46 @@ impl MemberTable {
         Ok(())
     }
 
-    fn retire(&mut self, node: NodeId, voters: ReplicaSet) -> Result<(), EditRefusal> {
-        let stays = |(member, standing): (Member, Standing)| {
+    /// Marks a member as a learner, under the configuration `voters`. Repeating the call changes nothing.
+    ///
+    /// # Errors
+    /// When the member is not listed or is leaving, or when no other voter would stay.
+    pub fn demote(&mut self, node: NodeId, voters: ReplicaSet) -> Result<(), EditRefusal> {
+        let has_other_voter = self.has_other_voter(node, voters);
+        match self.listed.get_mut(&node) {
+            None if self.former.contains(&node) => return Err(EditRefusal::UsedId),
+            None => return Err(EditRefusal::UnknownId),
+            Some((_, Standing::Leaving)) => return Err(EditRefusal::UsedId),
+            Some(_) if !has_other_voter => return Err(EditRefusal::LastVoter),
+            Some((_, standing)) => *standing = Standing::Learner,
+        }
+        Ok(())
+    }
+
+    /// Cancels the removal or the demotion of a member that is still one of `voters`.
+    ///
+    /// # Errors
+    /// [`EditRefusal::Outdated`] when the member no longer votes.
+    pub fn reinstate(&mut self, node: NodeId, voters: ReplicaSet) -> Result<(), EditRefusal> {
+        let voter = self.listed.get_mut(&node).filter(|(member, _)| voters.contains(member.slot));
+        voter.ok_or(EditRefusal::Outdated)?.1 = Standing::Voter;
+        Ok(())
+    }
+
+    /// Raises the version, because something that is spread together with the table has changed.
+    pub fn raise_version(&mut self) {
+        self.version += 1;
+    }
+
+    /// Whether a member other than `node` votes and is meant to go on voting.
+    fn has_other_voter(&self, node: NodeId, voters: ReplicaSet) -> bool {
+        self.members().any(|(member, standing)| {
             member.node != node && standing == Standing::Voter && voters.contains(member.slot)
-        };
-        let has_other_voter = self.members().any(stays);
+        })
+    }
+
+    fn retire(&mut self, node: NodeId, voters: ReplicaSet) -> Result<(), EditRefusal> {
+        let has_other_voter = self.has_other_voter(node, voters);
         match self.listed.get_mut(&node) {
             None if self.former.contains(&node) => {}
             None => return Err(EditRefusal::UnknownId),

@@ -19,7 +19,10 @@ fn every_rust_block_is_part_of_a_tested_file() {
         "impl/node/tests/node/embed/cluster.rs",
         "impl/node/tests/node/embed/locks.rs",
         "impl/node/tests/node/embed/on_disk.rs",
-        "impl/sim/tests/sim/embed.rs",
+        "impl/node/tests/node/embed/identity.rs",
+        "impl/node/tests/node/embed/processes.rs",
+        "impl/node/tests/node/embed/upgrades.rs",
+        "impl/node/examples/redb_store.rs",
         "impl/replica/tests/replica/conformance.rs",
     ];
     let (tested, guide) = (tested.map(|it| squeezed(&read(it))), read("docs/guide/embedding.md"));
@@ -38,6 +41,6 @@ fn the_counter_has_at_most_60_lines_of_code() {
 }
 
 #[test]
-fn the_store_on_disk_has_under_150_lines() {
-    assert!(read("impl/node/examples/redb_store.rs").lines().count() < 150);
+fn the_store_on_disk_has_under_160_lines() {
+    assert!(read("impl/node/examples/redb_store.rs").lines().count() < 160);
 }

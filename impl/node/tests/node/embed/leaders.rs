@@ -36,7 +36,8 @@ fn a_snapshot_on_demand_trims_the_log() {
     member.apply("x").wait().unwrap();
     assert_eq!(member.report().snapshot, 0);
     let index = member.take_snapshot().wait().unwrap();
-    assert_eq!((index, member.report().snapshot), (2, 2));
+    // The leader's first entry and the cluster's id come before the command.
+    assert_eq!((index, member.report().snapshot), (3, 3));
     report_when(&member, move |it| it.trimmed == index);
     assert_eq!(member.take_snapshot().wait(), Ok(index));
 }
@@ -54,4 +55,18 @@ fn a_local_query_is_linearizable_and_runs_on_its_own_member() {
     for (id, member) in members.iter().enumerate() {
         assert_eq!(member.query_local("thread").wait().unwrap(), format!("member-{id}").as_bytes());
     }
+}
+
+#[test]
+fn a_leader_is_reported_only_once_it_has_applied_its_log() {
+    let site = Site::new(1);
+    let member = site.first_start(0);
+    member.apply("slow").wait().unwrap();
+    // A `snapshot` that panics stops nothing, and leaves the whole log for the next start.
+    let failure = member.take_snapshot().wait().unwrap_err().to_string();
+    assert!(failure.contains("`snapshot` panicked"), "{failure}");
+    member.apply("slow").wait().unwrap();
+    member.stop().wait().unwrap();
+    let report = report_when(&site.restart(0), Report::is_leader);
+    assert_eq!((report.applied, report.snapshot), (report.last_entry.1, 0));
 }

@@ -1,7 +1,7 @@
 //! Learners, ids of any size, and the reuse of slots.
 
 use crate::embed::{Site, assert_refused, first_start, report_when, start, until};
-use ringleader_node::embed::{Error, Member, Report, Role};
+use ringleader_node::embed::{Error, Member, PendingChange, Report, Role};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -91,6 +91,83 @@ fn members_that_move_together_find_each_other() {
     }
     drop(zero);
     assert_eq!(moved[0].apply("a").wait().unwrap(), b"1");
+}
+
+#[test]
+fn members_with_high_ids_can_all_move_at_once() {
+    let site = Site::new(1);
+    let (zero, ids) = (site.first_start(0), [1000, 1001]);
+    let added = ids.map(|id| {
+        let (config, address) = site.joining(id);
+        let member = first_start(config);
+        zero.add_voter(id, address).wait().unwrap();
+        member
+    });
+    added[0].remove(0).wait().unwrap();
+    drop((zero, added));
+    let [(first, _), (second, address)] = ids.map(|id| site.joining(id));
+    let moved = [first.member_address(ids[1], address), second].map(|it| start(it).unwrap());
+    assert_eq!(moved[1].apply("a").wait().unwrap(), b"1");
+}
+
+#[test]
+fn a_demoted_leader_follows_as_a_learner_and_can_be_promoted_again() {
+    let site = Site::new(3);
+    let [zero, one, two] = [0, 1, 2].map(|id| site.first_start(id));
+    zero.transfer_leadership(0).wait().unwrap();
+    for (id, member) in [(0, &zero), (1, &one)] {
+        two.demote(id).wait().unwrap();
+        two.demote(id).wait().unwrap();
+        report_when(member, |it| it.role == Role::Learner);
+    }
+    assert_refused(zero.demote(2), "no member would be left");
+    assert_refused(zero.demote(9), "no member has");
+    drop((zero, one));
+    two.apply("a").wait().unwrap();
+    let zero = site.restart(0);
+    assert_eq!(zero.query_local("all").wait().unwrap(), b"a");
+    zero.promote(0).wait().unwrap();
+    zero.transfer_leadership(0).wait().unwrap();
+    let votes: Vec<_> = zero.membership().wait().unwrap().values().map(|it| it.votes).collect();
+    assert_eq!(votes, [true, false, true]);
+}
+
+#[test]
+fn a_pending_change_is_shown_and_can_be_cancelled() {
+    let site = Site::new(3);
+    let [zero, _one, two] = [0, 1, 2].map(|id| site.first_start(id));
+    zero.transfer_leadership(0).wait().unwrap();
+    drop(two);
+    zero.apply("a").wait().unwrap();
+    assert_refused(zero.cancel_change(1), "no change of member 1 is pending");
+    let cancel = |id, change, call| {
+        report_when(&zero, move |it| {
+            it.members.get(&id).is_some_and(|it| it.pending == Some(change))
+        });
+        zero.cancel_change(id).wait().unwrap();
+        assert_refused(call, "was cancelled");
+    };
+    // Without member 1, the voters that are left would have no majority.
+    cancel(1, PendingChange::Removal, zero.remove(1));
+    cancel(1, PendingChange::Demotion, zero.demote(1));
+    cancel(64, PendingChange::Promotion, zero.add_voter(64, site.address(3)));
+    let two = site.restart(2);
+    let members = two.membership().wait().unwrap();
+    let found: Vec<_> = members.values().map(|it| (it.votes, it.pending)).collect();
+    assert_eq!(found, [(true, None), (true, None), (true, None), (false, None)]);
+}
+
+#[test]
+fn a_mistyped_address_does_not_use_an_id_up() {
+    let site = Site::new(1);
+    let zero = site.first_start(0);
+    let mistyped = zero.add_voter(1, site.address(2));
+    report_when(&zero, |it| it.members.contains_key(&1));
+    let one = site.first_start(1);
+    zero.add_voter(1, site.address(1)).wait().unwrap();
+    assert_eq!(one.members().wait().unwrap()[&1], site.address(1));
+    drop(mistyped);
+    assert_refused(zero.add_voter(1, site.address(2)), "has or had this id");
 }
 
 /// Replaces the oldest of three voters, again and again, while clients append numbers and read them.

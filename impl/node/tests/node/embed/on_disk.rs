@@ -9,6 +9,7 @@ use redb_store::Store;
 use ringleader_node::embed::{BoxError, Config, DiskStateMachine, Error, Member, Records};
 use ringleader_sim::embed::{Random, simulate_on_disk};
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -158,6 +159,8 @@ enum Flaw {
     NeverSyncs,
     ForgetsItsIndex,
     SnapshotLacksARecord,
+    /// Its first snapshot fails at once, and its second after a record.
+    SnapshotFailsTwice,
 }
 
 struct Flawed(Store, Flaw);
@@ -180,6 +183,16 @@ impl DiskStateMachine for Flawed {
     }
 
     fn snapshot(&self) -> Result<Records, BoxError> {
+        static SNAPSHOTS: AtomicUsize = AtomicUsize::new(0);
+        match (self.1 == Flaw::SnapshotFailsTwice).then(|| SNAPSHOTS.fetch_add(1, SeqCst)) {
+            Some(0) => return Err("no read transaction".into()),
+            Some(1) => {
+                return Ok(Box::new(
+                    self.0.snapshot()?.take(1).chain([Err("it has expired".into())]),
+                ));
+            }
+            _ => {}
+        }
         Ok(Box::new(self.0.snapshot()?.skip((self.1 == Flaw::SnapshotLacksARecord).into())))
     }
 
@@ -202,4 +215,37 @@ fn the_simulator_finds_the_flaws_of_a_state_on_disk() {
             .to_string();
         assert!(failure.contains(words), "{failure}");
     }
+}
+
+#[test]
+fn a_snapshot_that_fails_ends_only_its_transfer() {
+    let site = Site::new(1);
+    site.config(0).init().unwrap();
+    let store = Flawed(Store::open(&site.path(0)).unwrap(), Flaw::SnapshotFailsTwice);
+    let zero = Member::start_on_disk(site.config(0), store).unwrap();
+    zero.apply("a=1").wait().unwrap();
+    let index = zero.take_snapshot().wait().unwrap();
+    report_when(&zero, move |it| it.trimmed >= index);
+    site.config(1).init().unwrap();
+    let one = open(site.config(1), &site.path(1)).unwrap();
+    zero.add_voter(1, site.address(1)).wait().unwrap();
+    assert_eq!(one.query_local("a").wait().unwrap(), b"1");
+    assert!(zero.report().snapshot_error.unwrap().contains("it has expired"));
+}
+
+/// A copy of the files of a running member is what a kill leaves.
+#[test]
+fn a_member_that_is_killed_before_its_first_snapshot_starts_again() {
+    let site = Site::new(1);
+    site.config(0).init().unwrap();
+    let member = open(site.config(0), &site.path(0)).unwrap();
+    member.apply("a=1").wait().unwrap();
+    std::fs::create_dir(site.path(9)).unwrap();
+    for entry in std::fs::read_dir(site.path(0)).unwrap().map(Result::unwrap) {
+        std::fs::copy(entry.path(), site.path(9).join(entry.file_name())).unwrap();
+    }
+    drop(member);
+    // The database has kept the command, as one does that hands each commit to the kernel.
+    let config = Config::new("tape", [site.address(0)], 0, site.path(9));
+    assert_eq!(open(config, &site.path(0)).unwrap().apply("a=2").wait().unwrap(), b"1");
 }

@@ -5,6 +5,7 @@
 mod counter;
 
 use crate::embed::{Site, until};
+use counter::Counter;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
@@ -93,4 +94,10 @@ fn the_count_is_right_after_the_leader_is_killed() {
     for process in &mut processes {
         assert_eq!(process.ask("get"), counts.len().to_string());
     }
+}
+
+#[test]
+fn the_counter_survives_faults() {
+    use ringleader_sim::embed::simulate_typed;
+    simulate_typed(0..4, Counter::default, |random| random.below(10), |_| ()).unwrap();
 }

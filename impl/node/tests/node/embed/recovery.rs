@@ -86,3 +86,18 @@ fn a_member_that_has_missed_its_removal_does_not_stop_the_cluster() {
     assert_eq!(zero.stopped().wait_timeout(std::time::Duration::from_secs(4)), None);
     assert_eq!(ids(&zero), [0, 1]);
 }
+
+#[test]
+fn a_member_that_has_missed_its_removal_cannot_recover_beside_the_cluster() {
+    let site = Site::new(2);
+    let [zero, one, missed] = [0, 1, 2].map(|id| site.first_start(id));
+    zero.add_learner(2, site.address(2)).wait().unwrap();
+    zero.promote(2).wait().unwrap();
+    missed.query_local("").wait().unwrap();
+    drop(missed);
+    zero.remove(2).wait().unwrap();
+    // The cluster forgets the member's address, and then refuses its connections.
+    std::thread::sleep(std::time::Duration::from_millis(1200));
+    assert_refused(site.restart(2).recover_alone(), "still runs");
+    drop(one);
+}

@@ -50,7 +50,7 @@ fn invalid_settings_are_named() {
         (Config::new("tape", [""; 0], 0, site.path(0)), "1 to 64 founders"),
         (Config::new("tape", [site.address(0)], 1, site.path(0)), "needs an address"),
         (config().address(1, "localhost"), "HOST:PORT"),
-        (config().address(64, site.address(1)), "not below 64"),
+        (config().member_address(1 << 63, site.address(1)), "not below 2^63"),
         (config().address(1, site.address(0)), "two members have the address"),
         (config().secret("short"), "fewer than 16 bytes"),
         (config().election_timeout(Duration::ZERO), "election timeout"),

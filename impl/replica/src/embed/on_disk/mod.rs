@@ -15,12 +15,14 @@ mod sender;
 mod spool;
 mod workers;
 
+pub(super) use spool::restore_all;
 pub use workers::{Job, Workers};
 
-use super::encoding::{Reader, Response};
-use super::ledger::{EmbeddedState, Kind, Ledger, Limits, damaged, failed};
+use super::application::{Application, EmbeddedState, Place};
+use super::bridge::Bridge;
+use super::encoding::Reader;
+use super::ledger::{Kind, Ledger, Limits, damaged, failed};
 use super::machine::{DiskStateMachine, attempted};
-use super::members::Members;
 use crate::host::States;
 use crate::state::{ReplicatedState, Staging, StateError};
 use ringleader_core::group::{Group, Membership};
@@ -32,7 +34,7 @@ use ringleader_storage::store::{Store, View};
 use ringleader_wire::Command;
 use sender::{LEDGER_PART, RECORDS_PART, Sender};
 use spool::Spool;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use workers::Running;
@@ -41,9 +43,6 @@ use workers::Running;
 const RESTORED: &[u8] = b"er";
 
 type Machine = Box<dyn DiskStateMachine>;
-
-/// The place of the machine. It is empty while a job has the machine.
-type Place = Rc<RefCell<Option<Machine>>>;
 
 /// What a job does with the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +55,11 @@ enum Errand {
 /// A [`DiskStateMachine`] as the state of a replica.
 pub struct OnDisk {
     ledger: Ledger,
-    machine: Place,
+    machine: Place<dyn DiskStateMachine>,
     /// The job that has the machine. It returns the machine with its applied index.
     away: Option<(Errand, Running<(Machine, u64)>)>,
-    /// The machine's applied index at the start or after the last restore. Commands up to here are not given to it.
-    held: u64,
+    /// Whether a checkpoint waits for the machine, or for the end of a batch.
+    owes_checkpoint: bool,
     /// The machine's applied index when the ledger was saved.
     synced: u64,
     /// The snapshot that the machine has restored, until the ledger has installed it too.
@@ -76,41 +75,54 @@ pub struct OnDisk {
 impl OnDisk {
     /// The states of a host with this one machine. `disk` takes the snapshots that other members send, and `seed` is
     /// random for each process.
-    ///
-    /// # Errors
-    /// When a member that has no replica yet is given a machine that holds commands.
+    #[must_use]
     pub fn states(
         machine: Box<dyn DiskStateMachine>,
         (store, disk): (Store, Arc<dyn Disk>),
-        (limits, seed): (Limits, u64),
+        (limits, seed, bridge): (Limits, u64, Rc<Bridge>),
         workers: Workers,
-    ) -> Result<States<Self>, StateError> {
-        let held = attempted("applied", || machine.applied())?;
-        if held > 0 && store.views().is_empty() {
-            return Err(foreign(held));
-        }
-        let machine = Rc::new(RefCell::new(Some(machine)));
+    ) -> States<Self> {
+        let machine = Place::new(machine);
         let open = move |_, view: View| {
-            let held = with(&machine, |it| attempted("applied", || it.applied()))?;
             let mut state = Self {
                 spool: Spool::new(Arc::clone(&disk), workers.clone()),
-                ledger: Ledger::new(Kind::OnDisk, view, limits),
-                machine: Rc::clone(&machine),
+                ledger: Ledger::new(Kind::OnDisk, view, limits, Rc::clone(&bridge)),
+                machine: machine.clone(),
                 away: None,
-                held,
+                owes_checkpoint: false,
                 synced: 0,
                 restored: None,
                 receiving: None,
                 last_transfer: Cell::new(seed),
                 workers: workers.clone(),
             };
+            state.ledger.held = machine.with(|it| attempted("applied", || it.applied()))?;
             if state.ledger.view.applied() > 0 {
                 state.load()?;
             }
             state.spool.discard(state.ledger.applied);
             Ok(state)
         };
-        Ok(States::Stored { store, home_groups: 1, open: Box::new(open) })
+        States::Stored { store, home_groups: 1, open: Box::new(open) }
+    }
+
+    /// Checks the applied index of the machine of a member that has started without a replica. Only the host knows whether
+    /// there is one, because the store shows nothing of a replica before its first checkpoint.
+    ///
+    /// # Errors
+    /// When the machine holds commands.
+    pub fn check_start_without_replica(held: u64) -> Result<(), StateError> {
+        if held > 0 { Err(foreign(held)) } else { Ok(()) }
+    }
+
+    fn begin_owed_checkpoint(&mut self) {
+        if self.owes_checkpoint && !self.machine.is_empty() && !self.ledger.is_within_batch() {
+            self.owes_checkpoint = false;
+            if self.ledger.has_changed() {
+                self.spool.discard(self.ledger.applied);
+                self.send_away(Errand::Sync, |_| Ok(()));
+            }
+        }
     }
 
     fn load(&mut self) -> Result<(), StateError> {
@@ -127,7 +139,7 @@ impl OnDisk {
         let mut machine = self.machine.take().expect("one job has the machine at a time");
         let job = move || {
             work(&mut machine)?;
-            let applied = sync(&mut machine)?;
+            let applied = sync(&mut *machine)?;
             Ok((machine, applied))
         };
         self.away = Some((errand, self.workers.spawn(job)));
@@ -138,7 +150,7 @@ impl OnDisk {
         let Some((errand, running)) = &self.away else { return Ok(()) };
         let ended = if waits { running.wait().map(Some) } else { running.poll() };
         let (errand, Some((machine, applied))) = (*errand, ended?) else { return Ok(()) };
-        self.machine.replace(Some(machine));
+        self.machine.put_back(machine);
         self.away = None;
         match errand {
             Errand::Sync => {
@@ -146,7 +158,7 @@ impl OnDisk {
                 self.ledger.view.begin_checkpoint().map_err(failed)
             }
             Errand::Restore(upto) => {
-                (self.held, self.restored) = (applied, Some(upto));
+                (self.ledger.held, self.restored) = (applied, Some(upto));
                 self.ledger.view.store().set_record(RESTORED, Some(&applied.to_le_bytes()));
                 Ok(())
             }
@@ -160,15 +172,7 @@ impl OnDisk {
     }
 }
 
-/// Uses the machine, or is pending while a job has it.
-fn with<T>(
-    place: &Place,
-    work: impl FnOnce(&mut Machine) -> Result<T, StateError>,
-) -> Result<T, StateError> {
-    place.borrow_mut().as_mut().map_or_else(|| Err(StateError::pending()), work)
-}
-
-fn sync(machine: &mut Machine) -> Result<u64, StateError> {
+pub(super) fn sync(machine: &mut dyn DiskStateMachine) -> Result<u64, StateError> {
     attempted("sync", || machine.sync())?;
     attempted("applied", || machine.applied())
 }
@@ -183,16 +187,18 @@ fn foreign(held: u64) -> StateError {
 impl EmbeddedState for OnDisk {
     const IS_ON_DISK: bool = true;
 
-    fn members(&self) -> &Members {
-        &self.ledger.members
+    type Machine = dyn DiskStateMachine;
+
+    fn place(&self) -> &Place<dyn DiskStateMachine> {
+        &self.machine
     }
 
-    fn held(&self) -> LogIndex {
-        self.ledger.applied.max(LogIndex(self.held))
+    fn ledger(&self) -> &Ledger {
+        &self.ledger
     }
 
     fn check_start(&self, raft: &Group<Command>) -> Result<(), StateError> {
-        let (held, synced) = (self.held, self.synced);
+        let (held, synced) = (self.ledger.held, self.synced);
         let restored = self.ledger.view.store().record(RESTORED);
         let restored = restored.and_then(|it| Reader(&it).u64()).unwrap_or_default();
         if raft.is_installing() {
@@ -203,7 +209,7 @@ impl EmbeddedState for OnDisk {
                 "the state machine holds commands up to {held}, but it had synced those up to {synced}; its data is \
                  lost or old, so replace this member by one with a new id"
             )))
-        } else if held > raft.log().last().0.max(restored) {
+        } else if held > self.ledger.index_of(raft, raft.log().last()).max(restored) {
             Err(foreign(held))
         } else {
             Ok(())
@@ -217,28 +223,31 @@ impl machine::StateMachine for OnDisk {
 
     fn apply(&mut self, index: LogIndex, request: &Command) -> Self::Answer {
         self.take_back(false)?;
-        with(&self.machine, |machine| {
-            self.ledger.apply(index, request, |command| {
-                if index.0 <= self.held {
-                    return Ok(Response::Lost.encode());
-                }
-                let answer = attempted("apply", || machine.apply(index.0, command))?;
-                Ok(Response::of_answer(&answer).encode())
-            })
-        })
+        let response = self.machine.with(|machine| self.ledger.apply(index, request, machine))?;
+        self.begin_owed_checkpoint();
+        Ok(response)
     }
 }
 
 impl ReplicatedState for OnDisk {
     type Snapshot = Sender;
 
+    fn advance(
+        &mut self,
+        index: LogIndex,
+        request: &Command,
+        more: &mut dyn FnMut() -> bool,
+    ) -> Result<bool, StateError> {
+        self.take_back(false)?;
+        self.machine.with(|machine| self.ledger.advance(index, request, machine, more))
+    }
+
     fn set_members(&mut self, members: Membership) {
         self.ledger.members.voters = members.voters;
     }
 
     fn read(&self, request: &Command) -> Result<Command, StateError> {
-        self.ledger
-            .read(request, |query| with(&self.machine, |it| attempted("query", || it.query(query))))
+        self.ledger.read(request, |query| self.machine.with(|it| Application::query(it, query)))
     }
 
     fn applied(&self) -> LogIndex {
@@ -247,23 +256,22 @@ impl ReplicatedState for OnDisk {
 
     fn begin_checkpoint(&mut self) -> Result<(), StateError> {
         // Nothing is applied during a sync, so one that is running covers everything.
-        if self.away.is_none() && self.ledger.has_changed() {
-            self.spool.discard(self.ledger.applied);
-            self.send_away(Errand::Sync, |_| Ok(()));
-        }
+        self.owes_checkpoint = self.away.is_none();
+        self.begin_owed_checkpoint();
         Ok(())
     }
 
     fn checkpointed(&mut self) -> Result<LogIndex, StateError> {
         self.take_back(false)?;
+        self.begin_owed_checkpoint();
         self.spool.advance()?;
         self.ledger.view.checkpointed().map(LogIndex).map_err(failed)
     }
 
     fn checkpoint(&mut self) -> Result<(), StateError> {
         self.take_back(true)?;
-        if self.ledger.has_changed() {
-            let synced = with(&self.machine, sync)?;
+        if self.ledger.has_changed() && !self.machine.is_empty() && !self.ledger.is_within_batch() {
+            let synced = self.machine.with(sync)?;
             self.save(synced)?;
         }
         self.ledger.view.checkpoint().map(drop).map_err(failed)
@@ -271,7 +279,8 @@ impl ReplicatedState for OnDisk {
 
     fn snapshot(&self) -> Result<Sender, StateError> {
         self.last_transfer.update(|it| it.wrapping_add(1));
-        let source = (self.ledger.snapshot()?, Rc::clone(&self.machine));
+        let source =
+            (self.ledger.snapshot()?, self.machine.clone(), Rc::clone(&self.ledger.bridge));
         Ok(Sender::new(
             self.last_transfer.get(),
             source,
@@ -314,8 +323,9 @@ impl ReplicatedState for OnDisk {
 
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError> {
         self.take_back(false)?;
+        self.owes_checkpoint = false;
         if self.restored != Some(upto) {
-            if self.away.is_none() {
+            if !self.machine.is_empty() {
                 let snapshot = self.spool.finished(upto);
                 self.send_away(Errand::Restore(upto), move |machine| {
                     snapshot.restore(&mut **machine)

@@ -4,12 +4,14 @@
 //! together hold a stream: the machine's applied index, each record after its length, and [`END`].
 
 use super::workers::{Running, Workers};
-use super::{Place, with};
+use crate::embed::application::{Application, Place};
+use crate::embed::bridge::Bridge;
 use crate::embed::encoding::Writer;
-use crate::embed::machine::{Records, attempted};
+use crate::embed::machine::{DiskStateMachine, Records, attempted};
 use crate::state::{SentState, StateError, StateSnapshot};
 use ringleader_storage::store::ViewSnapshot;
 use ringleader_wire::Command;
+use std::rc::Rc;
 
 pub(super) const LEDGER_PART: u8 = 0;
 pub(super) const RECORDS_PART: u8 = 1;
@@ -46,7 +48,8 @@ pub struct Sender {
     transfer: u64,
     /// `None` after its last part.
     image: Option<SentState<ViewSnapshot>>,
-    machine: Place,
+    machine: Place<dyn DiskStateMachine>,
+    bridge: Rc<Bridge>,
     filling: Option<Running<Stream>>,
     part_bytes: usize,
     workers: Workers,
@@ -55,11 +58,15 @@ pub struct Sender {
 impl Sender {
     pub(super) fn new(
         transfer: u64,
-        (image, machine): (SentState<ViewSnapshot>, Place),
+        (image, machine, bridge): (
+            SentState<ViewSnapshot>,
+            Place<dyn DiskStateMachine>,
+            Rc<Bridge>,
+        ),
         part_bytes: usize,
         workers: Workers,
     ) -> Self {
-        Self { transfer, image: Some(image), machine, filling: None, part_bytes, workers }
+        Self { transfer, image: Some(image), machine, bridge, filling: None, part_bytes, workers }
     }
 
     fn part(&self, kind: u8, content: &[u8]) -> Command {
@@ -72,23 +79,13 @@ impl Sender {
         let bytes = self.part_bytes;
         self.filling = Some(self.workers.spawn(move || stream.fill(bytes)));
     }
-}
 
-impl StateSnapshot for Sender {
-    fn next_part(&mut self) -> Result<(Command, bool), StateError> {
-        if let Some(image) = &mut self.image {
-            let (content, is_last) = image.next_part()?;
-            self.image.take_if(|_| is_last);
-            return Ok((self.part(LEDGER_PART, content.as_bytes()), false));
-        }
+    fn next_records(&mut self) -> Result<(Command, bool), StateError> {
         // The records are opened only now, so that a receiver which never answers holds no read transaction.
         let Some(filling) = &self.filling else {
-            let stream = with(&self.machine, |machine| {
-                let applied = attempted("applied", || machine.applied())?;
-                let records = Some(attempted("snapshot", || machine.snapshot())?);
-                Ok(Stream { records, unsent: Writer(applied.to_le_bytes().to_vec()) })
-            })?;
-            self.fill(stream);
+            let (applied, records) = self.machine.with(|it| it.records())?;
+            let unsent = Writer(applied.unwrap_or_default().to_le_bytes().to_vec());
+            self.fill(Stream { records: Some(records), unsent });
             return Err(StateError::pending());
         };
         let mut stream = filling.poll()?.ok_or_else(StateError::pending)?;
@@ -100,5 +97,23 @@ impl StateSnapshot for Sender {
             self.fill(stream);
         }
         Ok((part, is_last))
+    }
+}
+
+impl StateSnapshot for Sender {
+    fn next_part(&mut self) -> Result<(Command, bool), StateError> {
+        if let Some(image) = &mut self.image {
+            let (content, is_last) = image.next_part()?;
+            self.image.take_if(|_| is_last);
+            return Ok((self.part(LEDGER_PART, content.as_bytes()), false));
+        }
+        // Reading has changed nothing, so its failure is no reason to stop a member that the others may need.
+        self.next_records().map_err(|error| {
+            if error.is_pending() {
+                return error;
+            }
+            self.bridge.note_snapshot_failure(&error);
+            StateError::abandoned_transfer()
+        })
     }
 }

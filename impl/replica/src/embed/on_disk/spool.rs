@@ -171,7 +171,7 @@ pub(super) struct Finished {
 }
 
 impl Finished {
-    /// Gives the records to the machine, and checks that it has taken all of them and their index.
+    /// Gives the records to the machine.
     pub(super) fn restore(self, machine: &mut dyn DiskStateMachine) -> Result<(), StateError> {
         let Self { disk, name, is_closed } = self;
         let unreadable = |error: &dyn std::fmt::Display| {
@@ -180,30 +180,40 @@ impl Finished {
         let file = disk.open(&name).map_err(|it| unreadable(&it))?;
         let mut blocks = Blocks { file, offset: 0, block: Cursor::default(), is_closed };
         let index = blocks.number().map_err(|it| unreadable(&it))?;
-        // The machine might swallow an error, so the end of the records is noted here.
-        let end = Arc::new(OnceLock::new());
-        let noted = Arc::clone(&end);
-        let records = std::iter::from_fn(move || {
-            let next = noted.get().is_none().then(|| blocks.record())?;
-            if !matches!(next, Ok(Some(_))) {
-                noted.get_or_init(|| next.as_ref().map(drop).map_err(ToString::to_string));
-            }
-            next.map_err(BoxError::from).transpose()
-        });
-        let restored = attempted("restore", || machine.restore(index, Box::new(records)));
-        if let Some(Err(error)) = end.get() {
-            return Err(unreadable(error));
+        restore_all(machine, index, move || blocks.record(), unreadable)
+    }
+}
+
+/// Gives a machine the records that `next_record` reads, and checks that it has taken all of them and their index.
+pub(in crate::embed) fn restore_all(
+    machine: &mut dyn DiskStateMachine,
+    index: u64,
+    mut next_record: impl FnMut() -> io::Result<Option<Vec<u8>>> + Send + 'static,
+    unreadable: impl FnOnce(&dyn std::fmt::Display) -> StateError,
+) -> Result<(), StateError> {
+    // The machine might swallow an error, so the end of the records is noted here.
+    let end = Arc::new(OnceLock::new());
+    let noted = Arc::clone(&end);
+    let records = std::iter::from_fn(move || {
+        let next = noted.get().is_none().then(&mut next_record)?;
+        if !matches!(next, Ok(Some(_))) {
+            noted.get_or_init(|| next.as_ref().map(drop).map_err(ToString::to_string));
         }
-        restored?;
-        match attempted("applied", || machine.applied())? {
-            _ if end.get().is_none() => Err(StateError::new(
-                "the state machine's `restore` has not read to the end of its records",
-            )),
-            applied if applied == index => Ok(()),
-            applied => Err(StateError::new(format!(
-                "the state machine's `restore` was given the index {index}, and `applied` then returned {applied}"
-            ))),
-        }
+        next.map_err(BoxError::from).transpose()
+    });
+    let restored = attempted("restore", || machine.restore(index, Box::new(records)));
+    if let Some(Err(error)) = end.get() {
+        return Err(unreadable(error));
+    }
+    restored?;
+    match attempted("applied", || machine.applied())? {
+        _ if end.get().is_none() => Err(StateError::new(
+            "the state machine's `restore` has not read to the end of its records",
+        )),
+        applied if applied == index => Ok(()),
+        applied => Err(StateError::new(format!(
+            "the state machine's `restore` was given the index {index}, and `applied` then returned {applied}"
+        ))),
     }
 }
 

@@ -1,0 +1,297 @@
+//! Keeps members that do not belong together from going on unnoticed. It settles the cluster's id, announces the version of
+//! the application, and compares digests of the state.
+//!
+//! Beside the log, each member sends the others a [`Note`] every second. An earlier release of the library sends none. The
+//! final id therefore also shows that every member can read the third format version, and no entry of that version is
+//! written before.
+
+use super::config::Config;
+use super::directory::{FINAL_ID, ORIGIN};
+use super::error::Error;
+use super::service::{Service, State};
+use crate::outcome::Outcome;
+use bytes::Bytes;
+use ringleader_core::host::NodeId;
+use ringleader_core::ids::LogIndex;
+use ringleader_replica::Replica;
+use ringleader_replica::embed::{Application, GROUP, Lineage, Origin, Request};
+use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
+use ringleader_wire::codec;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// One-way messages with a [`Note`].
+pub(super) const NOTE_SERVICE: u8 = 8;
+const NOTE_BYTES_MAX: usize = 4096;
+
+/// A note shows for this long that its sender runs this release.
+const NOTE_LIFE: Duration = Duration::from_secs(3);
+
+/// The first leader of a new cluster waits so long for the note of a member that it reaches.
+const NOTE_WAIT: Duration = Duration::from_secs(1);
+
+/// How often a member looks whether it has an entry to write: until the cluster has its final id, and afterwards.
+const FOUNDING_INTERVAL: Duration = Duration::from_millis(20);
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// What a member says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(super) struct Note {
+    /// Whether its cluster has or has had members of an earlier release.
+    is_from_earlier_release: bool,
+    /// Whether it has taken no digest since its start, although its machine gives them.
+    awaits_comparison: bool,
+    /// Its latest digests, each after the index at which it was taken.
+    digests: Vec<(u64, u64)>,
+}
+
+impl Note {
+    /// Whether the digests at the last index that both members have are equal.
+    fn agrees_with(&self, digests: &[(u64, u64)]) -> Option<bool> {
+        digests.iter().rev().find_map(|&(index, own)| Some(self.digest_at(index)? == own))
+    }
+
+    fn digest_at(&self, index: u64) -> Option<u64> {
+        self.digests.iter().find(|it| it.0 == index).map(|it| it.1)
+    }
+}
+
+pub(super) struct Agreement {
+    lineage: Cell<Lineage>,
+    /// Random bits for the final id.
+    random: u64,
+    pub(super) version: u64,
+    /// Whether the machine gives digests, once it has been asked.
+    gives_digests: Cell<Option<bool>>,
+    compare_interval: Duration,
+    /// The last note of each other member, and when it arrived.
+    notes: RefCell<BTreeMap<NodeId, (Note, Instant)>>,
+    /// The note that was last sent, and the members that were reachable then.
+    last_sent: RefCell<(Note, Vec<NodeId>)>,
+}
+
+impl Agreement {
+    pub(super) fn new(config: &Config, lineage: Lineage, random: u64) -> Self {
+        Self {
+            lineage: Cell::new(lineage),
+            random,
+            version: config.version,
+            gives_digests: Cell::new(None),
+            compare_interval: config.compare_interval,
+            notes: RefCell::default(),
+            last_sent: RefCell::default(),
+        }
+    }
+}
+
+pub(super) fn identity(id: [u8; 16]) -> Identity {
+    Identity::new(Some(ClusterId::from_bytes(id)), FeatureLevel::THIRD)
+}
+
+impl<S: State> Service<S> {
+    fn cluster_id(&self) -> [u8; 16] {
+        self.node.cluster().identity().cluster.expect("a member always has an id").to_bytes()
+    }
+
+    /// Whether the cluster has its final id, so that every member reads the third format version.
+    pub(super) fn is_founded(&self) -> bool {
+        self.agreement.lineage.get().is_final(self.cluster_id())
+    }
+
+    /// Whether the cluster will have its final id as soon as it has a leader, so that commands should wait for it.
+    pub(super) fn awaits_founding(&self) -> bool {
+        self.agreement.lineage.get().origin.founds_at_once() && !self.is_founded()
+    }
+
+    /// Whether the machine gives digests. It is asked only once, because a digest may be costly.
+    fn gives_digests(&self) -> bool {
+        let known = &self.agreement.gives_digests;
+        if known.get().is_none() {
+            let digest = |state: &S| state.place().with(|it| it.digest()).ok();
+            let found = self.with_replica(|it| it.readable_eventually().and_then(digest)).flatten();
+            known.set(found.map(|it| it.is_some()));
+        }
+        known.get() == Some(true)
+    }
+
+    pub(super) fn on_note(&self, from: NodeId, message: &[u8]) {
+        let Ok(note) = codec::decode::<Note>(message, NOTE_BYTES_MAX) else { return };
+        let digests = self.bridge.digests();
+        let agrees = note.agrees_with(&digests);
+        let before = self.agreement.notes.borrow_mut().insert(from, (note, Instant::now()));
+        if agrees == Some(false) && before.and_then(|it| it.0.agrees_with(&digests)) != agrees {
+            tracing::error!(
+                peer = from.0,
+                "the digest of a peer's state differs from this member's"
+            );
+        }
+    }
+
+    /// Whether each other member's state has the same digest as this one's, as far as they have been compared.
+    pub(super) fn comparisons(&self) -> BTreeMap<NodeId, bool> {
+        let (notes, digests) = (self.agreement.notes.borrow(), self.bridge.digests());
+        notes.iter().filter_map(|(&node, it)| Some((node, it.0.agrees_with(&digests)?))).collect()
+    }
+
+    /// Sends this member's note if it is due, has changed, or has further receivers.
+    pub(super) fn send_note(&self, is_due: bool) {
+        let (digests, origin) = (self.bridge.digests(), self.agreement.lineage.get().origin);
+        let note = Note {
+            is_from_earlier_release: matches!(origin, Origin::Earlier | Origin::Mixed),
+            awaits_comparison: self.gives_digests() && digests.is_empty(),
+            digests,
+        };
+        let peers = self.node.peers();
+        self.agreement.notes.borrow_mut().retain(|node, _| peers.contains(node));
+        let current = (note, peers.into_iter().filter(|&it| self.node.answers(it)).collect());
+        if is_due || *self.agreement.last_sent.borrow() != current {
+            let message = codec::encode(&current.0, NOTE_BYTES_MAX).expect("a note is short");
+            for &peer in &current.1 {
+                self.node.send(peer, NOTE_SERVICE, Bytes::from(message.clone()));
+            }
+            self.agreement.last_sent.replace(current);
+        }
+    }
+
+    /// Takes the final id from the log, and stores what this member knows of its cluster.
+    pub(super) fn follow_identity(&self) -> Result<(), Error> {
+        let store = self.node.store().expect("a member has a store");
+        let keep = |key, value: &[u8]| {
+            if store.record(key).as_deref() != Some(value) {
+                store.set_record(key, Some(value));
+                store.request_flush();
+                self.node.wake_store();
+                self.stirred.notify_one();
+            }
+        };
+        if let Some(Some(id)) = self.with_replica(|it| it.state().ledger().cluster())
+            && id != self.cluster_id()
+            && !self.node.cluster().learn(identity(id))
+        {
+            return Err(Error::failed(
+                "this member's log belongs to another cluster with the same name and founders; its data is kept",
+            ));
+        }
+        let lineage = self.agreement.lineage.get();
+        if self.is_founded() {
+            // A member without any entry has nothing of that cluster, and may have met it by mistake.
+            if self.with_replica(|it| it.group().log().last() > LogIndex::ZERO) == Some(true) {
+                keep(FINAL_ID, &self.cluster_id());
+            }
+        } else if lineage.origin == Origin::Founder && self.has_met_earlier_release() {
+            self.agreement.lineage.set(Lineage { origin: Origin::Mixed, ..lineage });
+            keep(ORIGIN, &Origin::Mixed.encode());
+        }
+        Ok(())
+    }
+
+    fn has_met_earlier_release(&self) -> bool {
+        !self.node.0.network.witness.ungreeted.borrow().is_empty()
+            || self.agreement.notes.borrow().values().any(|it| it.0.is_from_earlier_release)
+    }
+
+    /// Fails if a majority of the voters agree on another digest than this member's. Without such a majority nobody can
+    /// tell which copy is wrong, so the difference is only reported.
+    pub(super) fn check_digests(&self) -> Result<(), Error> {
+        let Some(&(index, own)) = self.bridge.digests().iter().rev().find(|(index, own)| {
+            let notes = self.agreement.notes.borrow();
+            notes.values().any(|it| it.0.digest_at(*index).is_some_and(|theirs| theirs != *own))
+        }) else {
+            return Ok(());
+        };
+        let (members, notes) = (self.applied_members(), self.agreement.notes.borrow());
+        let mut holders = BTreeMap::<u64, Vec<u64>>::new();
+        for (member, _) in members.listed().iter().filter(|it| members.voters.contains(it.0.slot)) {
+            let digest = notes.get(&member.node).and_then(|it| it.0.digest_at(index));
+            if let Some(digest) = digest.filter(|&it| it != own) {
+                holders.entry(digest).or_default().push(member.node.0);
+            }
+        }
+        let voters = members.voters.iter().count();
+        holders.values().find(|it| 2 * it.len() > voters).map_or(Ok(()), |majority| {
+            Err(Error::failed(format!(
+                "at index {index} its state differs from that of the members {majority:?}, so `apply` is not \
+                 deterministic or differs between their versions; its data is kept, and a new member should replace it"
+            )))
+        })
+    }
+
+    /// Writes the entries of this module when they are due. A write that fails is tried again in the next round.
+    pub(super) async fn keep_agreement(&self) {
+        let (mut reports, mut leads_since) = (self.reports.subscribe(), None);
+        while !self.is_founded() {
+            let leads = reports.borrow_and_update().is_leader();
+            leads_since = leads_since.or(Some(Instant::now())).filter(|_| leads);
+            if leads_since.is_some_and(|since| self.may_found(since)) {
+                let id = self.agreement.lineage.get().draw(self.agreement.random);
+                self.node.write_here(GROUP, Request::Found(id).encode()).await;
+                drop(self.follow_identity());
+                self.changed.notify_one();
+            }
+            let interval = if self.awaits_founding() { FOUNDING_INTERVAL } else { INTERVAL };
+            drop(tokio::time::timeout(interval, reports.changed()).await);
+        }
+        self.stirred.notify_one();
+        let mut last_compared = (Instant::now(), None);
+        loop {
+            self.announce_version().await;
+            if self.reports.borrow().is_leader() {
+                self.begin_comparison(&mut last_compared).await;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Whether a member that has led since this time may give the cluster its final id.
+    fn may_found(&self, leads_since: Instant) -> bool {
+        let (notes, witness) = (self.agreement.notes.borrow(), &self.node.0.network.witness);
+        let is_current = |node: NodeId| {
+            node == self.node.id()
+                || (notes.get(&node).is_some_and(|it| it.1.elapsed() < NOTE_LIFE)
+                    && !witness.ungreeted.borrow().contains(&node))
+        };
+        if !self.agreement.lineage.get().origin.founds_at_once() {
+            return self.applied_members().listed().iter().all(|it| is_current(it.0.node));
+        }
+        let is_heard = |node| is_current(node) || !self.node.is_reachable(node);
+        !self.has_met_earlier_release()
+            && (leads_since.elapsed() >= NOTE_WAIT || self.node.peers().into_iter().all(is_heard))
+    }
+
+    async fn announce_version(&self) {
+        let (own, version) = (self.node.id(), self.agreement.version);
+        let known = self.with_replica(|it| it.state().ledger().version_of(own));
+        if known != Some(version)
+            && self.has_own_copy()
+            && self.node.leader(GROUP).is_some()
+            && let Outcome::Done(_) =
+                self.node.write(GROUP, &[], Request::Announce(own, version).encode()).await
+        {
+            // A copy that lags shows the announcement only later, and it need not be repeated meanwhile.
+            let is_shown = |it: &Replica<S>| it.state().ledger().version_of(own) == version;
+            drop(self.until("this member lags", |it| is_shown(it).then_some(())).await);
+        }
+    }
+
+    /// Has every member take a digest, if commands were applied since the last time or a member has none. `last` holds
+    /// that time, and the entry with which it ended.
+    async fn begin_comparison(&self, last: &mut (Instant, Option<LogIndex>)) {
+        if !self.gives_digests() || last.0.elapsed() < self.agreement.compare_interval {
+            return;
+        }
+        let applied = || self.with_replica(|it| it.state().applied());
+        let is_awaited = {
+            let (notes, members) = (self.agreement.notes.borrow(), self.applied_members());
+            notes.iter().any(|(&node, (note, at))| {
+                note.awaits_comparison && at.elapsed() < NOTE_LIFE && members.member(node).is_some()
+            })
+        };
+        if let Some(before) = applied().filter(|&it| is_awaited || Some(it) != last.1) {
+            self.node.write_here(GROUP, Request::Compare.encode()).await;
+            // Commands may have come between, and they need another comparison.
+            *last = (Instant::now(), Some(before.next()));
+        }
+    }
+}

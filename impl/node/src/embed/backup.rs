@@ -1,0 +1,61 @@
+//! Writes a backup of a member's state, from which [`Config::init_from`](super::Config::init_from) founds a new cluster.
+
+use super::error::Error;
+use super::service::{Service, State};
+use ringleader_replica::embed::backup::{self, Header};
+use ringleader_replica::embed::{Application, Records};
+use std::fs::{self, File};
+use std::io::{self, BufWriter};
+use std::path::{Path, PathBuf};
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+impl<S: State> Service<S> {
+    /// Writes every command that was answered before this call to a new file, and returns the index of the last one.
+    pub(super) async fn backup(&self, path: PathBuf) -> Result<u64, Error> {
+        let began = Instant::now();
+        let entry = loop {
+            match self.read_index(false).await {
+                Ok(entry) => break entry,
+                Err(error) if !self.may_retry(began, &error).await => return Err(error),
+                Err(_) => {}
+            }
+        };
+        let loan = self.borrow_machine(entry).await?;
+        // Nothing is applied while the machine is lent, so these belong to its records.
+        let facts = self.with_replica(|it| {
+            (it.state().ledger().held(), it.state().ledger().required_version())
+        });
+        let records = loan.run(Application::records).await;
+        let (applied, records) = records.map_err(|error| Error::Unavailable(error.to_string()))?;
+        let (held, required) = facts.ok_or(Error::Stopped)?;
+        let header = Header { is_on_disk: S::IS_ON_DISK, index: applied.unwrap_or(held), required };
+        let write = move || {
+            write_file(&path, header, records).map_err(|error| {
+                Error::Refused(format!("cannot write the backup {}: {error}", path.display()))
+            })
+        };
+        spawn_blocking(write).await.map_err(Error::failed)?.map(|()| header.index)
+    }
+}
+
+/// Writes a backup under another name first, so that `path` never holds a part of one, and an earlier one is replaced only by
+/// a whole one.
+fn write_file(path: &Path, header: Header, records: Records) -> io::Result<()> {
+    let mut unfinished = path.as_os_str().to_owned();
+    unfinished.push(".unfinished");
+    let file = File::options().write(true).create(true).truncate(false).open(&unfinished)?;
+    file.try_lock().map_err(|_| io::Error::other("another backup is being written there"))?;
+    let written = file
+        .set_len(0)
+        .and_then(|()| backup::write(BufWriter::new(&file), header, records))
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::rename(&unfinished, path));
+    if written.is_err() {
+        // The first error is the one to report.
+        let _ = fs::remove_file(&unfinished);
+    }
+    written?;
+    let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
+    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+}

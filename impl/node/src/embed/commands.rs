@@ -1,0 +1,529 @@
+//! The path of a command: one task packs a member's queued commands into batches, sends those, and retries them.
+//!
+//! A batch is one log entry and one number in the member's session. The session applies its batches once and in order, so
+//! several may be in flight, and any may be sent again. The answers come with the leader's response, or from this member's
+//! own copy of the machine, whichever is first. So they survive a lost response, and need not fit in one.
+//!
+//! Until the cluster has its final id, it may have members that know no batches. Each command is then an entry of the first
+//! version, and commands that overlap may be applied in any order.
+
+use super::error::Error;
+use super::lane::{Deadline, Lane, Queued, Work};
+use super::pending::Reply;
+use super::service::{RETRY_DELAY, Service, State, no_leader, refused, result_of};
+use super::window::{Gathering, Window};
+use crate::client::Pipe;
+use crate::limits::REQUEST_TIMEOUT;
+use crate::outcome::Outcome;
+use ringleader_core::host::NodeId;
+use ringleader_core::ids::Term;
+use ringleader_replica::embed::{BYTES_MAX, Call, Caller, GROUP, Response};
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+/// A batch takes no further command beyond this length.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// The batches and the bytes of commands that may be in flight.
+const BATCHES_MAX: usize = 32;
+const OPEN_BYTES_MAX: usize = 4 << 20;
+
+/// While a batch is in flight, the next leaves when it has enough commands, or this long after the last. So batches are large
+/// while the cluster is the limit, and a long link adds little to a command's wait.
+const PACE: Duration = Duration::from_millis(2);
+
+/// How often calls are checked for their timeouts.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Members that have just started need some time with a leader to announce their versions. For so long, a command that
+/// requires a version waits instead of being refused.
+const ANNOUNCEMENTS: Duration = Duration::from_secs(1);
+
+/// The low bits of a write's number in the pipe count the attempts of its batch.
+const ATTEMPT_BITS: u32 = 16;
+
+/// A command that has not been answered.
+pub(super) struct Command {
+    pub(super) bytes: Vec<u8>,
+    /// The version of the application that it needs.
+    pub(super) required: u64,
+    pub(super) reply: Reply<Vec<u8>>,
+}
+
+impl Work for Command {
+    /// A program may drop the result of an ordinary command, and still count on the command.
+    fn is_abandoned(&self, waits: bool) -> bool {
+        waits && self.reply.is_abandoned()
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.reply.send(Err(error));
+    }
+}
+
+type Leadership = Option<(Term, NodeId)>;
+
+/// A batch that has been sent, and has not ended.
+struct Batch {
+    commands: Vec<Queued<Command>>,
+    /// `None` once no attempt is to follow.
+    call: Option<Call>,
+    stage: Stage,
+    attempts: u16,
+    first_sent: Instant,
+    is_first_version: bool,
+}
+
+enum Stage {
+    /// An attempt is open, which began under this leadership.
+    Sent(Leadership),
+    /// It is to be sent again. Its last attempt has failed with this error.
+    Failed(Error),
+    /// Its session was evicted at this entry, and it has certainly had no effect.
+    Expired(u64),
+    /// Only this member's own copy can still answer it. If that passes the entry without doing so, it fails with the error.
+    Awaited(u64, Error),
+}
+
+impl Batch {
+    fn bytes(&self) -> usize {
+        self.commands.iter().map(|it| it.work.bytes.len()).sum()
+    }
+
+    fn doubt(&mut self) {
+        self.call.iter_mut().for_each(Call::doubt);
+        self.stage = Stage::Failed(Error::Unknown);
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.call.as_ref().is_some_and(Call::is_in_doubt)
+    }
+}
+
+struct Pipeline<'a, S: State> {
+    service: &'a Service<S>,
+    pipe: Pipe,
+    caller: Caller,
+    /// The commands that have not been sent, oldest first.
+    queue: VecDeque<Queued<Command>>,
+    /// By their numbers in the session.
+    open: BTreeMap<u64, Batch>,
+    open_commands: usize,
+    open_bytes: usize,
+    window: Window,
+    gathering: Gathering,
+    /// Whether the queue is being held back for callers that may come back.
+    is_gathering: bool,
+    deadline: Deadline,
+    leadership: Leadership,
+    /// When this member first knew a leader.
+    led_since: Option<Instant>,
+    now: Instant,
+    last_sent: Instant,
+    /// When the batches that have failed or expired are attended to. No new batch is sent before.
+    retry_at: Option<Instant>,
+}
+
+impl<S: State> Service<S> {
+    /// Serves the commands of a lane for as long as the member runs.
+    pub(super) async fn serve_commands(&self, lane: &Lane<Command>, caller: u64) {
+        let now = Instant::now();
+        let mut pipeline = Pipeline {
+            service: self,
+            pipe: Pipe::into(&[self.node.group(GROUP, &[]).handle]),
+            caller: Caller::new(caller),
+            queue: VecDeque::new(),
+            open: BTreeMap::new(),
+            open_commands: 0,
+            open_bytes: 0,
+            window: Window::new(now),
+            gathering: Gathering::new(),
+            is_gathering: false,
+            deadline: self.deadline(),
+            leadership: None,
+            led_since: None,
+            now,
+            last_sent: now,
+            retry_at: None,
+        };
+        pipeline.run(lane).await;
+    }
+}
+
+impl<S: State> Pipeline<'_, S> {
+    async fn run(&mut self, lane: &Lane<Command>) {
+        let (mut outcomes, mut sweep_at) = (Vec::new(), self.now);
+        let mut alarm = pin!(tokio::time::sleep(Duration::ZERO));
+        loop {
+            self.now = Instant::now();
+            lane.take(&mut self.queue);
+            for (number, answers) in self.service.bridge.take_answers() {
+                self.on_own_answers(number, answers);
+            }
+            if self.now >= sweep_at {
+                sweep_at = self.now + SWEEP_INTERVAL;
+                self.sweep();
+            }
+            self.pipe.take_ended(&mut outcomes);
+            for (write, outcome) in outcomes.drain(..) {
+                self.on_outcome(write, outcome);
+            }
+            self.follow_leadership();
+            if self.retry_at.take_if(|at| *at <= self.now).is_some() {
+                self.retry().await;
+            }
+            lane.take(&mut self.queue);
+            let held_until = self.send_new().await;
+            let is_idle = self.queue.is_empty() && self.open.is_empty();
+            // A queue that waits for nothing but time leaves early if it gets enough commands.
+            let wanted = if self.queue.is_empty() {
+                Some(1)
+            } else {
+                held_until.and(self.enough().checked_sub(self.queue.len())).filter(|&it| it > 0)
+            };
+            let due = [held_until, self.retry_at].into_iter().flatten().fold(sweep_at, Ord::min);
+            // The alarm is moved only when it would ring too late.
+            if !is_idle && (alarm.is_elapsed() || due < alarm.deadline().into_std()) {
+                alarm.as_mut().reset(due.into());
+            }
+            tokio::select! {
+                biased;
+                () = self.pipe.some_ended() => {}
+                () = self.service.stirred.notified() => {}
+                () = lane.filled(wanted.unwrap_or(1)), if wanted.is_some() => {}
+                () = &mut alarm, if !is_idle => {}
+            }
+        }
+    }
+
+    /// Ends a batch. Its commands that have no answer yet fail with `error`.
+    fn end(&mut self, number: u64, error: &Error) {
+        for mut command in self.close(number) {
+            command.work.fail(error.clone());
+        }
+    }
+
+    /// Takes a batch out of the window and the session, and returns its commands.
+    fn close(&mut self, number: u64) -> Vec<Queued<Command>> {
+        let Some(batch) = self.open.remove(&number) else { return Vec::new() };
+        self.open_commands -= batch.commands.len();
+        self.open_bytes -= batch.bytes();
+        if let Some(call) = batch.call {
+            self.caller.end(call);
+        }
+        batch.commands
+    }
+
+    /// Answers the first commands of a batch, and ends the batch if those are all. Returns whether they are.
+    fn answer(
+        &mut self,
+        number: u64,
+        results: impl Iterator<Item = Result<Vec<u8>, Error>>,
+    ) -> bool {
+        let Some(batch) = self.open.get_mut(&number) else { return true };
+        let (mut count, mut longest) = (0, 0);
+        for (command, result) in batch.commands.iter_mut().zip(results) {
+            longest = longest.max(result.as_ref().map_or(0, Vec::len));
+            command.work.reply.send(result);
+            count += 1;
+        }
+        self.deadline.progress = self.now;
+        let is_whole = count == batch.commands.len();
+        if is_whole {
+            self.window.on_answers(self.now, batch.first_sent, count, longest);
+            self.gathering.on_answers(self.now, self.open_commands + self.queue.len());
+            self.close(number);
+        }
+        is_whole
+    }
+
+    fn on_own_answers(&mut self, number: u64, answers: Vec<Vec<u8>>) {
+        let checked = |answer: Vec<u8>| match answer.len() {
+            ..=BYTES_MAX => Ok(answer),
+            length => Err(Error::AnswerTooLong(length as u64)),
+        };
+        self.answer(number, answers.into_iter().map(checked));
+    }
+
+    fn on_outcome(&mut self, write: u64, outcome: Outcome) {
+        let number = write >> ATTEMPT_BITS;
+        let is_latest = |it: &&mut Batch| {
+            matches!(it.stage, Stage::Sent(_))
+                && write == number << ATTEMPT_BITS | u64::from(it.attempts)
+        };
+        let Some(batch) = self.open.get_mut(&number).filter(is_latest) else { return };
+        match outcome {
+            Outcome::Done(response) => {
+                return self.on_response(number, Response::decode(&response));
+            }
+            Outcome::Refused(why) => batch.stage = Stage::Failed(refused(why)),
+            Outcome::Unknown => batch.doubt(),
+        }
+        self.retry_soon();
+    }
+
+    fn on_response(&mut self, number: u64, response: Option<Response<'_>>) {
+        let batch = self.open.get_mut(&number).expect("the batch is open");
+        match response {
+            Some(Response::Answers(entry, items)) => {
+                if !self.answer(number, items.map(|it| result_of(Response::from_bytes(it)))) {
+                    self.await_own_copy(number, entry, Error::AnswerLost);
+                }
+            }
+            Some(Response::Expired(entry)) if batch.is_in_doubt() => {
+                self.await_own_copy(number, entry, Error::Unknown);
+            }
+            Some(Response::Expired(entry)) => {
+                batch.stage = Stage::Expired(entry);
+                self.retry_soon();
+            }
+            Some(Response::Early) => {
+                let why = "an earlier command of this member has not reached the leader";
+                batch.stage = Stage::Failed(Error::Unavailable(why.to_owned()));
+                // The batches in front were lost on their way, so nothing is gained by waiting for their timeouts.
+                let earlier = self.open.range_mut(..number).map(|(_, batch)| batch);
+                earlier.filter(|it| matches!(it.stage, Stage::Sent(_))).for_each(Batch::doubt);
+                self.retry_soon();
+            }
+            response => match result_of(response) {
+                Ok(answer) => drop(self.answer(number, std::iter::once(Ok(answer)))),
+                Err(error) => self.end(number, &error),
+            },
+        }
+    }
+
+    fn await_own_copy(&mut self, number: u64, entry: u64, error: Error) {
+        let batch = self.open.get_mut(&number).expect("the batch is open");
+        if batch.is_first_version || !self.service.has_own_copy() {
+            return self.end(number, &error);
+        }
+        batch.stage = Stage::Awaited(entry, error);
+        if let Some(call) = batch.call.take() {
+            self.caller.end(call);
+        }
+    }
+
+    fn retry_soon(&mut self) {
+        self.retry_at.get_or_insert(self.now + RETRY_DELAY);
+    }
+
+    /// Sends the batches again that a former leader has, instead of waiting for their timeouts.
+    fn follow_leadership(&mut self) {
+        let term = self.service.with_replica(|it| it.group().term());
+        let leadership = term.zip(self.service.node.leader(GROUP));
+        if std::mem::replace(&mut self.leadership, leadership) == leadership || leadership.is_none()
+        {
+            return;
+        }
+        self.window.on_new_leader();
+        self.led_since.get_or_insert(self.now);
+        for batch in self.open.values_mut() {
+            if matches!(batch.stage, Stage::Sent(under @ Some(_)) if under != leadership) {
+                batch.doubt();
+                self.retry_at = Some(self.now);
+            }
+        }
+    }
+
+    /// Sends the failed batches again, in their order. Once only expired ones are left, their commands go back to the queue
+    /// for a new session.
+    async fn retry(&mut self) {
+        self.give_up_failed();
+        let numbers_of = |open: &BTreeMap<u64, Batch>, is_wanted: fn(&Stage) -> bool| -> Vec<u64> {
+            open.iter().filter(|(_, it)| is_wanted(&it.stage)).map(|(&number, _)| number).collect()
+        };
+        for number in numbers_of(&self.open, |it| matches!(it, Stage::Failed(_))) {
+            self.send(number).await;
+        }
+        let expired = numbers_of(&self.open, |it| matches!(it, Stage::Expired(_)));
+        if !expired.is_empty() && self.open.values().any(|it| matches!(it.stage, Stage::Sent(_))) {
+            return self.retry_soon();
+        }
+        for number in expired.into_iter().rev() {
+            if let Some(Batch { call: Some(call), stage: Stage::Expired(entry), .. }) =
+                self.open.get_mut(&number)
+            {
+                assert!(self.caller.renew(call, *entry), "an expired batch is not in doubt");
+            }
+            for mut command in self.close(number).into_iter().rev() {
+                command.work.reply.is_in_doubt = false;
+                // A command that was told that its outcome is unknown has lost its place in the order.
+                if !command.work.reply.has_ended() {
+                    self.queue.push_front(command);
+                }
+            }
+        }
+    }
+
+    /// Ends the oldest batches if they have failed, and their commands have timed out or the member is stopping.
+    fn give_up_failed(&mut self) {
+        while let Some((&number, batch)) = self.open.iter().find(|(_, it)| it.call.is_some())
+            && let Stage::Failed(error) = &batch.stage
+            && (*error == Error::Stopped
+                || batch.commands.iter().all(|it| it.overdue_by(self.deadline, self.now).is_some()))
+        {
+            let error = if batch.is_in_doubt() { Error::Unknown } else { error.clone() };
+            self.end(number, &error);
+        }
+    }
+
+    async fn send(&mut self, number: u64) {
+        let batch = self.open.get_mut(&number).expect("the batch is open");
+        let call = batch.call.as_ref().expect("a batch that is sent has a call");
+        let first = &batch.commands[0].work;
+        let request = if batch.is_first_version {
+            self.caller.request(call, &first.bytes)
+        } else {
+            self.caller.batch(call, first.required, batch.commands.iter().map(|it| &*it.work.bytes))
+        };
+        batch.stage = Stage::Sent(self.leadership);
+        batch.attempts = batch.attempts.wrapping_add(1);
+        self.pipe.write(0, number << ATTEMPT_BITS | u64::from(batch.attempts), request).await;
+    }
+
+    /// Sends the queued commands for which the window has room. Returns when to send more, if only time is in the way.
+    async fn send_new(&mut self) -> Option<Instant> {
+        if self.queue.is_empty() || self.retry_at.is_some() || self.service.awaits_founding() {
+            return None;
+        }
+        let (has_batches, has_copy) = (self.service.is_founded(), self.service.has_own_copy());
+        // A session must not mix the two versions, because the first leaves gaps between its numbers.
+        if has_batches && self.open.first_key_value().is_some_and(|it| it.1.is_first_version) {
+            return None;
+        }
+        // Without a copy of its own, a member could not get the answers that a response leaves out.
+        let batch_max = if has_batches && has_copy { self.window.batch_commands() } else { 1 };
+        let batches_max = match (self.leadership, has_batches) {
+            (None, true) if !has_copy => BATCHES_MAX,
+            // One batch finds the next leader. The other commands can time out without a doubt.
+            (None, _) => 1,
+            (Some(_), true) => BATCHES_MAX,
+            (Some(_), false) => usize::MAX,
+        };
+        while !self.queue.is_empty()
+            && self.open.len() < batches_max
+            && self.open_bytes < OPEN_BYTES_MAX
+        {
+            if has_batches && has_copy && self.awaits_announcements() {
+                return Some(self.now + RETRY_DELAY);
+            }
+            let room = self.window.commands(self.now).saturating_sub(self.open_commands);
+            if room == 0 {
+                break;
+            }
+            let mut first_commands = self.queue.iter().take(batch_max.min(room));
+            let mut bytes = 0;
+            let is_full = self.queue.len() >= batch_max.min(self.enough())
+                || first_commands.any(|it| {
+                    bytes += it.work.bytes.len();
+                    bytes >= BATCH_BYTES
+                });
+            if !is_full && self.open.is_empty() {
+                if let Some(until) = self.gathering.waits_until(self.now) {
+                    self.is_gathering = true;
+                    return Some(until);
+                }
+            } else if !is_full && self.now < self.last_sent + PACE {
+                return Some(self.last_sent + PACE);
+            }
+            self.gathering.on_send(std::mem::take(&mut self.is_gathering) && !is_full);
+            if let Some(number) = self.begin_batch(batch_max.min(room), !has_batches) {
+                self.send(number).await;
+            }
+        }
+        None
+    }
+
+    fn enough(&self) -> usize {
+        self.gathering.enough().min(self.window.batch_commands())
+    }
+
+    /// Whether the next command requires a version that the members may be about to announce.
+    fn awaits_announcements(&self) -> bool {
+        let required = self.queue.front().map_or(0, |it| it.work.required);
+        required > 0
+            && self.led_since.is_none_or(|since| self.now < since + ANNOUNCEMENTS)
+            && required > self.service.reports.borrow().cluster_version
+    }
+
+    /// Takes up to `count` commands from the queue, and opens their batch unless none of them is wanted any more.
+    fn begin_batch(&mut self, count: usize, is_first_version: bool) -> Option<u64> {
+        let (required, late) = (self.queue.front()?.work.required, self.timed_out());
+        let (mut commands, mut bytes) = (Vec::with_capacity(count.min(self.queue.len())), 0);
+        while commands.len() < count
+            && bytes < BATCH_BYTES
+            && let Some(mut command) = self.queue.pop_front_if(|it| it.work.required == required)
+        {
+            if is_first_version && required > 0 {
+                let why =
+                    "it requires a version, and some member runs an earlier release of the library";
+                command.work.fail(Error::NeedsUpgrade(why.to_owned()));
+            } else if command.goes_on(self.deadline, self.now, &late) {
+                command.work.reply.is_in_doubt = true;
+                bytes += command.work.bytes.len();
+                commands.push(command);
+            }
+        }
+        if commands.is_empty() {
+            return None;
+        }
+        self.open_commands += commands.len();
+        self.open_bytes += bytes;
+        self.last_sent = self.now;
+        let call = self.caller.begin();
+        let number = call.number();
+        let (call, stage, first_sent) = (Some(call), Stage::Sent(None), self.now);
+        self.open.insert(
+            number,
+            Batch { commands, call, stage, attempts: 0, first_sent, is_first_version },
+        );
+        Some(number)
+    }
+
+    /// The error of a command that has timed out in the queue.
+    fn timed_out(&self) -> Error {
+        if self.leadership.is_none() || self.service.awaits_founding() {
+            return no_leader();
+        }
+        Error::Unavailable("the commands before this one have taken all of its time".to_owned())
+    }
+
+    /// Ends the calls that have timed out or were abandoned. This member's own answers must have been taken.
+    fn sweep(&mut self) {
+        let (deadline, now, late) = (self.deadline, self.now, self.timed_out());
+        self.queue.retain_mut(|it| it.goes_on(deadline, now, &late));
+        let report = self.service.reports.borrow();
+        self.window.on_applied(now, report.applied, report.members.len());
+        drop(report);
+        let applied = self.service.with_replica(|it| it.status().applied.0);
+        let (mut ended, mut is_first) = (Vec::new(), true);
+        for (&number, batch) in &mut self.open {
+            // A command that was sent gets as long as one attempt may take, on top of its timeout.
+            let error = match &batch.stage {
+                Stage::Awaited(entry, error) if applied.is_none_or(|it| it >= *entry) => {
+                    ended.push((number, error.clone()));
+                    continue;
+                }
+                Stage::Awaited(_, error) => error.clone(),
+                Stage::Sent(_) | Stage::Failed(_) | Stage::Expired(_) => Error::Unknown,
+            };
+            let mut has_ended = true;
+            for command in &mut batch.commands {
+                if command.overdue_by(deadline, now).is_some_and(|it| it >= REQUEST_TIMEOUT) {
+                    command.work.fail(error.clone());
+                }
+                has_ended &= command.work.reply.has_ended();
+            }
+            // Batches are given up in their order, because a gap would hold up those behind it.
+            if has_ended && (is_first || batch.call.is_none()) {
+                ended.push((number, error));
+            } else {
+                is_first &= batch.call.is_none();
+            }
+        }
+        for (number, error) in ended {
+            self.end(number, &error);
+        }
+    }
+}

@@ -1,0 +1,376 @@
+//! The path of a read. No query runs on the thread that sends heartbeats: the machine is lent to another thread for a slice
+//! of time, and commands wait meanwhile.
+//!
+//! Each kind of read has a queue and a task of its own, so that none waits for another's leader. All linearizable reads that
+//! are queued share one read index (Ongaro's dissertation, section 6.4): the leader says how far a copy must have applied.
+//! Queries for another member's copy travel together in a call of [`QUERY_SERVICE`].
+
+use super::error::Error;
+use super::lane::{Deadline, Lane, Queued, Work};
+use super::pending::Reply;
+use super::service::{RETRY_DELAY, Service, State, no_leader, refused, result_of};
+use crate::limits::{APPLY_SLICE, CALL_TIMEOUT};
+use crate::outcome::{Outcome, RefusedBecause};
+use bytes::Bytes;
+use ringleader_core::host::NodeId;
+use ringleader_core::ids::LogIndex;
+use ringleader_replica::embed::{
+    ANSWERS_BYTES_MAX, Application, BYTES_MAX, GROUP, Items, Place, Request, Response, guarded,
+};
+use std::any::{Any, type_name};
+use std::collections::VecDeque;
+use std::marker::PhantomData;
+use std::time::{Duration, Instant};
+use tokio::sync::MutexGuard;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+/// Calls with a byte that says whether the reads may be stale, and then the queries as [`Items`]. The answer holds the
+/// responses to the first of them, and is empty if the member cannot serve any.
+pub(super) const QUERY_SERVICE: u8 = 7;
+
+/// A call carries at most so many queries, and takes no further one beyond this length.
+const CALL_QUERIES_MAX: usize = 1024;
+const CALL_BYTES: usize = 1 << 20;
+
+/// A call is answered after this, however many of its queries are left. The caller sends those again if it still wants them.
+const CALL_SLICE: Duration = Duration::from_millis(50);
+
+/// A kind of read. A closure cannot go to another member, so closures have queues of their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    AtLeader,
+    Local,
+    Stale,
+    Closure,
+    StaleClosure,
+}
+
+impl Kind {
+    pub(super) const ALL: [Self; 5] =
+        [Self::AtLeader, Self::Local, Self::Stale, Self::Closure, Self::StaleClosure];
+
+    fn is_stale(self) -> bool {
+        matches!(self, Self::Stale | Self::StaleClosure)
+    }
+}
+
+/// A read that has not been answered.
+pub(super) enum Read {
+    Query(Vec<u8>, Reply<Vec<u8>>),
+    Closure(Box<dyn Look>),
+}
+
+/// A closure and its reply, without their types.
+pub(super) trait Look: Work + Send {
+    fn run(&mut self, machine: &dyn Any);
+}
+
+/// A closure that reads a machine of type `M`.
+pub(super) struct Closure<M, F, T>(Option<F>, Reply<T>, PhantomData<fn(&M)>);
+
+impl<M, F, T> Closure<M, F, T> {
+    pub(super) fn new(read: F, reply: Reply<T>) -> Self {
+        Self(Some(read), reply, PhantomData)
+    }
+}
+
+impl<M: Any, F: FnOnce(&M) -> T + Send, T: Send> Look for Closure<M, F, T> {
+    fn run(&mut self, machine: &dyn Any) {
+        let result = match machine.downcast_ref().zip(self.0.take()) {
+            Some((machine, read)) => guarded("read", || read(machine)).map_err(|it| it.to_string()),
+            None => Err(format!("this member's state machine is no `{}`", type_name::<M>())),
+        };
+        self.1.send(result.map_err(Error::Refused));
+    }
+}
+
+impl<M, F, T> Work for Closure<M, F, T> {
+    fn is_abandoned(&self, _: bool) -> bool {
+        self.1.is_abandoned()
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.1.send(Err(error));
+    }
+}
+
+impl Work for Read {
+    fn is_abandoned(&self, waits: bool) -> bool {
+        match self {
+            Self::Query(_, reply) => reply.is_abandoned(),
+            Self::Closure(look) => look.is_abandoned(waits),
+        }
+    }
+
+    fn fail(&mut self, error: Error) {
+        match self {
+            Self::Query(_, reply) => reply.send(Err(error)),
+            Self::Closure(look) => look.fail(error),
+        }
+    }
+}
+
+impl Read {
+    fn run(&mut self, machine: &(impl Application + ?Sized)) {
+        match self {
+            Self::Query(query, reply) => reply.send(match machine.query(query) {
+                Ok(answer) if answer.len() <= BYTES_MAX => Ok(answer),
+                Ok(answer) => Err(Error::AnswerTooLong(answer.len() as u64)),
+                Err(error) => Err(Error::Refused(error.to_string())),
+            }),
+            Self::Closure(look) => look.run(machine.as_any()),
+        }
+    }
+
+    /// The query and its reply. Only the queues of queries are sent to another member.
+    fn query(&mut self) -> (&[u8], &mut Reply<Vec<u8>>) {
+        match self {
+            Self::Query(query, reply) => (query, reply),
+            Self::Closure(_) => unreachable!("a closure stays on its member"),
+        }
+    }
+}
+
+/// The reads of one kind that have been taken from their lane, oldest first.
+struct Backlog {
+    reads: VecDeque<Queued<Read>>,
+    deadline: Deadline,
+}
+
+fn overloaded() -> Error {
+    Error::Unavailable("the reads before this one have taken all of its time".to_owned())
+}
+
+impl Backlog {
+    /// Runs the reads that are still wanted, for one slice of time.
+    fn run(&mut self, machine: &(impl Application + ?Sized)) {
+        let (began, late) = (Instant::now(), overloaded());
+        let mut now = began;
+        while now - began < APPLY_SLICE
+            && let Some(mut read) = self.reads.pop_front()
+        {
+            if read.goes_on(self.deadline, now, &late) {
+                read.work.run(machine);
+                now = Instant::now();
+                self.deadline.progress = now;
+            }
+        }
+    }
+
+    /// Ends the first read with another member's response.
+    fn answer(&mut self, response: Option<Response<'_>>) {
+        if let Some(mut read) = self.reads.pop_front() {
+            read.work.query().1.send(result_of(response));
+        }
+    }
+}
+
+/// The machine, taken from its place. It must go back with [`Loan::run`].
+pub(super) struct Loan<'a, S: State> {
+    service: &'a Service<S>,
+    machine: Box<S::Machine>,
+    place: Place<S::Machine>,
+    _turn: MutexGuard<'a, ()>,
+}
+
+impl<S: State> Loan<'_, S> {
+    /// Runs `work` on another thread. The driver then has a turn with the machine before it is lent again.
+    pub(super) async fn run<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&S::Machine) -> T + Send + 'static,
+    ) -> T {
+        let (machine, local) = (self.machine, &self.service.node.0.local);
+        let (result, machine) = spawn_blocking(move || (work(&machine), machine))
+            .await
+            .expect("the panics of the application are caught");
+        self.place.put_back(machine);
+        local.change_host(|host| host.repeat_pending(GROUP));
+        let turn = local.next_turn();
+        local.wake_driver();
+        tokio::select! {
+            biased;
+            () = turn => {}
+            () = self.service.node.stopped() => {}
+        }
+        result
+    }
+}
+
+impl<S: State> Service<S> {
+    /// Serves the reads of a lane for as long as the member runs.
+    pub(super) async fn serve_reads(&self, lane: &Lane<Read>, kind: Kind) {
+        let mut backlog = Backlog { reads: VecDeque::new(), deadline: self.deadline() };
+        let mut failures = 0;
+        loop {
+            lane.take(&mut backlog.reads);
+            if backlog.reads.is_empty() {
+                lane.filled(1).await;
+                continue;
+            }
+            let served = self.read_some(kind, &mut backlog, failures).await;
+            let (deadline, now) = (backlog.deadline, Instant::now());
+            let error = served.clone().err().unwrap_or_else(overloaded);
+            backlog.reads.retain_mut(|it| it.goes_on(deadline, now, &error));
+            if served.is_err() {
+                failures += 1;
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+
+    /// Answers some reads of the backlog, in the place where their kind belongs.
+    async fn read_some(
+        &self,
+        kind: Kind,
+        backlog: &mut Backlog,
+        failures: usize,
+    ) -> Result<(), Error> {
+        let is_query = !matches!(kind, Kind::Closure | Kind::StaleClosure);
+        let leader = self.node.leader(GROUP).filter(|&it| it != self.node.id());
+        if !self.has_own_copy() {
+            if !is_query {
+                let why = "this member has no copy of the state: it is joining, or was removed";
+                return Err(Error::Unavailable(why.to_owned()));
+            }
+            if !self.is_founded() {
+                return self.read_by_request(kind, backlog).await;
+            }
+            let mut peers = self.node.peers();
+            peers.retain(|&it| self.node.answers(it));
+            let peer = peers.get(failures % peers.len().max(1)).ok_or_else(no_leader)?;
+            return self.read_at(*peer, kind, backlog).await;
+        }
+        if let Some(leader) = leader.filter(|_| kind == Kind::AtLeader && self.is_founded()) {
+            let mut reports = self.reports.subscribe();
+            let term = reports.borrow().term;
+            return tokio::select! {
+                biased;
+                served = self.read_at(leader, kind, backlog) => served,
+                _ = reports.wait_for(|it| it.term != term) => Err(no_leader()),
+            };
+        }
+        let entry = match self.read_index(kind.is_stale()).await {
+            // The leader runs the first release of the library.
+            Err(Error::Refused(_)) if is_query => return self.read_by_request(kind, backlog).await,
+            entry => entry?,
+        };
+        while !backlog.reads.is_empty() {
+            let loan = self.borrow_machine(entry).await?;
+            let mut lent =
+                Backlog { reads: std::mem::take(&mut backlog.reads), deadline: backlog.deadline };
+            *backlog = loan
+                .run(move |machine| {
+                    lent.run(machine);
+                    lent
+                })
+                .await;
+        }
+        Ok(())
+    }
+
+    /// The entry that a copy must have applied to answer the reads that have begun so far.
+    pub(super) async fn read_index(&self, is_stale: bool) -> Result<LogIndex, Error> {
+        if is_stale {
+            return Ok(LogIndex::ZERO);
+        }
+        let answer = answer_of(self.node.read(GROUP, &[], Request::Applied.encode()).await)?;
+        let entry = result_of(Response::decode(&answer))?.try_into();
+        Ok(LogIndex(u64::from_le_bytes(entry.map_err(|_| Error::Unknown)?)))
+    }
+
+    /// Takes the machine, once it has applied an entry and it is this task's turn.
+    pub(super) async fn borrow_machine(&self, entry: LogIndex) -> Result<Loan<'_, S>, Error> {
+        let has_applied = |it: &&S| it.applied() >= entry;
+        self.until("this member lags behind the leader", |replica| {
+            replica.readable_eventually().filter(has_applied).map(drop)
+        })
+        .await?;
+        let turn = self.lending.lock().await;
+        let taken = self.until("the state machine is being synced or restored", |replica| {
+            let place = replica.readable_eventually().filter(has_applied)?.place();
+            Some((place.take()?, place.clone()))
+        });
+        let (machine, place) = taken.await?;
+        Ok(Loan { service: self, machine, place, _turn: turn })
+    }
+
+    /// Has another member answer the first queries of the backlog.
+    async fn read_at(&self, peer: NodeId, kind: Kind, backlog: &mut Backlog) -> Result<(), Error> {
+        let mut request = vec![u8::from(kind.is_stale())];
+        for read in backlog.reads.iter_mut().take(CALL_QUERIES_MAX) {
+            Items::push(&mut request, &[read.work.query().0]);
+            if request.len() >= CALL_BYTES {
+                break;
+            }
+        }
+        let (services, patience) = (&self.node.0.services, self.timeout.max(CALL_TIMEOUT));
+        let answer = services.call_once(peer, QUERY_SERVICE, request.into(), patience).await;
+        let answer = answer.ok().filter(|it| !it.is_empty());
+        let answer = answer.ok_or_else(|| refused(RefusedBecause::TimedOut))?;
+        Items(&answer).for_each(|it| backlog.answer(Response::from_bytes(it)));
+        backlog.deadline.progress = Instant::now();
+        Ok(())
+    }
+
+    /// Sends the first query of the backlog in the way that every release knows.
+    async fn read_by_request(&self, kind: Kind, backlog: &mut Backlog) -> Result<(), Error> {
+        let Some(read) = backlog.reads.front_mut() else { return Ok(()) };
+        let request = Request::Query(read.work.query().0).encode();
+        let outcome = if kind.is_stale() {
+            self.node.read_eventual(GROUP, &[], request).await
+        } else {
+            self.node.read(GROUP, &[], request).await
+        };
+        backlog.answer(Response::decode(&answer_of(outcome)?));
+        backlog.deadline.progress = Instant::now();
+        Ok(())
+    }
+
+    /// Serves a call of [`QUERY_SERVICE`].
+    pub(super) async fn serve_queries(&self, request: Bytes) -> Bytes {
+        let Some(&is_stale) = request.first().filter(|_| self.has_own_copy()) else {
+            return Bytes::new();
+        };
+        let Ok(entry) = self.read_index(is_stale != 0).await else { return Bytes::new() };
+        let (mut queries, mut responses, began) = (request.slice(1..), Vec::new(), Instant::now());
+        while Items(&queries).next().is_some()
+            && (responses.is_empty()
+                || (responses.len() < ANSWERS_BYTES_MAX && began.elapsed() < CALL_SLICE))
+            && let Ok(loan) = self.borrow_machine(entry).await
+        {
+            (queries, responses) =
+                loan.run(move |machine| answer_slice(machine, &queries, responses)).await;
+        }
+        responses.into()
+    }
+}
+
+/// Answers another member's queries for one slice of time. Returns those that are left, and all responses so far.
+fn answer_slice(
+    machine: &(impl Application + ?Sized),
+    queries: &Bytes,
+    mut responses: Vec<u8>,
+) -> (Bytes, Vec<u8>) {
+    let (mut rest, began) = (Items(queries), Instant::now());
+    for query in rest.by_ref() {
+        match machine.query(query) {
+            Ok(answer) => Response::of_answer(&answer).push_to(&mut responses),
+            Err(error) => {
+                Response::Refused(&format!("{:.4000}", error.to_string())).push_to(&mut responses);
+            }
+        }
+        if responses.len() >= ANSWERS_BYTES_MAX || began.elapsed() >= APPLY_SLICE {
+            break;
+        }
+    }
+    (queries.slice(queries.len() - rest.0.len()..), responses)
+}
+
+fn answer_of(outcome: Outcome) -> Result<ringleader_wire::Command, Error> {
+    match outcome {
+        Outcome::Done(answer) => Ok(answer),
+        Outcome::Refused(why) => Err(refused(why)),
+        Outcome::Unknown => Err(refused(RefusedBecause::TimedOut)),
+    }
+}

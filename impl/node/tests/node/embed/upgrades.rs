@@ -1,0 +1,296 @@
+//! Typed machines, and upgrades of the application and of the library.
+
+use crate::embed::on_disk::redb_store::Store;
+use crate::embed::{Site, Tape, assert_refused, free_address, report_when};
+use ringleader_node::embed::typed::{Batch, DiskMember, DiskStateMachine, Member, StateMachine};
+use ringleader_node::embed::{self, BoxError, Config, Error, Halt, Records};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The first release of a queue.
+#[derive(Default, Serialize, Deserialize)]
+struct OldQueue {
+    jobs: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum OldCommand {
+    Push(String),
+}
+
+impl StateMachine for OldQueue {
+    type Command = OldCommand;
+    type Answer = usize;
+    type Query = ();
+    type Reply = Vec<String>;
+
+    fn apply(&mut self, _index: u64, OldCommand::Push(job): OldCommand) -> Result<usize, Halt> {
+        self.jobs.push(job);
+        Ok(self.jobs.len())
+    }
+
+    fn query(&self, (): ()) -> Vec<String> {
+        self.jobs.clone()
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.jobs.len() as u64)
+    }
+}
+
+/// The second release has another field, and further commands.
+#[derive(Default, Serialize, Deserialize)]
+struct Queue {
+    #[serde(default)]
+    purges: u64,
+    jobs: Vec<String>,
+    /// Makes this copy skip every `Push`.
+    #[serde(skip)]
+    is_faulty: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Purge,
+    Push(String),
+    /// Its author has forgotten to require the new version.
+    Careless,
+    #[serde(skip_deserializing)]
+    Poison,
+}
+
+impl StateMachine for Queue {
+    type Command = Command;
+    type Answer = usize;
+    type Query = ();
+    type Reply = Vec<String>;
+
+    fn apply(&mut self, _index: u64, command: Command) -> Result<usize, Halt> {
+        match command {
+            Command::Push(job) => self.jobs.extend((!self.is_faulty).then_some(job)),
+            Command::Purge => (self.purges, self.jobs) = (self.purges + 1, Vec::new()),
+            Command::Careless | Command::Poison => {}
+        }
+        Ok(self.jobs.len())
+    }
+
+    fn query(&self, (): ()) -> Vec<String> {
+        self.jobs.clone()
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the guide shows this method")]
+    fn required_version(command: &Command) -> u64 {
+        match command {
+            Command::Purge => 2,
+            _ => 0,
+        }
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.jobs.len() as u64)
+    }
+}
+
+fn old(site: &Site, id: u8) -> Result<Member<OldQueue>, Error> {
+    Member::start(site.config(id).version(1), OldQueue::default())
+}
+
+fn new(site: &Site, id: u8) -> Member<Queue> {
+    Member::start(site.config(id).version(2), Queue::default()).unwrap()
+}
+
+fn initialized(founders: u8) -> Site {
+    let site = Site::new(founders.into());
+    (0..founders).for_each(|id| site.config(id).init().unwrap());
+    site
+}
+
+fn push(job: &str) -> Command {
+    Command::Push(job.to_owned())
+}
+
+#[test]
+fn a_new_command_waits_for_the_last_upgrade_and_rules_out_a_downgrade() {
+    let site = initialized(3);
+    let [zero, one, two] = [0, 1, 2].map(|id| old(&site, id).unwrap());
+    assert_eq!(two.apply(&OldCommand::Push("a".into())).wait(), Ok(1));
+    report_when(&zero, |it| it.cluster_version == 1);
+    drop(zero);
+    let zero = new(&site, 0);
+    drop(one);
+    let one = new(&site, 1);
+    report_when(&zero, |it| it.members.values().map(|it| it.version).eq([2, 2, 1]));
+    let why = "it needs version 2 of the application, and member 2 has version 1";
+    assert_eq!(zero.apply(&Command::Purge).wait(), Err(Error::NeedsUpgrade(why.to_owned())));
+    assert_refused(zero.apply(&Command::Poison), "cannot encode the command");
+    assert_eq!(one.apply(&push("b")).wait(), Ok(2));
+    assert_eq!(two.query_local(&()).wait().unwrap(), ["a", "b"]);
+
+    // The old member stops rather than skip a command, and catches up after its upgrade.
+    while zero.apply(&Command::Careless).wait().is_err() {}
+    let halt = two.stopped().wait().unwrap_err().to_string();
+    assert!(halt.contains("cannot decode a command"), "{halt}");
+    let two = new(&site, 2);
+    let member = zero;
+    member.wait_for(|report| report.cluster_version >= 2).wait().unwrap();
+    member.apply(&Command::Purge).wait().unwrap();
+    assert_eq!(two.read(|queue| (queue.purges, queue.jobs.len())).wait(), Ok((1, 0)));
+    drop(two);
+    let refusal = old(&site, 2).unwrap_err().to_string();
+    assert!(refusal.contains("needs version 2 of the application"), "{refusal}");
+}
+
+#[test]
+fn a_member_whose_state_differs_from_the_majority_stops() {
+    let site = initialized(3);
+    let start = |id: u8| {
+        let config = site.config(id).compare_interval(Duration::ZERO);
+        Member::start(config, Queue { is_faulty: id == 2, ..Queue::default() }).unwrap()
+    };
+    let (zero, faulty) = (start(0), start(2));
+    report_when(&zero, |it| it.members.get(&2).is_some_and(|it| it.agrees == Some(true)));
+    zero.apply(&push("a")).wait().unwrap();
+    // One against one is no verdict.
+    report_when(&faulty, |it| it.members[&0].agrees == Some(false));
+    assert_eq!(faulty.stopped().wait_timeout(Duration::from_millis(200)), None);
+    let one = start(1);
+    let failure = faulty.stopped().wait().unwrap_err().to_string();
+    assert!(failure.contains("differs from that of the members [0, 1]"), "{failure}");
+    assert_eq!(one.query(&()).wait().unwrap(), ["a"]);
+    // Its state is in its snapshot now, and no further command comes.
+    assert!(start(2).stopped().wait().is_err());
+}
+
+#[tokio::test]
+async fn a_member_starts_and_is_dropped_without_blocking() {
+    let site = initialized(1);
+    let missing = Member::start_async(site.config(1), Queue::default()).await;
+    assert_eq!(missing.unwrap_err(), Error::NotInitialized(site.path(1)));
+    let member = Member::start_async(site.config(0), Queue::default()).await.unwrap();
+    member.apply(&push("a")).await.unwrap();
+    let jobs: usize = member.read(|queue| queue.jobs.len()).await.unwrap();
+    assert_eq!(jobs, 1);
+    assert_refused((*member).read(|_: &Tape| ()), "is no `");
+    assert_refused(member.read(|_| panic!("as requested")), "`read` panicked");
+
+    // The member cannot end before this read does, which ends only after the handle is dropped.
+    let ((entered, has_entered), (release, released)) =
+        (std::sync::mpsc::channel(), std::sync::mpsc::channel::<()>());
+    let _read = member.read(move |_| entered.send(()).map(|()| released.recv()));
+    has_entered.recv().unwrap();
+    let stopped = member.stopped();
+    drop(member);
+    drop(release);
+    stopped.await.unwrap();
+}
+
+/// A sum that only claims to be on disk. It counts its transactions.
+#[derive(Default)]
+struct Sum {
+    applied: u64,
+    total: u64,
+    transactions: u64,
+}
+
+impl DiskStateMachine for Sum {
+    type Command = u64;
+    type Answer = u64;
+    type Query = ();
+    type Reply = u64;
+
+    fn applied(&self) -> Result<u64, BoxError> {
+        Ok(self.applied)
+    }
+
+    fn apply(&mut self, batch: Batch<'_, u64, u64>) -> Result<(), BoxError> {
+        self.transactions += 1;
+        self.applied = batch.run(|index, amount| {
+            self.total += amount;
+            Ok(index)
+        })?;
+        Ok(())
+    }
+
+    fn query(&self, (): ()) -> Result<u64, BoxError> {
+        Ok(self.total)
+    }
+
+    fn sync(&mut self) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Result<Records, BoxError> {
+        unreachable!()
+    }
+
+    fn restore(&mut self, _: u64, _: Records) -> Result<(), BoxError> {
+        unreachable!()
+    }
+}
+
+#[test]
+fn queued_commands_share_transactions_and_have_indexes_of_their_own() {
+    let site = initialized(1);
+    let member = DiskMember::start_on_disk(site.config(0), Sum::default()).unwrap();
+    let calls: Vec<_> = (0..1000).map(|_| member.apply(&2)).collect();
+    let indexes: Vec<_> = calls.into_iter().map(|it| it.wait().unwrap()).collect();
+    assert!(indexes.is_sorted_by(|a, b| a < b));
+    assert_eq!(member.query(&()).wait(), Ok(2000));
+    assert!(member.read(|it| it.transactions).wait().unwrap() < 500);
+    let last = indexes[999];
+    assert_eq!(member.take_snapshot().wait(), Ok(last));
+    report_when(&member, move |it| {
+        [it.applied, it.last_entry.1, it.snapshot, it.trimmed] == [last; 4]
+    });
+}
+
+/// Each fixture holds the directories of three members that a release has written, with a snapshot and a log after it.
+#[test]
+fn the_directories_of_each_release_open_whole_and_move_on_to_batches() {
+    for (fixture, is_on_disk) in
+        [("9a444629-memory", false), ("28a16aad-memory", false), ("28a16aad-disk", true)]
+    {
+        let directory = tempfile::tempdir().unwrap();
+        let archive =
+            format!("{}/tests/node/embed/fixtures/{fixture}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        let mut tar = std::process::Command::new("tar");
+        assert!(
+            tar.args(["-xzf", &archive, "-C"]).arg(directory.path()).status().unwrap().success()
+        );
+        let addresses = [(); 3].map(|()| free_address());
+        let start = |id: u8| {
+            let (path, founders) = (directory.path().join(id.to_string()), ["a:1", "b:1", "c:1"]);
+            let config = Config::new("fixture", founders, id, &path).timeout(crate::embed::TIMEOUT);
+            let config = (0..).zip(&addresses).fold(config, |it, (id, at)| it.address(id, at));
+            if is_on_disk {
+                embed::Member::start_on_disk(config, Store::open(&path).unwrap()).unwrap()
+            } else {
+                embed::Member::start(config, Tape::default()).unwrap()
+            }
+        };
+        // While a member is down, it may still run the earlier release.
+        let members = [0, 1].map(start);
+        members[1].apply("new=1").wait().unwrap();
+        let early = members[1].apply_requiring(1, "never=1").wait().unwrap_err().to_string();
+        assert!(early.contains("earlier release of the library"), "{early}");
+        let last = start(2);
+        crate::embed::until(|| {
+            let refusal = last.apply_requiring(1, "never=1").wait().unwrap_err();
+            refusal.to_string().contains("member 0 has version 0")
+        });
+        let calls: Vec<_> = (0..50).map(|_| last.apply("new=2")).collect();
+        assert!(calls.into_iter().all(|it| it.wait().is_ok()));
+        drop((members, last));
+        let members = [0, 1, 2].map(start);
+        for member in &members {
+            let read =
+                |query: &str| String::from_utf8(member.query_local(query).wait().unwrap()).unwrap();
+            if is_on_disk {
+                assert!((0..100).all(|key| read(&key.to_string()) == "old") && read("new") == "2");
+            } else {
+                let old = (0..100).map(|key| format!("{key}=old")).collect::<Vec<_>>().concat();
+                assert_eq!(read("all"), format!("{old}new=1{}", "new=2".repeat(50)));
+            }
+        }
+    }
+}

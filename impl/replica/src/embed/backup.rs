@@ -1,0 +1,195 @@
+//! The file of a backup, and the first snapshot of a cluster that is founded from one.
+//!
+//! A backup holds the application's state and nothing of Raft, so it can never bring back an old vote or member. The file
+//! is `RLBACKUP`, the format version and a sequence of blocks. The first block is the [`Header`], each further one is a
+//! record, and the length 2^64 - 1 follows the last. Each block ends with the checksum of the file so far.
+
+use super::bridge::Bridge;
+use super::encoding::{Reader, THIRD_VERSION, Writer, later_version};
+use super::ledger::{Kind, Ledger, Limits, failed};
+use super::machine::{DiskStateMachine, Records, attempted};
+use super::on_disk::{restore_all, sync};
+use crate::action::LogRecord;
+use crate::state::StateError;
+use ringleader_core::group::{Membership, SnapshotMark};
+use ringleader_core::ids::{LogEnd, LogIndex, Term};
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_storage::engine::Engine;
+use ringleader_storage::store::View;
+use std::io::{self, Read, Write};
+use std::rc::Rc;
+
+const MAGIC: &[u8; 8] = b"RLBACKUP";
+const END: u64 = u64::MAX;
+
+/// What a backup says about its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Header {
+    /// Whether it is the state of a [`DiskStateMachine`]. Any other is one record.
+    pub is_on_disk: bool,
+    /// The state holds the commands up to this index.
+    pub index: u64,
+    /// The highest version of the application that one of those commands has required.
+    pub required: u64,
+}
+
+/// Writes a backup.
+///
+/// # Errors
+/// When `out` fails, or the machine's records do.
+pub fn write(mut out: impl Write, header: Header, mut records: Records) -> io::Result<()> {
+    out.write_all(MAGIC)?;
+    out.write_all(&[THIRD_VERSION])?;
+    let mut checksum = 0;
+    let mut block = |length: u64, content: &[u8]| {
+        for part in [&length.to_le_bytes()[..], content] {
+            checksum = crc32c::crc32c_append(checksum, part);
+            out.write_all(part)?;
+        }
+        out.write_all(&checksum.to_le_bytes())
+    };
+    let mut first = Writer::default();
+    first.u8(header.is_on_disk.into()).u64(header.index).u64(header.required);
+    block(first.0.len() as u64, &first.0)?;
+    while let Some(record) =
+        attempted("snapshot", || records.next().transpose()).map_err(io::Error::other)?
+    {
+        block(record.len() as u64, &record)?;
+    }
+    block(END, &[])?;
+    out.flush()
+}
+
+/// A backup that is being read.
+pub struct Backup<R> {
+    input: R,
+    checksum: u32,
+    header: Header,
+}
+
+fn damaged() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "it is damaged or cut off")
+}
+
+impl<R: Read> Backup<R> {
+    /// Reads the header.
+    ///
+    /// # Errors
+    /// When the input fails, is damaged, or is no backup that this release reads.
+    pub fn open(input: R) -> io::Result<Self> {
+        let header = Header { is_on_disk: false, index: 0, required: 0 };
+        let mut backup = Self { input, checksum: 0, header };
+        match backup.take(MAGIC.len() as u64 + 1)?.strip_prefix(MAGIC) {
+            Some([THIRD_VERSION]) => {}
+            Some(&[version]) => return Err(io::Error::other(later_version("backup", version))),
+            _ => return Err(io::Error::other("it is no file that `Member::backup` has written")),
+        }
+        let first = backup.next_record()?.ok_or_else(damaged)?;
+        let header = |mut it: Reader<'_>| {
+            Some(Header { is_on_disk: it.u8()? == 1, index: it.u64()?, required: it.u64()? })
+        };
+        backup.header = header(Reader(&first)).ok_or_else(damaged)?;
+        Ok(backup)
+    }
+
+    /// What the backup says about its state.
+    pub fn header(&self) -> Header {
+        self.header
+    }
+
+    /// Reads `length` bytes. A damaged length allocates no more than the input holds.
+    fn take(&mut self, length: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.input.by_ref().take(length).read_to_end(&mut bytes)?;
+        if bytes.len() as u64 == length { Ok(bytes) } else { Err(damaged()) }
+    }
+
+    fn next_record(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let prefix = self.take(8)?;
+        let length = Reader(&prefix).u64().filter(|&it| it != END);
+        let content = length.map(|it| self.take(it)).transpose()?;
+        for part in [&prefix[..], content.as_deref().unwrap_or_default()] {
+            self.checksum = crc32c::crc32c_append(self.checksum, part);
+        }
+        if self.take(4)? == self.checksum.to_le_bytes() { Ok(content) } else { Err(damaged()) }
+    }
+
+    /// Checks the whole backup, and makes it the checkpoint in a founder's empty view. Returns the backup's checksum, and
+    /// the records of a log that was trimmed at that checkpoint. So every member that joins later needs a snapshot. A
+    /// machine on disk must also get [`Backup::restore`] before its first start.
+    ///
+    /// # Errors
+    /// When the backup is damaged, or the store fails.
+    pub fn seed(
+        mut self,
+        view: View,
+        founders: ReplicaSet,
+    ) -> Result<(u32, [LogRecord; 2]), StateError> {
+        let Header { is_on_disk, index, required } = self.header;
+        let mut last = Vec::new();
+        while let Some(record) = self.next_record().map_err(StateError::new)? {
+            last = record;
+        }
+        let (kind, rest) = if is_on_disk {
+            (Kind::OnDisk, index.to_le_bytes().to_vec())
+        } else {
+            (Kind::InMemory, last)
+        };
+        let store = view.store().clone();
+        let mut ledger = Ledger::new(kind, view, Limits::default(), Rc::<Bridge>::default());
+        ledger.members.voters = founders;
+        ledger.begin_after(index, required);
+        store.blocking(|| {
+            ledger.save(rest)?;
+            ledger.view.checkpoint().map_err(failed)
+        })?;
+        let mark = SnapshotMark {
+            end: LogEnd { term: Term(1), index: ledger.applied },
+            members_index: LogIndex::ZERO,
+            members: Membership { voters: founders, ..Membership::default() },
+        };
+        Ok((self.checksum, crate::repair::restore_log(mark)))
+    }
+}
+
+impl<R: Read + Send + 'static> Backup<R> {
+    /// Replaces the state of a machine on disk by the backup's, and syncs it.
+    ///
+    /// # Errors
+    /// When the backup is damaged, or the machine fails.
+    pub fn restore(mut self, machine: &mut dyn DiskStateMachine) -> Result<(), StateError> {
+        let unreadable = |error: &dyn std::fmt::Display| {
+            StateError::new(format!("cannot read the backup: {error}"))
+        };
+        restore_all(machine, self.header.index, move || self.next_record(), unreadable)?;
+        sync(machine).map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIXTURE: &[u8] = include_bytes!("fixture-v3.backup");
+    const HEADER: Header = Header { is_on_disk: true, index: 7, required: 2 };
+
+    fn read(file: &[u8]) -> io::Result<(Header, Vec<Vec<u8>>)> {
+        let mut backup = Backup::open(file)?;
+        let records = std::iter::from_fn(|| backup.next_record().transpose());
+        let records = records.collect::<Result<_, _>>()?;
+        Ok((backup.header, records))
+    }
+
+    #[test]
+    fn a_backup_keeps_its_bytes_and_shows_any_damage() {
+        let (records, mut file) = (vec![b"ab".to_vec(), Vec::new()], Vec::new());
+        write(&mut file, HEADER, Box::new(records.clone().into_iter().map(Ok))).unwrap();
+        assert_eq!(file, FIXTURE);
+        assert_eq!(read(FIXTURE).unwrap(), (HEADER, records));
+        for at in 0..file.len() {
+            let mut damaged = file.clone();
+            damaged[at] ^= 4;
+            assert!(read(&damaged).is_err() && read(&file[..at]).is_err(), "at byte {at}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! What the third version adds to the replicated state.
+//!
+//! Invariant:
+//! * `VERSION-1` a command that requires a version of the application is applied only if every member has announced that
+//!   version, or an earlier command has required it. No member with a lower version ever applies that command.
+
+use crate::embed::encoding::{Reader, Writer};
+use crate::embed::members::Members;
+use ringleader_core::host::NodeId;
+use ringleader_core::host::member_table::Standing;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Facts {
+    /// The cluster's final id.
+    pub(super) cluster: Option<[u8; 16]>,
+    /// By how much the index of the last applied entry exceeds its position in the log.
+    pub(super) extra_indexes: u64,
+    /// The highest version of the application that an applied command has required.
+    pub(super) required: u64,
+    /// The version that each member has announced last.
+    versions: BTreeMap<NodeId, u64>,
+}
+
+impl Facts {
+    pub(super) fn version_of(&self, node: NodeId) -> u64 {
+        self.versions.get(&node).copied().unwrap_or_default()
+    }
+
+    pub(super) fn announce(&mut self, members: &Members, node: NodeId, version: u64) {
+        self.versions.insert(node, version);
+        self.versions.retain(|&node, _| !members.has_left(node));
+    }
+
+    /// Accepts commands that need a version, or says which member is in the way. Once a version was required, a member
+    /// that is new or was downgraded holds up nobody, and stops itself instead.
+    pub(super) fn require(&mut self, members: &Members, required: u64) -> Result<(), String> {
+        if required <= self.required {
+            return Ok(());
+        }
+        for (member, standing) in members.listed() {
+            let version = self.version_of(member.node);
+            let stays = standing != Standing::Leaving || members.voters.contains(member.slot);
+            if stays && version < required {
+                return Err(format!(
+                    "it needs version {required} of the application, and member {} has version {version}",
+                    member.node
+                ));
+            }
+        }
+        self.required = required;
+        Ok(())
+    }
+
+    pub(super) fn encode(&self, out: &mut Writer) {
+        out.bytes(self.cluster.as_ref().map_or(&[], |id| id));
+        out.u64(self.extra_indexes).u64(self.required).u64(self.versions.len() as u64);
+        for (node, version) in &self.versions {
+            out.u64(node.0).u64(*version);
+        }
+    }
+
+    pub(super) fn decode(bytes: &mut Reader<'_>) -> Option<Self> {
+        let cluster = bytes.bytes()?.try_into().ok();
+        let (extra_indexes, required, mut versions) = (bytes.u64()?, bytes.u64()?, BTreeMap::new());
+        for _ in 0..bytes.u64()? {
+            versions.insert(NodeId(bytes.u64()?), bytes.u64()?);
+        }
+        Some(Self { cluster, extra_indexes, required, versions })
+    }
+}

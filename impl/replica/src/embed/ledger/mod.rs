@@ -1,0 +1,406 @@
+//! The library's own part of the replicated state: the sessions, the members and the `facts`.
+//!
+//! They live in memory. A checkpoint encodes them as one image, together with some bytes of the adapter, and puts that
+//! into the store in chunks. The store then flushes, sends, stages and installs those rows as it does the rows of a
+//! table.
+//!
+//! An application sees *indexes*, which count as if each command of a batch had a log entry of its own. So each command
+//! has another index, and that follows from the log alone. Raft and this crate count *entries*, as [`LogIndex`].
+
+mod batch;
+mod facts;
+
+use super::application::{Application, apply_batch};
+use super::bridge::Bridge;
+use super::encoding::{
+    CommandId, Reader, Request, Response, SECOND_VERSION, THIRD_VERSION, VERSION, Writer,
+    later_version,
+};
+use super::members::Members;
+use super::sessions::Sessions;
+use crate::state::{SentState, Staging, StateError};
+use batch::Progress;
+use facts::Facts;
+use ringleader_core::group::{Group, Payload};
+use ringleader_core::host::NodeId;
+use ringleader_core::ids::LogIndex;
+use ringleader_storage::engine::{Change, Engine, StageError};
+use ringleader_storage::store::{StoreError, View, ViewSnapshot};
+use ringleader_wire::Command;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+/// The checkpoints whose indexes a ledger remembers.
+const CHECKPOINTS_MAX: usize = 64;
+
+/// The bounds of an embedded state. Those of sessions decide what a command does, so all members need
+/// the same ones. Only a simulation changes them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Limits {
+    /// Sessions in the table. Each start of a member takes one.
+    pub sessions: usize,
+    /// Bytes of the answers that all sessions keep for retries.
+    pub answer_bytes: usize,
+    /// Bytes of one row of an image, and of one part of a snapshot transfer.
+    pub chunk_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { sessions: 1024, answer_bytes: 16 << 20, chunk_bytes: 256 << 10 }
+    }
+}
+
+/// Where the application keeps its state. All members of a cluster have the same kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    InMemory = 0,
+    OnDisk = 1,
+}
+
+/// See the module's documentation.
+pub struct Ledger {
+    kind: Kind,
+    sessions: Sessions,
+    facts: Facts,
+    pub(super) members: Members,
+    pub(super) applied: LogIndex,
+    pub(super) view: View,
+    /// The rows of the image in the view.
+    chunks: u64,
+    pub(super) limits: Limits,
+    pub(super) bridge: Rc<Bridge>,
+    /// The applied index of a machine on disk at its start or after its last restore. Commands up to here are not given
+    /// to the machine.
+    pub(super) held: u64,
+    /// The batch that is partly applied. No image may be saved meanwhile.
+    progress: Option<Progress>,
+    /// The last entry of each of the latest images, with its index.
+    checkpoints: VecDeque<(LogIndex, u64)>,
+}
+
+pub(super) const MALFORMED: Response<'static> = Response::Refused("the request is malformed");
+
+pub(super) fn failed(error: StoreError) -> StateError {
+    if View::is_pending(&error) { StateError::pending() } else { StateError::new(error) }
+}
+
+pub(super) fn damaged() -> StateError {
+    StateError::new("the snapshot is damaged")
+}
+
+impl Ledger {
+    /// The ledger before the first entry.
+    pub(super) fn new(kind: Kind, view: View, limits: Limits, bridge: Rc<Bridge>) -> Self {
+        let (sessions, facts, members, applied, chunks) = Default::default();
+        let (held, progress, checkpoints) = Default::default();
+        Self {
+            kind,
+            sessions,
+            facts,
+            members,
+            applied,
+            view,
+            chunks,
+            limits,
+            bridge,
+            held,
+            progress,
+            checkpoints,
+        }
+    }
+
+    /// Takes the state of a backup for the first entry, so that the indexes of new commands follow those of the backup.
+    pub(super) fn begin_after(&mut self, index: u64, required: u64) {
+        (self.applied, self.facts.extra_indexes, self.facts.required) =
+            (LogIndex(1), index, required);
+    }
+
+    /// The cluster's final id, once an entry has fixed it.
+    #[must_use]
+    pub fn cluster(&self) -> Option<[u8; 16]> {
+        self.facts.cluster
+    }
+
+    /// The version of the application that a member has announced last, or 0.
+    #[must_use]
+    pub fn version_of(&self, node: NodeId) -> u64 {
+        self.facts.version_of(node)
+    }
+
+    /// The highest version of the application that an applied command has required.
+    #[must_use]
+    pub fn required_version(&self) -> u64 {
+        self.facts.required
+    }
+
+    /// An index such that the machine holds no later command. A machine on disk may be ahead of the ledger, and after a
+    /// snapshot even of the log.
+    #[must_use]
+    pub fn held(&self) -> u64 {
+        let partly = self.progress.as_ref().map_or(0, Progress::last_index);
+        (self.applied.0 + self.facts.extra_indexes).max(partly).max(self.held)
+    }
+
+    /// The last index of an entry. It is exact from the last applied command on, and for the checkpoints of this process.
+    /// For any other entry it is a lower bound.
+    #[must_use]
+    pub fn index_of(&self, raft: &Group<Command>, entry: LogIndex) -> u64 {
+        if entry < self.applied {
+            let before = self.checkpoints.iter().rev().find(|(saved, _)| *saved <= entry);
+            return before.map_or(entry.0, |(saved, index)| index + (entry.0 - saved.0));
+        }
+        let unapplied = self.applied.max(raft.log().released()).0 + 1..=entry.0;
+        let extra = unapplied.map(|at| match raft.log().payload(LogIndex(at)) {
+            Some(Payload::Command(request)) => Request::extra_indexes(request.as_bytes()),
+            Some(Payload::NoOp | Payload::Members(_)) | None => 0,
+        });
+        entry.0 + self.facts.extra_indexes + extra.sum::<u64>()
+    }
+
+    /// Applies an entry, or what [`Ledger::advance`] has left of it.
+    pub(super) fn apply(
+        &mut self,
+        entry: LogIndex,
+        request: &Command,
+        machine: &mut (impl Application + ?Sized),
+    ) -> Result<Command, StateError> {
+        assert!(entry > self.applied, "entry {} is applied again", entry.0);
+        let respond = |result: Result<(), &str>| {
+            result.map_or_else(Response::Refused, |()| Response::Done(&[])).encode()
+        };
+        let index = entry.0 + self.facts.extra_indexes;
+        let response = match Request::decode(request.as_bytes())? {
+            Some(Request::Apply(id, command)) => self.apply_one(entry, id, command, machine)?,
+            Some(Request::Batch(id, commands)) => {
+                self.advance(entry, request, machine, &mut || true)?;
+                self.finish_batch(id, commands)
+            }
+            Some(Request::Register(id, address)) => respond(self.members.register(id, address)),
+            Some(Request::Retire(id)) => respond(self.members.retire(id)),
+            Some(Request::Edit(edit)) => respond(self.members.edit(entry, edit)),
+            Some(Request::Amend(founders, node, amendment)) => {
+                respond(self.members.amend((entry, founders), node, amendment))
+            }
+            Some(Request::Found(cluster)) => {
+                self.facts.cluster.get_or_insert(cluster);
+                respond(Ok(()))
+            }
+            Some(Request::Announce(node, version)) => {
+                self.facts.announce(&self.members, node, version);
+                respond(Ok(()))
+            }
+            Some(Request::Compare) => {
+                // A machine that is ahead has no digest of this entry. One that fails misses only this comparison.
+                if index > self.held
+                    && let Ok(Some(digest)) = machine.digest()
+                {
+                    self.bridge.note_digest(index, digest);
+                }
+                respond(Ok(()))
+            }
+            Some(Request::Query(_) | Request::Members | Request::Table | Request::Applied)
+            | None => MALFORMED.encode(),
+        };
+        self.applied = entry;
+        Ok(response)
+    }
+
+    /// Applies a command of the first version.
+    fn apply_one(
+        &mut self,
+        entry: LogIndex,
+        id: CommandId,
+        command: &[u8],
+        machine: &mut (impl Application + ?Sized),
+    ) -> Result<Command, StateError> {
+        let index = entry.0 + self.facts.extra_indexes;
+        let response = if let Some(known) = self.sessions.admit(entry.0, id, false) {
+            known
+        } else {
+            let mut answer = None;
+            if index > self.held {
+                apply_batch(machine, |apply| {
+                    answer = Some(apply(index, command)?);
+                    Ok(index)
+                })?;
+            }
+            let response = answer.as_deref().map_or(Response::Lost, Response::of_answer).encode();
+            self.sessions.record(id, response.clone());
+            response
+        };
+        self.evict();
+        Ok(response)
+    }
+
+    fn evict(&mut self) {
+        let Limits { sessions, answer_bytes, .. } = self.limits;
+        match self.kind {
+            Kind::InMemory => self.sessions.evict(sessions, answer_bytes),
+            Kind::OnDisk => self.sessions.evict_by_count(sessions, answer_bytes),
+        }
+    }
+
+    /// Answers a read. It calls `run` for a query of the application, whose failure refuses only that query.
+    pub(super) fn read(
+        &self,
+        request: &Command,
+        run: impl FnOnce(&[u8]) -> Result<Vec<u8>, StateError>,
+    ) -> Result<Command, StateError> {
+        let answer = match Request::decode(request.as_bytes()) {
+            Ok(Some(Request::Query(query))) => run(query),
+            Ok(Some(Request::Members)) => Ok(self.members.encode()),
+            Ok(Some(Request::Table)) => Ok(self.members.encode_with_table()),
+            Ok(Some(Request::Applied)) => Ok(self.applied.0.to_le_bytes().to_vec()),
+            Ok(_) => return Ok(MALFORMED.encode()),
+            Err(error) => Err(error),
+        };
+        match answer {
+            Ok(answer) => Ok(Response::of_answer(&answer).encode()),
+            Err(error) if error.is_pending() => Err(error),
+            Err(error) => Ok(Response::Refused(&error.to_string()).encode()),
+        }
+    }
+
+    /// The version, a checksum of the rest, the members, the facts, the sessions and the adapter's bytes.
+    pub(super) fn image(&self, rest: &[u8]) -> Vec<u8> {
+        assert!(!self.is_within_batch(), "an image holds whole entries");
+        let version = if self.facts != Facts::default() {
+            THIRD_VERSION
+        } else if self.kind == Kind::OnDisk || self.members.table().is_some() {
+            SECOND_VERSION
+        } else {
+            VERSION
+        };
+        let mut image = Writer(vec![version, 0, 0, 0, 0]);
+        if version == VERSION {
+            image.bytes(&self.members.encode());
+        } else {
+            image.u8(self.kind as u8).bytes(&self.members.encode_with_table());
+        }
+        if version == THIRD_VERSION {
+            self.facts.encode(&mut image);
+        }
+        self.sessions.encode(&mut image);
+        image.rest(rest);
+        let checksum = crc32c::crc32c(&image.0[5..]);
+        image.0[1..5].copy_from_slice(&checksum.to_le_bytes());
+        image.0
+    }
+
+    /// Takes the members, facts and sessions of an image, and returns the adapter's bytes.
+    pub(super) fn restore<'a>(&mut self, image: &'a [u8]) -> Result<&'a [u8], StateError> {
+        let (&[version, checksum @ ..], body) =
+            image.split_first_chunk::<5>().ok_or_else(damaged)?;
+        if !(VERSION..=THIRD_VERSION).contains(&version) {
+            return Err(later_version("snapshot", version));
+        }
+        if crc32c::crc32c(body) != u32::from_le_bytes(checksum) {
+            return Err(damaged());
+        }
+        let mut body = Reader(body);
+        let kind = if version == VERSION { Some(Kind::InMemory as u8) } else { body.u8() };
+        if kind != Some(self.kind as u8) {
+            return Err(StateError::new(match self.kind {
+                Kind::InMemory => {
+                    "this cluster keeps its state on disk, so it needs a `DiskStateMachine`"
+                }
+                Kind::OnDisk => {
+                    "this cluster keeps its state in memory, so it needs a `StateMachine`"
+                }
+            }));
+        }
+        let decode = if version == VERSION { Members::decode } else { Members::decode_with_table };
+        self.members = body.bytes().and_then(decode).ok_or_else(damaged)?;
+        self.facts = if version == THIRD_VERSION {
+            Facts::decode(&mut body).ok_or_else(damaged)?
+        } else {
+            Facts::default()
+        };
+        self.require_version(self.facts.required)?;
+        self.sessions = Sessions::decode(&mut body).ok_or_else(damaged)?;
+        self.progress = None;
+        Ok(body.0)
+    }
+
+    /// Stops a member whose application is too old for the state.
+    fn require_version(&self, required: u64) -> Result<(), StateError> {
+        let own = self.bridge.version;
+        if own < required {
+            return Err(StateError::new(format!(
+                "the cluster has applied a command that needs version {required} of the application, and this member \
+                 runs version {own}; upgrade it"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether a batch is partly applied.
+    pub(super) fn is_within_batch(&self) -> bool {
+        self.progress.is_some()
+    }
+
+    fn note_checkpoint(&mut self) {
+        if self.checkpoints.len() == CHECKPOINTS_MAX {
+            // The oldest stays, because a log that is held back may still begin there.
+            self.checkpoints.remove(1);
+        }
+        self.checkpoints.push_back((self.applied, self.applied.0 + self.facts.extra_indexes));
+    }
+
+    /// Whether entries were applied since the image in the view.
+    pub(super) fn has_changed(&self) -> bool {
+        self.applied.0 > self.view.applied()
+    }
+
+    /// Replaces the image in the view by the current one.
+    pub(super) fn save(&mut self, rest: Vec<u8>) -> Result<(), StateError> {
+        let key = |number: u64| number.to_be_bytes().to_vec();
+        let put =
+            |(number, chunk): (u64, &[u8])| Change::Put { key: key(number), value: chunk.into() };
+        let image = self.image(&{ rest });
+        let mut changes: Vec<_> =
+            (0..).zip(image.chunks(self.limits.chunk_bytes)).map(put).collect();
+        drop(image);
+        self.note_checkpoint();
+        let before = std::mem::replace(&mut self.chunks, changes.len() as u64);
+        changes.extend((self.chunks..before).map(|number| Change::Delete { key: key(number) }));
+        self.view.apply(self.applied.0, &changes).map_err(failed)
+    }
+
+    /// Restores the image in the view, and passes the adapter's bytes to `take`. It waits for the disk, because
+    /// nothing can be applied or read before it has ended.
+    pub(super) fn load<T>(
+        &mut self,
+        take: impl FnOnce(&[u8]) -> Result<T, StateError>,
+    ) -> Result<T, StateError> {
+        let (mut image, mut chunks) = (Vec::new(), 0_u64);
+        let read =
+            |number: u64| self.view.store().blocking(|| self.view.get(&number.to_be_bytes()));
+        while let Some(chunk) = read(chunks).map_err(failed)? {
+            image.extend(chunk);
+            chunks += 1;
+        }
+        (self.chunks, self.applied) = (chunks, LogIndex(self.view.applied()));
+        let rest = self.restore(&image)?;
+        self.note_checkpoint();
+        take(rest)
+    }
+
+    /// The last durable image, in parts.
+    pub(super) fn snapshot(&self) -> Result<SentState<ViewSnapshot>, StateError> {
+        let snapshot =
+            SentState::new(self.view.snapshot().map_err(failed)?, self.limits.chunk_bytes);
+        Ok(snapshot.pending_if(|error| error.downcast_ref().is_some_and(View::is_pending)))
+    }
+
+    /// Stages a part of another member's image.
+    pub(super) fn stage(&mut self, part: u32, content: &[u8]) -> Result<Staging, StateError> {
+        match self.view.stage(part, content) {
+            Ok(()) => Ok(Staging::Done),
+            Err(StageError::Part(_)) => Ok(Staging::Refused),
+            Err(StageError::Engine(error)) => Err(failed(error)),
+        }
+    }
+}

@@ -1,0 +1,409 @@
+//! Sessions, batches, versions and the bytes of each format version, on the adapter for a machine in memory.
+
+use super::*;
+use crate::embed::ledger::MALFORMED;
+use crate::embed::{
+    Amendment, BoxError, Call, Caller, Items, NEEDS_TABLE, Request, Response, TableEdit,
+};
+use machine::StateMachine as _;
+use ringleader_core::host::NodeId;
+use ringleader_core::host::member_table::Edit;
+use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_storage::disk::{Disk, SimulatedDisk};
+use ringleader_storage::store::StoreOptions;
+use std::sync::Arc;
+
+/// Appends each command, and answers with all of them.
+struct Text(Vec<u8>);
+
+impl StateMachine for Text {
+    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+        self.0.extend(command);
+        self.0.clone()
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.0.len() as u64)
+    }
+
+    fn query(&self, _: &[u8]) -> Vec<u8> {
+        self.0.clone()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.0.clone()
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        self.0 = snapshot.to_vec();
+        Ok(())
+    }
+}
+
+const LIMITS: Limits = Limits { sessions: 2, answer_bytes: 300, chunk_bytes: 16 };
+
+/// The caller of the member in these tests.
+const OWN: u64 = 7;
+
+fn open(store: &Store, version: u64) -> Result<Embedded<Text>, StateError> {
+    let bridge = Rc::new(Bridge::new(version, OWN, || ()));
+    let ledger = Ledger::new(Kind::InMemory, store.view(0), LIMITS, bridge);
+    Embedded::open(Place::new(Box::new(InMemory(Text(Vec::new())))), ledger, Rc::default())
+}
+
+fn empty() -> Embedded<Text> {
+    empty_of_version(2)
+}
+
+fn empty_of_version(version: u64) -> Embedded<Text> {
+    let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
+    let store = Store::open_on(&disk, StoreOptions::default()).unwrap();
+    let mut state = open(&store, version).unwrap();
+    state.set_members(Membership { voters: ReplicaSet::first(2), ..Membership::default() });
+    state
+}
+
+fn write(state: &mut Embedded<Text>, request: &Command) -> Command {
+    state.apply(state.applied().next(), request).unwrap()
+}
+
+/// The state that a restart would find after a checkpoint.
+fn restarted(mut state: Embedded<Text>) -> Embedded<Text> {
+    let store = state.ledger.view.store().clone();
+    store.blocking(|| state.checkpoint()).unwrap();
+    open(&store, 2).unwrap()
+}
+
+impl Embedded<Text> {
+    fn text(&self) -> Vec<u8> {
+        self.machine.with(|it| Ok(it.0.0.clone())).unwrap()
+    }
+
+    fn set_text(&self, text: Vec<u8>) {
+        self.machine.put_back(Box::new(InMemory(Text(text))));
+    }
+
+    fn image(&self) -> Vec<u8> {
+        self.ledger.image(&self.text())
+    }
+
+    fn restore(&mut self, image: &[u8]) -> Result<(), StateError> {
+        let text = self.ledger.restore(image)?.to_vec();
+        self.set_text(text);
+        Ok(())
+    }
+}
+
+fn call(caller: &mut Caller, command: &[u8]) -> (Call, Command) {
+    let call = caller.begin();
+    let request = caller.request(&call, command);
+    (call, request)
+}
+
+#[test]
+fn a_retry_gets_the_first_answer_also_after_a_snapshot() {
+    let (mut state, mut caller) = (empty(), Caller::new(1));
+    let [(_, first), (_, second)] = [b"a", b"b"].map(|it| call(&mut caller, it));
+    assert_eq!(write(&mut state, &second), Response::Done(b"b").encode());
+    assert_eq!(write(&mut state, &first), Response::Done(b"ba").encode());
+    let mut state = restarted(state);
+    assert_eq!(write(&mut state, &second), Response::Done(b"b").encode());
+    assert_eq!(state.text(), b"ba");
+}
+
+#[test]
+fn an_evicted_session_applies_nothing_again() {
+    let (mut state, mut caller) = (empty(), Caller::new(1));
+    let (mut doubted, first) = call(&mut caller, b"a");
+    let (mut unsent, _) = call(&mut caller, b"b");
+    write(&mut state, &first);
+    for other in [2, 3] {
+        write(&mut state, &call(&mut Caller::new(other), b"-").1);
+    }
+    let mut state = restarted(state);
+    assert_eq!(write(&mut state, &first), Response::Expired(4).encode());
+    doubted.doubt();
+    assert!(!caller.renew(&mut doubted, 4) && caller.renew(&mut unsent, 4));
+    let answer = write(&mut state, &caller.request(&unsent, b"b"));
+    assert_eq!(answer, Response::Done(b"a--b").encode());
+}
+
+#[test]
+fn an_evicted_or_acknowledged_answer_is_not_computed_again() {
+    let (mut state, mut caller) = (empty(), Caller::new(1));
+    let (ended, first) = call(&mut caller, b"a");
+    write(&mut state, &first);
+    caller.end(ended);
+    let (_, long) = call(&mut caller, &[0; 300]);
+    write(&mut state, &long);
+    assert_eq!(write(&mut state, &first), Response::Expired(3).encode());
+    assert_eq!(write(&mut state, &long), Response::Expired(4).encode());
+    assert_eq!(state.text().len(), 301);
+}
+
+/// One member has replayed the commands without its machine, and so has other answers.
+#[test]
+fn members_on_disk_accept_the_same_commands_whichever_answers_they_hold() {
+    let store = empty().ledger.view.store().clone();
+    let mut caller = Caller::new(1);
+    let calls: Vec<_> = (0..9).map(|_| call(&mut caller, b"")).collect();
+    let accepted = [0, u64::MAX].map(|held| {
+        let mut ledger = Ledger::new(Kind::OnDisk, store.new_view(), LIMITS, Rc::default());
+        let (mut machine, mut accepted) = (InMemory(Text(vec![0; 500])), Vec::new());
+        ledger.held = held;
+        for at in [1, 2, 3, 0, 5, 6, 7, 8, 4, 8] {
+            let response = ledger.apply(ledger.applied.next(), &calls[at].1, &mut machine).unwrap();
+            if !matches!(Response::decode(&response), Some(Response::Expired(_))) {
+                accepted.push(at);
+            }
+            assert!(ledger.image(&[]).len() < 4 * LIMITS.answer_bytes);
+        }
+        accepted
+    });
+    assert_eq!(accepted[0], accepted[1]);
+    assert_eq!(accepted[0][..4], [1, 2, 3, 0]);
+}
+
+#[test]
+fn a_shorter_image_leaves_no_old_chunks() {
+    let mut state = empty();
+    write(&mut state, &call(&mut Caller::new(1), &[7; 300]).1);
+    let mut state = restarted(state);
+    state.set_text(Vec::new());
+    write(&mut state, &call(&mut Caller::new(2), b"a").1);
+    assert_eq!(restarted(state).text(), b"a");
+}
+
+#[test]
+fn an_id_is_used_once_and_one_member_stays() {
+    let mut state = empty();
+    let [zero, one, new] = [0, 1, 5].map(ReplicaId);
+    for (request, is_done) in [
+        (Request::Register(one, "a:1"), false),
+        (Request::Retire(new), false),
+        (Request::Register(new, "a:1"), true),
+        (Request::Register(new, "a:1"), true),
+        (Request::Register(new, "b:1"), false),
+        (Request::Retire(new), true),
+        (Request::Register(new, "a:1"), false),
+        (Request::Retire(zero), true),
+        (Request::Retire(one), false),
+        (Request::Retire(ReplicaId(64)), false),
+    ] {
+        let answer = write(&mut state, &request.encode());
+        assert_eq!(answer == Response::Done(&[]).encode(), is_done, "{request:?}");
+        state = restarted(state);
+    }
+}
+
+/// The requests and the image of format version 1.
+fn fixture() -> Vec<Vec<u8>> {
+    lines_of(include_str!("../fixture-v1.hex"))
+}
+
+fn lines_of(hex: &str) -> Vec<Vec<u8>> {
+    let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
+    hex.lines().map(|line| line.as_bytes().chunks(2).map(byte).collect()).collect()
+}
+
+#[test]
+fn version_1_keeps_its_bytes() {
+    let (mut state, fixture) = (empty(), fixture());
+    let requests = [
+        call(&mut Caller::new(7), b"ab").1,
+        Request::Register(ReplicaId(5), "a:1").encode(),
+        Request::Retire(ReplicaId(1)).encode(),
+    ];
+    for (request, bytes) in requests.iter().zip(&fixture) {
+        assert_eq!(request.as_bytes(), bytes);
+        write(&mut state, request);
+    }
+    assert_eq!(state.image(), fixture[3]);
+    let mut restored = empty();
+    restored.restore(&fixture[3]).unwrap();
+    assert_eq!(restored.image(), fixture[3]);
+}
+
+/// Version 2 begins with the first edit of the member table.
+#[test]
+fn version_2_keeps_its_bytes() {
+    let (mut state, founders) = (empty(), ReplicaSet::first(2));
+    state.restore(&fixture()[3]).unwrap();
+    let (first, second) = (NodeId(1 << 40), NodeId(7));
+    let edits = [
+        (Edit::Admit { node: first, store: 9, votes: false }, "b:2"),
+        (Edit::Admit { node: second, store: 10, votes: true }, "c:3"),
+        (Edit::Retire(second), ""),
+        (Edit::Unlist(second), ""),
+        (Edit::Release { version: 4, upto: LogIndex(1) }, ""),
+    ];
+    let mut found = Vec::new();
+    for (edit, address) in edits {
+        let request = Request::Edit(TableEdit { founders, edit, address }).encode();
+        assert_eq!(write(&mut state, &request), Response::Done(&[]).encode());
+        found.push(request.as_bytes().to_vec());
+    }
+    let edit = Edit::KeepOnly(first);
+    found.push(
+        Request::Edit(TableEdit { founders, edit, address: "" }).encode().as_bytes().to_vec(),
+    );
+    found.push(state.image());
+    let on_disk =
+        Ledger::new(Kind::OnDisk, state.ledger.view.store().view(1), LIMITS, Rc::default());
+    found.push(on_disk.image(&7_u64.to_le_bytes()));
+    assert_eq!(found, lines_of(include_str!("../fixture-v2.hex")));
+    let mut restored = empty();
+    restored.restore(&state.image()).unwrap();
+    assert_eq!(restored.members(), state.members());
+    let late = write(&mut restored, &Request::Retire(ReplicaId(5)).encode());
+    assert_eq!(late, Response::Refused(NEEDS_TABLE).encode());
+}
+
+#[test]
+fn damage_and_later_versions_are_refused() {
+    let (mut state, image) = (empty(), fixture().remove(3));
+    for at in 0..image.len() {
+        let mut damaged = image.clone();
+        damaged[at] ^= 4;
+        let error = state.restore(&damaged).unwrap_err().to_string();
+        assert!(error.contains(if at == 0 { "version 5" } else { "damaged" }), "{error}");
+        assert!(state.restore(&image[..at]).is_err());
+    }
+    assert_eq!(write(&mut state, &Command::new(*b"junk")), MALFORMED.encode());
+    assert!(state.apply(LogIndex(2), &Command::new([b'E', 4, 0])).is_err());
+}
+
+fn batch(caller: &mut Caller, required: u64, commands: &[&[u8]]) -> (Call, Command) {
+    let call = caller.begin();
+    let request = caller.batch(&call, required, commands.iter().copied());
+    (call, request)
+}
+
+fn answers(response: &Command) -> Vec<Vec<u8>> {
+    let Some(Response::Answers(_, items)) = Response::decode(response) else {
+        panic!("{response:?}")
+    };
+    items.map(|it| it[1..].to_vec()).collect()
+}
+
+#[test]
+fn a_batch_that_has_overtaken_another_waits_for_it() {
+    let (mut state, mut caller) = (empty(), Caller::new(1));
+    let [(_, first), (_, second)] =
+        [[&b"a"[..], b"b"], [b"c", b"d"]].map(|it| batch(&mut caller, 0, &it));
+    assert_eq!(write(&mut state, &second), Response::Early.encode());
+    assert_eq!(answers(&write(&mut state, &first)), [&b"a"[..], b"ab"]);
+    let mut state = restarted(state);
+    for _ in 0..2 {
+        assert_eq!(answers(&write(&mut state, &second)), [&b"abc"[..], b"abcd"]);
+    }
+    assert_eq!((state.text(), state.ledger.held()), (b"abcd".to_vec(), 8));
+}
+
+#[test]
+fn a_batch_that_was_given_up_is_not_applied_after_a_later_one() {
+    let (mut state, mut caller) = (empty(), Caller::new(1));
+    let (given_up, late) = batch(&mut caller, 0, &[b"a"]);
+    caller.end(given_up);
+    write(&mut state, &batch(&mut caller, 0, &[b"b"]).1);
+    assert_eq!(write(&mut state, &late), Response::Expired(2).encode());
+    assert_eq!(state.text(), b"b");
+}
+
+#[test]
+fn a_checkpoint_waits_for_the_end_of_a_batch_that_is_applied_in_slices() {
+    let (mut state, entry) = (empty(), LogIndex(2));
+    write(&mut state, &Request::Compare.encode());
+    let request = batch(&mut Caller::new(OWN), 0, &[b"a", b"b", b"c"]).1;
+    for text in [&b"a"[..], b"ab"] {
+        assert!(!state.advance(entry, &request, &mut || false).unwrap());
+        state.begin_checkpoint().unwrap();
+        assert_eq!((state.text(), state.view().applied()), (text.to_vec(), 0));
+    }
+    let lent = state.machine.take().unwrap();
+    assert!(state.advance(entry, &request, &mut || false).unwrap_err().is_pending());
+    state.machine.put_back(lent);
+    assert!(state.advance(entry, &request, &mut || false).unwrap());
+    let response = write(&mut state, &request);
+    assert_eq!(state.view().applied(), entry.0);
+    assert_eq!(state.ledger.bridge.take_answers(), [(1, answers(&response))]);
+    assert_eq!(restarted(state).text(), b"abc");
+}
+
+#[test]
+fn only_the_callers_own_member_gets_the_answers_that_a_response_leaves_out() {
+    let (mut state, long) = (empty(), vec![0; crate::embed::ANSWERS_BYTES_MAX]);
+    for (caller, kept) in [(1, 0), (OWN, 1)] {
+        let response = write(&mut state, &batch(&mut Caller::new(caller), 0, &[&long, b"", b""]).1);
+        let own = state.ledger.bridge.take_answers();
+        assert_eq!((answers(&response).len(), own.len()), (1, kept));
+        assert!(own.iter().all(|it| it.1.len() == 3));
+    }
+}
+
+#[test]
+fn a_command_waits_for_the_version_of_every_member_and_then_stops_an_older_one() {
+    let (mut new, mut old, mut caller) = (empty(), empty_of_version(1), Caller::new(1));
+    let announce = |node, version| Request::Announce(NodeId(node), version).encode();
+    let (call, refused) = batch(&mut caller, 2, &[b"a"]);
+    for state in [&mut new, &mut old] {
+        write(state, &announce(0, 2));
+        write(state, &announce(1, 1));
+        let response = write(state, &refused);
+        let words = "it needs version 2 of the application, and member 1 has version 1";
+        assert_eq!(response, Response::NeedsUpgrade(words).encode());
+        write(state, &announce(1, 2));
+        assert_eq!(write(state, &refused), response, "a late copy is refused too");
+    }
+    caller.end(call);
+    let accepted = batch(&mut caller, 2, &[b"b"]).1;
+    assert_eq!(answers(&write(&mut new, &accepted)), [b"b"]);
+    let halt = old.apply(old.applied().next(), &accepted).unwrap_err().to_string();
+    assert!(halt.contains("needs version 2") && old.text().is_empty(), "{halt}");
+
+    write(&mut new, &announce(1, 1));
+    assert_eq!(answers(&write(&mut new, &batch(&mut caller, 2, &[b"c"]).1)), [b"bc"]);
+    let store = restarted(new).ledger.view.store().clone();
+    assert!(open(&store, 1).err().unwrap().to_string().contains("needs version 2"));
+}
+
+#[test]
+fn a_malformed_batch_applies_nothing() {
+    let (mut state, whole) = (empty(), batch(&mut Caller::new(1), 0, &[b"a", b"b"]).1);
+    for length in 3..whole.len() {
+        assert_eq!(
+            write(&mut state, &Command::new(&whole.as_bytes()[..length])),
+            MALFORMED.encode()
+        );
+    }
+    assert_eq!((state.text(), Items(&[9, 0, 0, 0, 1]).count()), (Vec::new(), 0));
+}
+
+#[test]
+fn version_3_keeps_its_bytes() {
+    let (mut state, founders, added) = (empty(), ReplicaSet::first(2), NodeId(5));
+    let requests = [
+        Request::Found([9; 16]).encode(),
+        Request::Announce(NodeId(0), 2).encode(),
+        Request::Announce(NodeId(1), 3).encode(),
+        batch(&mut Caller::new(OWN), 2, &[b"a", b"bc"]).1,
+        Request::Compare.encode(),
+        Request::Register(ReplicaId(5), "a:1").encode(),
+        Request::Amend(founders, added, Amendment::Move("b:2")).encode(),
+        Request::Amend(founders, NodeId(1), Amendment::Demote).encode(),
+        Request::Amend(founders, NodeId(1), Amendment::Reinstate).encode(),
+    ];
+    let mut found = Vec::new();
+    for request in requests {
+        assert!(matches!(write(&mut state, &request).as_bytes(), [0 | 5, ..]), "{request:?}");
+        found.push(request.as_bytes().to_vec());
+    }
+    found.push(state.image());
+    assert_eq!(found, lines_of(include_str!("../fixture-v3.hex")));
+    assert_eq!(state.ledger.bridge.digests(), [(6, 3)]);
+    let mut restored = empty();
+    restored.restore(&state.image()).unwrap();
+    assert_eq!((restored.image(), restored.ledger.cluster()), (state.image(), Some([9; 16])));
+    assert_eq!(restored.members().added()[&added], "b:2");
+}

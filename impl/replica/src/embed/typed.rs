@@ -1,0 +1,248 @@
+//! State machines whose commands, answers and queries are Rust types.
+//!
+//! Values are encoded with serde as `MessagePack`, with the names of fields and variants. So a later release can add a
+//! variant, or a field with `#[serde(default)]`, and still read the commands and snapshots of this one.
+
+use super::machine::{self, BoxError, Halt, Records};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::marker::PhantomData;
+
+/// The state that every member of a cluster holds a copy of. It lives in memory, and its snapshot is its serde encoding.
+///
+/// `query` runs on a thread of its own, and commands wait meanwhile. `apply`, `digest` and the encoding of a snapshot run
+/// on the thread that also sends heartbeats, so one call must take less than the election timeout.
+///
+/// A state without `apply` does not compile:
+///
+/// ```compile_fail,E0046
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// struct Idle;
+///
+/// impl ringleader_replica::embed::typed::StateMachine for Idle {
+///     type Command = ();
+///     type Answer = ();
+///     type Query = ();
+///     type Reply = ();
+///     fn query(&self, (): ()) {}
+/// }
+/// ```
+pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
+    /// What changes the state.
+    type Command: Serialize + DeserializeOwned;
+    /// What a command returns. Make it a `Result` if a command can be invalid.
+    type Answer: Serialize + DeserializeOwned;
+    /// What reads the state.
+    type Query: Serialize + DeserializeOwned;
+    /// What a query returns.
+    type Reply: Serialize + DeserializeOwned;
+
+    /// Changes the state and returns the answer for the caller. The index is the same on every member and grows with each
+    /// command, which makes it a fencing token.
+    ///
+    /// Every member applies the same commands in the same order, and again after a restart. So the result must depend on
+    /// nothing but the state and the arguments: no clock, no random number, no I/O and no iteration over a `HashMap`.
+    ///
+    /// # Errors
+    /// [`Halt`] stops this member and no other. A member also halts at a command that it cannot decode.
+    fn apply(&mut self, index: u64, command: Self::Command) -> Result<Self::Answer, Halt>;
+
+    /// Answers a query. A panic fails only that query.
+    fn query(&self, query: Self::Query) -> Self::Reply;
+
+    /// The version of the application that a member needs for this command. The command is refused until every member
+    /// has announced that version.
+    fn required_version(_command: &Self::Command) -> u64 {
+        0
+    }
+
+    /// A hash of the state: see [`machine::StateMachine::digest`].
+    fn digest(&self) -> Option<u64> {
+        None
+    }
+}
+
+/// [`machine::DiskStateMachine`] with typed commands and queries. Its documentation says what each method must do.
+#[expect(clippy::missing_errors_doc, reason = "the untyped trait's documentation covers them")]
+pub trait DiskStateMachine: Send + 'static {
+    /// What changes the state.
+    type Command: Serialize + DeserializeOwned;
+    /// What a command returns. Make it a `Result` if a command can be invalid.
+    type Answer: Serialize + DeserializeOwned;
+    /// What reads the state.
+    type Query: Serialize + DeserializeOwned;
+    /// What a query returns.
+    type Reply: Serialize + DeserializeOwned;
+
+    /// The index of the last command that the state holds, or 0 for a new state.
+    fn applied(&self) -> Result<u64, BoxError>;
+
+    /// Applies the batch with [`Batch::run`], and stores the index that it returns, all in one transaction.
+    fn apply(&mut self, batch: Batch<'_, Self::Command, Self::Answer>) -> Result<(), BoxError>;
+
+    /// Answers a query.
+    fn query(&self, query: Self::Query) -> Result<Self::Reply, BoxError>;
+
+    /// Makes the state durable.
+    fn sync(&mut self) -> Result<(), BoxError>;
+
+    /// Begins to read the whole state as it is now.
+    fn snapshot(&self) -> Result<Records, BoxError>;
+
+    /// Replaces the whole state, and stores `index` as the last applied command.
+    fn restore(&mut self, index: u64, records: Records) -> Result<(), BoxError>;
+
+    /// See [`StateMachine::required_version`].
+    fn required_version(_command: &Self::Command) -> u64 {
+        0
+    }
+
+    /// A hash of the state: see [`machine::StateMachine::digest`].
+    fn digest(&self) -> Result<Option<u64>, BoxError> {
+        Ok(None)
+    }
+}
+
+/// [`machine::Batch`] with commands of type `C` and answers of type `A`.
+#[derive(Debug)]
+pub struct Batch<'a, C, A>(machine::Batch<'a>, PhantomData<fn(C) -> A>);
+
+impl<C: DeserializeOwned, A: Serialize> Batch<'_, C, A> {
+    /// Calls `apply` with each command and its index, in order, and returns the last index.
+    ///
+    /// # Errors
+    /// The first error of `apply`, or a command that cannot be decoded.
+    pub fn run(
+        self,
+        mut apply: impl FnMut(u64, C) -> Result<A, BoxError>,
+    ) -> Result<u64, BoxError> {
+        self.0.run(|index, command| Ok(output(Ok(apply(index, decode_command(command)?)?))))
+    }
+}
+
+/// A typed machine as an untyped one, for example for the simulator. Its commands and queries come from [`encode`].
+#[derive(Clone, Debug, Default)]
+pub struct Encoded<M>(pub M);
+
+/// Encodes a command or a query.
+///
+/// # Errors
+/// When the value's `Serialize` fails.
+pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, BoxError> {
+    let mut bytes = Vec::with_capacity(64);
+    rmp_serde::encode::write_named(&mut bytes, value)?;
+    Ok(bytes)
+}
+
+/// The inverse of [`encode`].
+///
+/// # Errors
+/// When the bytes hold no value of this type.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
+    let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
+    decoder.set_max_depth(DEPTH_MAX);
+    Ok(T::deserialize(&mut decoder)?)
+}
+
+/// The deepest nesting that is decoded. A deeper value might overflow the stack of a member's thread.
+const DEPTH_MAX: usize = 256;
+
+/// The first byte of an answer or a reply. A value follows, or the text of a failure.
+const VALUE: u8 = 0;
+const FAILURE: u8 = 1;
+
+fn output<T: Serialize>(result: Result<T, BoxError>) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(32);
+    bytes.push(VALUE);
+    match result.and_then(|value| Ok(rmp_serde::encode::write_named(&mut bytes, &value)?)) {
+        Ok(()) => bytes,
+        Err(error) => [&[FAILURE], error.to_string().as_bytes()].concat(),
+    }
+}
+
+/// Decodes what [`Encoded`] has answered to a command or a query.
+///
+/// # Errors
+/// When the machine could not decode the query or encode the value, or the bytes hold no value of this type.
+#[doc(hidden)]
+pub fn decode_output<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
+    match bytes {
+        [VALUE, value @ ..] => decode(value),
+        [FAILURE, why @ ..] => Err(String::from_utf8_lossy(why).into()),
+        _ => Err("it is not the answer of a typed state machine".into()),
+    }
+}
+
+/// A member that skipped a command which the others understand would differ from them for ever, so it halts.
+fn decode_command<C: DeserializeOwned>(command: &[u8]) -> Result<C, Halt> {
+    decode(command).map_err(|error| {
+        Halt::new(format!("cannot decode a command, perhaps one of a later release: {error}"))
+    })
+}
+
+fn decode_query<Q: DeserializeOwned>(query: &[u8]) -> Result<Q, BoxError> {
+    decode(query).map_err(|error| format!("cannot decode the query: {error}").into())
+}
+
+impl<M: StateMachine> machine::StateMachine for Encoded<M> {
+    fn try_apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, Halt> {
+        Ok(output(Ok(self.0.apply(index, decode_command(command)?)?)))
+    }
+
+    fn query(&self, query: &[u8]) -> Vec<u8> {
+        output(decode_query(query).map(|query| self.0.query(query)))
+    }
+
+    fn digest(&self) -> Option<u64> {
+        self.0.digest()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        encode(&self.0).unwrap_or_else(|error| panic!("cannot encode the state: {error}"))
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        // The state was on some member's heap, however deep it is, so only the decoder's own limit applies.
+        self.0 = rmp_serde::from_slice(snapshot)?;
+        Ok(())
+    }
+}
+
+impl<M: DiskStateMachine> machine::DiskStateMachine for Encoded<M> {
+    fn applied(&self) -> Result<u64, BoxError> {
+        self.0.applied()
+    }
+
+    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
+        let mut answer = None;
+        self.apply_batch(machine::Batch::new(&mut |apply| {
+            answer = Some(apply(index, command)?);
+            Ok(index)
+        }))?;
+        Ok(answer.ok_or("`apply` has not run its batch")?)
+    }
+
+    fn apply_batch(&mut self, batch: machine::Batch<'_>) -> Result<(), BoxError> {
+        self.0.apply(Batch(batch, PhantomData))
+    }
+
+    fn query(&self, query: &[u8]) -> Result<Vec<u8>, BoxError> {
+        Ok(output(Ok(self.0.query(decode_query(query)?)?)))
+    }
+
+    fn digest(&self) -> Result<Option<u64>, BoxError> {
+        self.0.digest()
+    }
+
+    fn sync(&mut self) -> Result<(), BoxError> {
+        self.0.sync()
+    }
+
+    fn snapshot(&self) -> Result<Records, BoxError> {
+        self.0.snapshot()
+    }
+
+    fn restore(&mut self, index: u64, records: Records) -> Result<(), BoxError> {
+        self.0.restore(index, records)
+    }
+}
