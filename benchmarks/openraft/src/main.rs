@@ -1,44 +1,60 @@
-//! Measures writes through three members of Ringleader's library, and through three of openraft.
+//! Measures three members of Ringleader's library, and three of openraft.
 //!
 //! Both clusters run the same state machine in this process, talk over loopback TCP, and sync the same write-ahead log
-//! before they acknowledge. The arguments are the seconds of one run and the number of rounds.
+//! before they acknowledge. The arguments are the least seconds of one run, the number of rounds, and optionally the names of
+//! the workloads to run and the numbers of clients. The name `overload` runs that measurement instead.
 
+mod overload;
 mod peer;
+mod state;
 
-use ringleader_node::embed::{BoxError, Config, Member, Report, StateMachine};
-use std::collections::BTreeMap;
+use ringleader_node::embed::{BoxError, Config, Member, Report};
+use rustix::time::{ClockId, clock_gettime};
+use state::{Map, SNAPSHOTS, Store};
+use std::cell::Cell;
 use std::net::TcpListener;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::task::{JoinSet, LocalSet};
+use tokio::time::sleep;
 
 const CLIENTS: [u64; 3] = [1, 64, 1024];
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 100;
 const WARM_UP: Duration = Duration::from_secs(1);
 
-/// A map. A command is a key of 8 bytes and its new value, and the answer is the length of the old value.
-#[derive(Default)]
-struct Map(BTreeMap<[u8; 8], Vec<u8>>);
+/// What the clients do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Workload {
+    Writes,
+    Disk,
+    Reads,
+    Follower,
+}
 
-impl StateMachine for Map {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
-        let (key, value) = command.split_first_chunk().expect("the clients send a key");
-        self.0.insert(*key, value.to_vec()).map_or(0, |old| old.len()).to_le_bytes().to_vec()
-    }
+/// Each workload with its name on the command line, and the title of its table.
+const WORKLOADS: [(Workload, &str, &str); 4] = [
+    (Workload::Writes, "writes", "Writes at the leader"),
+    (Workload::Disk, "disk", "Writes to a state on disk"),
+    (Workload::Reads, "reads", "Linearizable reads at the leader"),
+    (Workload::Follower, "follower", "Writes through a follower"),
+];
 
-    fn query(&self, _: &[u8]) -> Vec<u8> {
-        self.0.len().to_le_bytes().to_vec()
-    }
+/// The settings of one run.
+#[derive(Clone, Copy)]
+struct Run {
+    workload: Workload,
+    clients: u64,
+}
 
-    fn snapshot(&self) -> Vec<u8> {
-        bincode::serde::encode_to_vec(&self.0, bincode::config::standard()).expect("a map encodes")
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        self.0 = bincode::serde::decode_from_slice(snapshot, bincode::config::standard())?.0;
-        Ok(())
+impl Run {
+    /// Ringleader's snapshot interval, unless it is the default, and as many of openraft's entries. The default of 32 MiB holds
+    /// 300,000 commands, for which one client would need minutes. One client's commands take a block of the log each, and
+    /// Ringleader also takes a snapshot when its log has grown by four intervals.
+    fn snapshot_interval(self) -> (Option<usize>, u64) {
+        if self.clients == 1 { (Some(2 << 20), 2048) } else { (None, 300_000) }
     }
 }
 
@@ -46,11 +62,17 @@ impl StateMachine for Map {
 trait Cluster: Sized + 'static {
     const NAME: &str;
 
-    /// Returns once a member leads.
-    async fn start(directory: &Path, addresses: &[String]) -> Result<Self, BoxError>;
+    /// Returns once member 0 leads.
+    async fn start(directory: &Path, addresses: &[String], run: Run) -> Result<Self, BoxError>;
 
     /// Has the leader apply a command.
     async fn write(&self, command: Vec<u8>) -> Result<(), BoxError>;
+
+    /// Gives a follower a command for the leader.
+    async fn forward(&self, command: Vec<u8>) -> Result<(), BoxError>;
+
+    /// A linearizable read at the leader.
+    async fn read(&self, key: Vec<u8>) -> Result<Vec<u8>, BoxError>;
 
     fn term(&self) -> u64;
 
@@ -59,23 +81,53 @@ trait Cluster: Sized + 'static {
 
 struct Ringleader(Vec<Member>);
 
-impl Cluster for Ringleader {
-    const NAME: &str = "Ringleader";
-
-    async fn start(directory: &Path, addresses: &[String]) -> Result<Self, BoxError> {
+impl Ringleader {
+    /// Returns once member 0 leads.
+    async fn of(
+        directory: &Path,
+        addresses: &[String],
+        start: impl Fn(Config, &Path) -> Result<Member, BoxError>,
+    ) -> Result<Self, BoxError> {
         let mut members = Vec::new();
         for id in 0..3 {
-            let config = Config::new("benchmark", addresses, id, directory.join(id.to_string()));
+            let directory = directory.join(id.to_string());
+            let config = Config::new("benchmark", addresses, id, &directory);
             config.init()?;
-            members.push(Member::start(config, Map::default())?);
+            members.push(start(config, &directory)?);
         }
         members[0].transfer_leadership(0).await?;
         members[0].wait_for(Report::is_leader).await?;
         Ok(Self(members))
     }
+}
+
+impl Cluster for Ringleader {
+    const NAME: &str = "Ringleader";
+
+    async fn start(directory: &Path, addresses: &[String], run: Run) -> Result<Self, BoxError> {
+        let start = |mut config: Config, directory: &Path| {
+            if let (Some(bytes), _) = run.snapshot_interval() {
+                config = config.snapshot_interval(bytes);
+            }
+            Ok(if run.workload == Workload::Disk {
+                Member::start_on_disk(config, Store::create(directory)?)?
+            } else {
+                Member::start(config, Map::default())?
+            })
+        };
+        Self::of(directory, addresses, start).await
+    }
 
     async fn write(&self, command: Vec<u8>) -> Result<(), BoxError> {
         Ok(self.0[0].apply(command).await.map(drop)?)
+    }
+
+    async fn forward(&self, command: Vec<u8>) -> Result<(), BoxError> {
+        Ok(self.0[1].apply(command).await.map(drop)?)
+    }
+
+    async fn read(&self, key: Vec<u8>) -> Result<Vec<u8>, BoxError> {
+        Ok(self.0[0].query(key).await?)
     }
 
     fn term(&self) -> u64 {
@@ -87,34 +139,68 @@ impl Cluster for Ringleader {
     }
 }
 
-/// Writes a second, and the median and the 99th percentile of their latency in milliseconds.
-type Figures = [f64; 3];
-
-/// Runs a new cluster with clients that each wait for one write before they send the next. A failed write or an election
-/// is an error.
-#[expect(clippy::cast_precision_loss, reason = "the counts are small")]
-async fn measure<C: Cluster>(clients: u64, duration: Duration) -> Result<Figures, BoxError> {
-    let directory = tempfile::tempdir()?;
+fn free_addresses() -> Result<Vec<String>, BoxError> {
     let ports = (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    let addresses = ports.into_iter().map(|it| Ok(it.local_addr()?.to_string()));
-    let addresses = addresses.collect::<Result<Vec<_>, BoxError>>()?;
-    let cluster = Rc::new(C::start(directory.path(), &addresses).await?);
+    ports.into_iter().map(|it| Ok(it.local_addr()?.to_string())).collect()
+}
+
+fn command(key: u64) -> Vec<u8> {
+    [&key.to_be_bytes()[..], &[7; VALUE_BYTES]].concat()
+}
+
+/// The CPU time of this process, which holds all members and clients.
+fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ProcessCPUTime).try_into().expect("it is not negative")
+}
+
+/// Calls a second, the median and the 99th percentile of their latency in milliseconds, the microseconds of CPU time for each
+/// call, and the snapshots of each member.
+type Figures = [f64; 5];
+
+/// Runs a new cluster with clients that each wait for one call before they make the next. A run of writes lasts until the members
+/// have taken three snapshots. A failed call or an election is an error.
+#[expect(clippy::cast_precision_loss, reason = "the counts are small")]
+async fn measure<C: Cluster>(run: Run, duration: Duration) -> Result<Figures, BoxError> {
+    let directory = tempfile::tempdir()?;
+    let cluster = Rc::new(C::start(directory.path(), &free_addresses()?, run).await?);
+    if run.workload == Workload::Reads {
+        for first in (0..KEYS).step_by(1000) {
+            let writes = (first..first + 1000).map(|key| cluster.write(command(key)));
+            futures_util::future::try_join_all(writes).await?;
+        }
+    }
     let (term, start, mut tasks) = (cluster.term(), Instant::now() + WARM_UP, JoinSet::new());
-    for client in 0..clients {
-        let cluster = Rc::clone(&cluster);
+    let is_over = Rc::new(Cell::new(false));
+    for client in 0..run.clients {
+        let (cluster, is_over) = (Rc::clone(&cluster), Rc::clone(&is_over));
         tasks.spawn_local(async move {
             let (mut latencies, mut key) = (Vec::new(), client);
-            loop {
+            while !is_over.get() {
                 let sent = Instant::now();
-                if sent > start + duration {
-                    return Ok::<_, BoxError>(latencies);
-                }
                 key = (key + 7919) % KEYS;
-                cluster.write([&key.to_be_bytes()[..], &[7; VALUE_BYTES]].concat()).await?;
+                let result = match run.workload {
+                    Workload::Writes | Workload::Disk => cluster.write(command(key)).await,
+                    Workload::Follower => cluster.forward(command(key)).await,
+                    Workload::Reads => {
+                        let value = cluster.read(key.to_be_bytes().to_vec()).await;
+                        value.map(|it| assert_eq!(it.len(), VALUE_BYTES))
+                    }
+                };
+                result.inspect_err(|_| is_over.set(true))?;
                 latencies.extend((sent >= start).then(|| sent.elapsed()));
             }
+            Ok::<_, BoxError>(latencies)
         });
     }
+    sleep(WARM_UP).await;
+    let (cpu_before, snapshots_before) = (cpu_time(), SNAPSHOTS.load(Relaxed));
+    let snapshots = || SNAPSHOTS.load(Relaxed) - snapshots_before;
+    sleep(duration).await;
+    while run.workload != Workload::Reads && snapshots() < 3 && !is_over.get() {
+        sleep(Duration::from_millis(100)).await;
+    }
+    is_over.set(true);
+    let (took, cpu, snapshots) = (start.elapsed(), cpu_time() - cpu_before, snapshots());
     let mut all = tasks.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?.concat();
     if cluster.term() != term {
         return Err(format!("{} had an election", C::NAME).into());
@@ -122,19 +208,29 @@ async fn measure<C: Cluster>(clients: u64, duration: Duration) -> Result<Figures
     cluster.stop().await?;
     all.sort_unstable();
     let percentile = |percent: usize| all[all.len() * percent / 100].as_secs_f64() * 1e3;
-    Ok([all.len() as f64 / duration.as_secs_f64(), percentile(50), percentile(99)])
+    let calls = all.len() as f64;
+    Ok([
+        calls / took.as_secs_f64(),
+        percentile(50),
+        percentile(99),
+        cpu.as_secs_f64() * 1e6 / calls,
+        snapshots as f64 / 3.0,
+    ])
 }
 
-/// Prints the median of each figure over the rounds, and the range of the rates.
+/// Prints the median of each figure over the rounds, and the ranges of the rates and latencies.
 fn print_row(clients: u64, name: &str, rounds: &[Figures]) {
     let sorted = |at: usize| {
         let mut values: Vec<_> = rounds.iter().map(|it| it[at]).collect();
         values.sort_by(f64::total_cmp);
-        values
+        [values[rounds.len() / 2], values[0], values[rounds.len() - 1]]
     };
-    let [rate, p50, p99] = [0, 1, 2].map(|at| sorted(at)[rounds.len() / 2]);
-    let (least, most) = (sorted(0)[0], sorted(0)[rounds.len() - 1]);
-    println!("| {clients} | {name} | {rate:.0} ({least:.0} to {most:.0}) | {p50:.2} | {p99:.2} |");
+    let [rate, p50, p99] = [(0, 0), (1, 2), (2, 2)].map(|(at, digits)| {
+        let [median, least, most] = sorted(at);
+        format!("{median:.digits$} ({least:.digits$} to {most:.digits$})")
+    });
+    let [cpu, snapshots] = [3, 4].map(|at| sorted(at)[0]);
+    println!("| {clients} | {name} | {rate} | {p50} | {p99} | {cpu:.1} | {snapshots:.0} |");
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -145,15 +241,39 @@ async fn main() -> Result<(), BoxError> {
             .map_or(Ok(default), |it| it.parse::<std::num::NonZeroU64>().map(u64::from))
     };
     let (duration, rounds) = (Duration::from_secs(argument(1, 5)?), argument(2, 3)?);
-    println!("| Clients | Library | Writes a second | p50, ms | p99, ms |\n|---|---|---|---|---|");
-    for clients in CLIENTS {
-        let (mut ours, mut theirs, local) = (Vec::new(), Vec::new(), LocalSet::new());
-        for _ in 0..rounds {
-            ours.push(local.run_until(measure::<Ringleader>(clients, duration)).await?);
-            theirs.push(local.run_until(measure::<peer::Openraft>(clients, duration)).await?);
+    let (counts, names): (Vec<_>, Vec<_>) =
+        std::env::args().skip(3).partition(|it| it.parse::<std::num::NonZeroU64>().is_ok());
+    if names == ["overload"] {
+        return overload::measure_all(duration).await;
+    }
+    if let Some(name) = names.iter().find(|&name| WORKLOADS.iter().all(|it| it.1 != name)) {
+        return Err(
+            format!("`{name}` is none of writes, disk, reads, follower and overload").into()
+        );
+    }
+    let counts: Vec<u64> = counts.iter().flat_map(|it| it.parse()).collect();
+    for (workload, name, title) in WORKLOADS {
+        if !names.is_empty() && !names.iter().any(|it| it == name) {
+            continue;
         }
-        print_row(clients, Ringleader::NAME, &ours);
-        print_row(clients, peer::Openraft::NAME, &theirs);
+        let unit = if workload == Workload::Reads { "Reads" } else { "Writes" };
+        if workload != Workload::Writes {
+            println!("\n{title}:\n");
+        }
+        println!(
+            "| Clients | Library | {unit} a second | p50, ms | p99, ms | CPU, µs a call | Snapshots |"
+        );
+        println!("|---|---|---|---|---|---|---|");
+        for &clients in if counts.is_empty() { &CLIENTS[..] } else { &counts } {
+            let (mut ours, mut theirs, local) = (Vec::new(), Vec::new(), LocalSet::new());
+            let run = Run { workload, clients };
+            for _ in 0..rounds {
+                ours.push(local.run_until(measure::<Ringleader>(run, duration)).await?);
+                theirs.push(local.run_until(measure::<peer::Openraft>(run, duration)).await?);
+            }
+            print_row(clients, Ringleader::NAME, &ours);
+            print_row(clients, peer::Openraft::NAME, &theirs);
+        }
     }
     Ok(())
 }

@@ -4,20 +4,21 @@ mod log;
 mod machine;
 mod network;
 
-use crate::Cluster;
+use crate::state::{Map, Store};
+use crate::{Cluster, Run, Workload};
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
-use openraft::{BasicNode, Config, ServerState, SnapshotPolicy};
-use ringleader_node::embed::BoxError;
+use openraft::{BasicNode, Config, ReadPolicy, ServerState, SnapshotPolicy};
+use ringleader_node::embed::{BoxError, StateMachine};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
-/// As many commands as fill the 32 MiB between two of Ringleader's snapshots.
-const SNAPSHOT_ENTRIES: u64 = 230_000;
+/// The log is kept long enough that no member needs a snapshot.
+const KEPT_ENTRIES: u64 = 300_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Command(#[serde(with = "serde_bytes")] Vec<u8>);
@@ -32,38 +33,43 @@ openraft::declare_raft_types!(pub(crate) Types: D = Command, R = Vec<u8>);
 
 type Raft = openraft::Raft<Types, machine::Machine>;
 
-/// The members. Dropping a sender ends the thread of its member.
-pub(crate) struct Openraft(Vec<(Raft, oneshot::Sender<()>)>);
+/// A running member. Its clients read its map directly, and pass it the commands for the leader.
+struct Member {
+    raft: Raft,
+    map: Arc<RwLock<Map>>,
+    forwarded: mpsc::UnboundedSender<network::Forwarded>,
+}
 
-/// Runs a member on this thread, as Ringleader does.
+/// The members. Dropping a sender ends the thread of its member.
+pub(crate) struct Openraft(Vec<(Member, oneshot::Sender<()>)>);
+
+/// Runs a member on this thread, as Ringleader does. The first of `addresses` is the leader's.
 #[tokio::main(flavor = "current_thread")]
 async fn run_member(
-    (id, address, directory): (u64, String, PathBuf),
-    started: oneshot::Sender<Raft>,
+    (id, addresses, directory, run): (u64, [String; 2], PathBuf, Run),
+    started: oneshot::Sender<Member>,
     stop: oneshot::Receiver<()>,
 ) -> Result<(), BoxError> {
-    // Ringleader's timeouts. The log is kept long enough that no member needs a snapshot.
+    let [leader, address] = addresses;
+    // Ringleader's timeouts.
     let config = Config {
         heartbeat_interval: 50,
         election_timeout_min: 300,
         election_timeout_max: 600,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        max_in_snapshot_log_to_keep: SNAPSHOT_ENTRIES,
-        replication_lag_threshold: 2 * SNAPSHOT_ENTRIES,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(run.snapshot_interval().1),
+        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
+        replication_lag_threshold: 2 * KEPT_ENTRIES,
         ..Config::default()
     };
     let (log, listener) =
         (log::Log::create(&directory)?, tokio::net::TcpListener::bind(address).await?);
-    let raft = Raft::new(
-        id,
-        Arc::new(config.validate()?),
-        network::Network,
-        log,
-        machine::Machine::default(),
-    )
-    .await?;
+    let store = (run.workload == Workload::Disk).then(|| Store::create(&directory)).transpose()?;
+    let (map, (forwarded, queued)) = (Arc::default(), mpsc::unbounded_channel());
+    let machine = machine::Machine::new(Arc::clone(&map), store);
+    let raft = Raft::new(id, Arc::new(config.validate()?), network::Network, log, machine).await?;
     tokio::spawn(network::serve(listener, raft.clone()));
-    started.send(raft).map_err(|_| "the benchmark has ended")?;
+    tokio::spawn(network::forward(leader, queued));
+    started.send(Member { raft, map, forwarded }).map_err(|_| "the benchmark has ended")?;
     drop(stop.await);
     Ok(())
 }
@@ -71,18 +77,20 @@ async fn run_member(
 impl Cluster for Openraft {
     const NAME: &str = "openraft";
 
-    async fn start(directory: &Path, addresses: &[String]) -> Result<Self, BoxError> {
+    async fn start(directory: &Path, addresses: &[String], run: Run) -> Result<Self, BoxError> {
         let mut members = Vec::new();
         for (id, address) in (0_u64..).zip(addresses) {
             let ((started, raft), (stop, stopped)) = (oneshot::channel(), oneshot::channel());
-            let own = (id, address.clone(), directory.join(id.to_string()));
-            std::thread::spawn(|| run_member(own, started, stopped).expect("the member runs"));
+            let own =
+                (id, [addresses[0].clone(), address.clone()], directory.join(id.to_string()), run);
+            std::thread::spawn(move || run_member(own, started, stopped).expect("the member runs"));
             members.push((raft.await?, stop));
         }
         let nodes: BTreeMap<u64, _> = (0..).zip(addresses.iter().map(BasicNode::new)).collect();
-        members[0].0.initialize(nodes).await?;
+        members[0].0.raft.initialize(nodes).await?;
         members[0]
             .0
+            .raft
             .wait(Some(Duration::from_secs(10)))
             .state(ServerState::Leader, "leads")
             .await?;
@@ -90,21 +98,38 @@ impl Cluster for Openraft {
         let has_lease = |it: &openraft::RaftMetrics<Types>| {
             it.last_quorum_acked.is_some() && it.last_applied.is_some_and(|it| it.index > 0)
         };
-        members[0].0.wait(Some(Duration::from_secs(10))).metrics(has_lease, "has a lease").await?;
+        members[0]
+            .0
+            .raft
+            .wait(Some(Duration::from_secs(10)))
+            .metrics(has_lease, "has a lease")
+            .await?;
         Ok(Self(members))
     }
 
     async fn write(&self, command: Vec<u8>) -> Result<(), BoxError> {
-        Ok(self.0[0].0.client_write(Command(command)).await.map(drop)?)
+        Ok(self.0[0].0.raft.client_write(Command(command)).await.map(drop)?)
+    }
+
+    async fn forward(&self, command: Vec<u8>) -> Result<(), BoxError> {
+        let (reply, answer) = oneshot::channel();
+        self.0[1].0.forwarded.send((Command(command), reply))?;
+        Ok(answer.await?.map(drop).ok_or("the leader has refused a command")?)
+    }
+
+    async fn read(&self, key: Vec<u8>) -> Result<Vec<u8>, BoxError> {
+        let Member { raft, map, .. } = &self.0[0].0;
+        raft.ensure_linearizable(ReadPolicy::ReadIndex).await?;
+        Ok(map.read().expect("no holder panics").query(&key))
     }
 
     fn term(&self) -> u64 {
-        self.0[0].0.metrics().borrow_watched().vote.leader_id.term()
+        self.0[0].0.raft.metrics().borrow_watched().vote.leader_id.term()
     }
 
     async fn stop(&self) -> Result<(), BoxError> {
-        for (raft, _) in &self.0 {
-            raft.shutdown().await?;
+        for (member, _) in &self.0 {
+            member.raft.shutdown().await?;
         }
         Ok(())
     }

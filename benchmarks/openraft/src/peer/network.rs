@@ -1,6 +1,7 @@
 //! TCP for openraft: frames of bincode, with appends pipelined on one connection, as Ringleader pipelines them.
+//! openraft forwards no commands, so a follower's go to the leader on another such connection.
 
-use super::{Raft, Types};
+use super::{Command, Raft, Types};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -17,10 +18,18 @@ use std::pin::pin;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, oneshot};
 
 /// The first byte of a connection says what it carries.
 const VOTES: u8 = 0;
 const APPENDS: u8 = 1;
+const COMMANDS: u8 = 2;
+
+/// The forwarded commands that the leader has open at once, as many as a member of Ringleader may have.
+const COMMANDS_MAX: usize = 4096;
+
+/// A command for the leader, and where its answer goes.
+pub(super) type Forwarded = (Command, oneshot::Sender<Option<Vec<u8>>>);
 
 /// The most frames in one write to the socket.
 const BATCH_MAX: usize = 64;
@@ -82,7 +91,15 @@ pub(super) async fn serve(listener: TcpListener, raft: Raft) -> io::Result<()> {
 }
 
 async fn serve_connection((mut reading, mut writing): Connection, raft: Raft) -> io::Result<()> {
-    if reading.read_u8().await? == VOTES {
+    let kind = reading.read_u8().await?;
+    if kind == COMMANDS {
+        let answers = received(reading).map(move |command| {
+            let raft = raft.clone();
+            async move { raft.client_write(command).await.ok().map(|it| it.data) }
+        });
+        return send_all(writing, answers.buffered(COMMANDS_MAX).boxed()).await;
+    }
+    if kind == VOTES {
         let answer = raft.vote(receive(&mut reading).await?).await.map_err(io::Error::other)?;
         return send(&mut writing, vec![answer]).await;
     }
@@ -90,6 +107,26 @@ async fn serve_connection((mut reading, mut writing): Connection, raft: Raft) ->
         std::future::ready(it.ok().map(|it| -> Answer { it.map_err(Into::into) }))
     });
     send_all(writing, answers.boxed()).await
+}
+
+/// Sends commands to the leader, which answers them in their order.
+pub(super) async fn forward(
+    leader: String,
+    mut queued: mpsc::UnboundedReceiver<Forwarded>,
+) -> io::Result<()> {
+    let (reading, writing) = Link { address: leader, single: None }.connect(COMMANDS).await?;
+    let (sent, mut replies) = mpsc::unbounded_channel();
+    let commands = stream::poll_fn(move |context| queued.poll_recv(context));
+    let commands = commands.map(move |(command, reply)| {
+        drop(sent.send(reply));
+        command
+    });
+    tokio::spawn(send_all(writing, commands.boxed()));
+    let mut answers = received(reading).boxed();
+    while let (Some(answer), Some(reply)) = (answers.next().await, replies.recv().await) {
+        drop(reply.send(answer));
+    }
+    Ok(())
 }
 
 pub(super) struct Network;
