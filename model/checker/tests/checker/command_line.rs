@@ -74,11 +74,13 @@ fn an_unknown_protocol_or_bound_gets_a_list_of_those_that_exist() {
 
 #[test]
 fn bounds_change_without_a_rebuild_and_a_trace_keeps_them() {
-    let [seven, cut] =
-        [(&["--replicas", "7"], 0), (&["--max-depth", "4"], 3)].map(|(options, code)| {
-            document(&[&["even"], &options[..]].concat(), code)["models"][0].take()
-        });
-    assert_eq!((&seven["name"], &seven["verdict"]), (&json!("even@replicas=7"), &json!("holds")));
+    let [seven, cut] = [(&["--set", "replicas=7,commands=0"], 0), (&["--max-depth", "4"], 3)].map(
+        |(options, code)| document(&[&["even"], &options[..]].concat(), code)["models"][0].take(),
+    );
+    assert_eq!(
+        (&seven["name"], &seven["verdict"]),
+        (&json!("even@commands=0,replicas=7"), &json!("holds"))
+    );
     assert!(
         seven["bounds"].to_string().contains("7 replicas") && seven["states"].as_u64() > Some(160),
         "{seven}"

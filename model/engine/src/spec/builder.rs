@@ -366,7 +366,7 @@ where
         }
         if nodes == 1 && typed.narrate.is_none() && actors::are_of_actors::<M::Action>() {
             typed.actors = typed.model.init_states().first().and_then(|it| actors::count(it));
-            nodes = typed.actors.unwrap_or(1);
+            (nodes, checks.has_actors) = (typed.actors.unwrap_or(1), typed.actors.is_some());
         }
         let goal = goals.first().map(|it| it.0);
         checks.deadlock = (!finals.is_empty()).then(|| {

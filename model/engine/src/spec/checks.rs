@@ -22,6 +22,8 @@ pub(super) struct Checks {
     pub(super) is_symmetric: bool,
     /// Whether the entry says in its own words what a step changes.
     pub(super) is_described: bool,
+    /// Whether the columns of its traces are those of an `ActorModel`.
+    pub(super) has_actors: bool,
     pub(super) hash: HashTrust,
     /// The depth at which the model's own bounds end.
     pub(super) depth_max: Option<usize>,

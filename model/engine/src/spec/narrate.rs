@@ -2,7 +2,7 @@
 
 use super::checks::Demand;
 use super::typed::{Culprit, JUDGING, Mode, Transition};
-use super::{Spec, State};
+use super::{Spec, State, actors};
 use crate::changes;
 use crate::search::panics::{Panic, caught};
 use ringleader_trace::{Step, Trace, VERSION};
@@ -65,7 +65,7 @@ impl Spec {
             if transition.panics.is_some() {
                 step.notes.extend(self.panic_of(state, transition).iter().flat_map(Panic::notes));
             } else {
-                step.notes.extend(self.changes(state, next));
+                step.notes.extend(self.changes(state, next, step.node));
                 step.notes
                     .extend(rule.into_iter().flat_map(|it| self.abstract_changes(it, state, next)));
             }
@@ -84,11 +84,15 @@ impl Spec {
         }
     }
 
-    fn changes(&self, state: &State, next: &State) -> Vec<String> {
+    fn changes(&self, state: &State, next: &State, node: u8) -> Vec<String> {
         if self.checks.is_described {
-            self.model.note(state, next).into_iter().collect()
+            return self.model.note(state, next).into_iter().collect();
+        }
+        let changes = changes::between(&format!("{state:?}"), &format!("{next:?}"));
+        if self.checks.has_actors {
+            changes.into_iter().filter_map(|it| actors::rewrite(it, node)).collect()
         } else {
-            changes::between(&format!("{state:?}"), &format!("{next:?}"))
+            changes
         }
     }
 

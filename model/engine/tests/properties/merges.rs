@@ -163,6 +163,8 @@ fn the_timers_of_actors_are_told_apart_and_each_actor_has_a_column() {
         [(None, 0, "timeout: ()"), (Some(0), 1, "\"baton\""), (None, 1, "timeout: ()")]
     );
     assert_eq!(trace.nodes, 2);
+    assert_eq!(trace.steps[0].notes, ["timers_set[0]: - ()", "sends to 1: \"baton\""]);
+    assert_eq!(trace.steps[1].notes, ["timers_set[1]: + ()"]);
     // Earlier releases wrote the same trace in one column.
     let plain = ["Timeout(Id(0), ())", "Id(0) → \"baton\" → Id(1)", "Timeout(Id(1), ())"];
     trace.steps =

@@ -241,16 +241,13 @@ fn is_well_within_bounds(world: &World<GroupProtocol>, state: &State) -> bool {
     world.nodes_of(state).iter().all(|node| node.machine.term().0 < terms)
 }
 
-/// Sessions: commands that are sent again, and reads that name what their client has seen.
+/// Session tokens: reads that name what their client has seen.
 pub(super) fn sessions() -> Vec<Entry> {
-    let again = GroupProtocol { retries: 2, ..group(2, 1) };
-    let one = "a command that is sent again, to another leader too; its session expires";
     let reader =
         |clients| GroupProtocol { clients, time: Timed { peeks: 3, ..Timed::OFF }, ..group(2, 2) };
     let with = "one client with a session token writes twice and reads three times, anywhere";
     let without = "the same without a token: a read goes back in time";
     vec![
-        entry("sessions", one, again, 0, &NO_CRASH),
         entry("tokens", with, reader(Clients::OneWithToken), 0, &CALM),
         Entry {
             expected: Some("MONOTONIC-READS"),
@@ -259,8 +256,10 @@ pub(super) fn sessions() -> Vec<Entry> {
     ]
 }
 
-/// More sessions, and more log replicas.
+/// Commands that are sent again, and more log replicas.
 pub(super) fn wider() -> Vec<Entry> {
+    let again = GroupProtocol { retries: 2, ..group(2, 1) };
+    let one = "a command that is sent again, to another leader too; its session expires";
     let two = GroupProtocol { retries: 1, ..group(2, 2) };
     let two_question = "two sessions: a command of either is sent again, or both expire";
     let members = Members { outside: 1, plan: LOG_JOINS, in_order: true, requests: 1 };
@@ -272,6 +271,7 @@ pub(super) fn wider() -> Vec<Entry> {
     let five_question = "three storage replicas and two log replicas";
     let in_turn = |it: Entry| Entry { bounds: Bounds { symmetry: false, ..it.bounds }, ..it };
     vec![
+        entry("sessions", one, again, 0, &NO_CRASH),
         entry("two-sessions", two_question, two, 0, &CALM),
         in_turn(entry("log-joins", joins_question, joins, 2, &IN_TURN_CRASH)),
         in_turn(entry("pull-of-five", five_question, five, 0, &IN_TURN_ONE_ENTRY)),
