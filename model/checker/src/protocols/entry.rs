@@ -90,7 +90,8 @@ impl<P: Bounded> Entry<P> {
     /// The model as the checker runs it.
     pub(crate) fn spec(&self) -> WorldSpec<P> {
         let spec = WorldSpec::new(self.name, self.question, self.protocol.clone(), self.bounds);
-        let mut spec = spec.unreachable(self.unreachable).states(self.pinned);
+        let spec = spec.unreachable(self.unreachable).unreachable(self.protocol.ruled_out());
+        let mut spec = spec.states(self.pinned);
         if let Some((name, is_shown)) = self.purpose {
             spec = spec.sometimes(name, is_shown);
         }

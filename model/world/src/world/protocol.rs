@@ -362,6 +362,10 @@ pub trait Bounded: Protocol {
     fn triggers(&self) -> Vec<Trigger<Self>> {
         Vec::new()
     }
+    /// The marks and `sometimes` properties that its own rules may make unreachable, whatever the world.
+    fn ruled_out(&self) -> &'static [&'static str] {
+        &[]
+    }
 }
 
 /// A situation without which some properties hold trivially. If no state shows it, they are *not exercised*.

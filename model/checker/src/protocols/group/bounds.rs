@@ -5,11 +5,26 @@ use crate::protocols::entry::Chosen;
 use crate::protocols::wording::{applicable, count, timing};
 use crate::world::protocol::{Bounded, Trigger};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
+use ringleader_core::quorum::Quorum;
 use ringleader_engine::Parameters;
 use ringleader_world::NODES_MAX;
 
 /// The most terms, commands or reads. The numbers of writes and reads must not meet, and no search gets this far.
 const COUNT_MAX: u8 = 20;
+
+/// The situations that need a leader which some voter has not elected. If every voter must vote, then an election
+/// deposes the old leader before the new one exists, and the winner's log is at least as recent as every other.
+const WITH_A_DISSENTER: [&str; 9] = [
+    "two leaders at once, in different terms",
+    "a candidate gave way to a leader of its term",
+    "a follower replaced conflicting entries",
+    "a leader was deposed with open requests",
+    "a leader's lease is over, and somebody leads later",
+    "a leader gives way, and another leads",
+    "a configuration was truncated, or its leader deposed",
+    "a replica campaigns with a change that competes with a later leader's",
+    "a read spans an election and a change",
+];
 
 impl Chosen for GroupProtocol {
     fn chosen(&self, has_reserve: bool, parameters: &mut Parameters) -> Self {
@@ -58,6 +73,15 @@ impl Bounded for GroupProtocol {
 
     fn triggers(&self) -> Vec<Trigger<Self>> {
         super::triggers::of(self)
+    }
+
+    /// With majorities, only a group of one or two needs every vote. Other quorums may need it in any group.
+    fn ruled_out(&self) -> &'static [&'static str] {
+        let voters = usize::from(self.replicas);
+        let is_unanimous = !Quorum::Election.is_met_by_count(voters - 1, voters);
+        // If one of two replicas leaves, the other is elected without it.
+        let may_be_left_alone = voters == 2 && self.members.may_change();
+        if is_unanimous && !may_be_left_alone { &WITH_A_DISSENTER } else { &[] }
     }
 
     fn restrictions(&self) -> Vec<String> {
