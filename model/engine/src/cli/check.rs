@@ -245,7 +245,7 @@ impl Check {
         if self.all_violations {
             self.find_further_violations(&mut checked, query.clone())?;
         }
-        self.find_examples(&mut checked, query)?;
+        self.find_examples(catalog, &mut checked, query)?;
         if self.repin
             && has_new_count(&checked)
             && let Some(file) = repin(catalog, &**model, checked.report.states)?
@@ -299,10 +299,17 @@ impl Check {
     }
 
     /// Looks for a shortest path to each `sometimes` property that the user has asked for.
-    fn find_examples(&self, checked: &mut Checked<'_>, query: Query<'_>) -> Result<()> {
+    fn find_examples(
+        &self,
+        catalog: &Catalog,
+        checked: &mut Checked<'_>,
+        query: Query<'_>,
+    ) -> Result<()> {
         let mut situations = checked.model.situations();
         if !self.examples {
-            let is_alone = self.names.len() == 1 && self.property.is_none();
+            // The hint would be repeated for each of a server's hundreds of models.
+            let is_alone =
+                (self.names.len() == 1 || !catalog.has_server) && self.property.is_none();
             if is_alone && !self.json && !situations.is_empty() && verdict_name(checked) == "holds"
             {
                 checked

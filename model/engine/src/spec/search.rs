@@ -311,7 +311,7 @@ impl<'s> Search<'s> {
             }
         };
         if let Some(difference) = difference {
-            outcome.notes.retain(|it| it != SAMPLED);
+            outcome.notes.retain(|it| it != SAMPLED && it != COMPARED);
             outcome
                 .notes
                 .push(format!("`Hash` merges states that differ ({difference}); {remedy}"));
@@ -336,6 +336,10 @@ fn ending_of(search: &Levels<'_>) -> Ending {
 const SAMPLED: &str =
     "assumes that states with the same `Hash` are equal; a sample of them was compared";
 
+/// The note of a search that has compared them all. A field can still be missing from both.
+const COMPARED: &str =
+    "assumes that states with the same `Hash` and the same `Debug` form are equal";
+
 /// Adds a search's counts and notes to its ending.
 fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
     let (space, Progress { states, transitions, depth }) = (&search.space, search.progress());
@@ -352,21 +356,19 @@ fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
             ending = Ending::Undecided { why: cut_at(depth) };
         }
     }
-    if has_passed && !space.mode.by_debug {
-        match space.spec.checks.hash {
-            HashTrust::Sampled if ledger.samples.is_partial => notes.push(SAMPLED.to_owned()),
-            HashTrust::Assumed => {
-                notes.push("assumes that states with the same `Hash` are equivalent".to_owned());
-            }
-            HashTrust::Sampled | HashTrust::Exact => {}
-        }
-    }
     if has_passed && ledger.idle > 0 {
         notes.push(format!(
             "states that are not final and have only steps that change nothing: {}; as in TLC, these are no deadlocks",
             ledger.idle
         ));
     }
+    let assumption = match space.spec.checks.hash {
+        HashTrust::Exact => None,
+        _ if space.mode.by_debug => Some(COMPARED),
+        HashTrust::Sampled => Some(if ledger.samples.is_partial { SAMPLED } else { COMPARED }),
+        HashTrust::Assumed => Some("assumes that states with the same `Hash` are equivalent"),
+    };
+    notes.extend(assumption.filter(|_| has_passed).map(str::to_owned));
     Outcome {
         states: whole(states),
         transitions: whole(transitions),
