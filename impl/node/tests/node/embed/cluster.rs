@@ -134,7 +134,8 @@ fn without_a_majority_calls_fail_and_say_whether_they_may_apply() {
     assert_eq!(zero.apply("a").wait(), Err(no_leader));
     assert_eq!(zero.query_stale("").wait().unwrap(), b"0");
     let one = first_start(config(1).election_timeout(Duration::from_mins(1)));
-    until(|| zero.query("").wait().is_ok());
+    // Commands wait until the cluster has its id, and this one shows that it has.
+    until(|| zero.apply("").wait().is_ok());
     drop(one);
     assert_eq!(zero.apply("bc").wait(), Err(Error::Unknown));
     assert!(matches!(zero.query("").wait(), Err(Error::Unavailable(_))));

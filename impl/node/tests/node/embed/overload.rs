@@ -172,9 +172,12 @@ fn a_backlog_is_worked_off_and_what_cannot_be_fails_without_an_effect() {
     });
     assert_eq!(applied(&member).len(), commands);
 
+    // Each backlog takes twice the timeout.
     let waiting = member.waiting();
-    let commands = (0..400).map(|it| waiting.apply(request(it, 10, 0)));
-    let calls: Vec<_> =
-        commands.chain((0..400).map(|_| waiting.query(request(0, 10, 0)))).collect();
-    assert!(calls.into_iter().all(|it| it.wait().is_ok()));
+    for call in [Member::apply, Member::query] {
+        let calls: Vec<_> = (0..400).map(|it| call(&waiting, request(it, 10, 0))).collect();
+        for call in calls {
+            call.wait().unwrap();
+        }
+    }
 }
