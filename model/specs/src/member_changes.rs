@@ -19,7 +19,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("PENDING-1", |_, state| state.with_standing(Standing::Learner) > 1)
             .trigger("PENDING-2", |_, state| state.removed.size() > 0)
             .bounds("3 members, any number of changes, 1 change of Raft at a time")
-            .states(646)
             .build(),
     ]
 }
