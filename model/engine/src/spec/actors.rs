@@ -56,19 +56,19 @@ pub(super) fn step(action: &dyn Debug, actors: u8) -> Option<Step> {
 
 /// Rewrites a note on what a step of `node` has changed, so that it fits the node's column. A message that enters the
 /// network becomes a send, and one that leaves it needs no note, because the step itself names it.
-pub(super) fn rewrite(note: String, node: u8) -> Option<String> {
-    if let Some(own) = note.strip_prefix(&format!("actor_states[{node}]")) {
+pub(super) fn rewrite(change: String, node: u8) -> Option<String> {
+    if let Some(own) = change.strip_prefix(&format!("actor_states[{node}]")) {
         return Some(own.strip_prefix('.').map_or_else(|| format!("state{own}"), str::to_owned));
     }
     let Some((before, envelope)) =
-        note.strip_prefix("network").and_then(|it| it.split_once("Envelope { src: "))
+        change.strip_prefix("network").and_then(|it| it.split_once("Envelope { src: "))
     else {
-        return Some(note);
+        return Some(change);
     };
     // A network that duplicates is a set, and one that does not counts the copies of each message.
     let (envelope, is_sent) = match envelope.rsplit_once(" }]: ") {
-        Some((envelope, change)) => {
-            let (was, is) = change.split_once(" → ")?;
+        Some((envelope, counts)) => {
+            let (was, is) = counts.split_once(" → ")?;
             (envelope, is.parse::<u64>().ok() > was.parse().ok())
         }
         None => (envelope.strip_suffix(" }").unwrap_or(envelope), before.ends_with("+ ")),

@@ -237,6 +237,37 @@ fn reachable(table: &Table, crashes: u8, stops: u8, pending_max: usize) -> Optio
     )
 }
 
+/// A random table without halts.
+fn calm_table(random: &mut Random, symmetry: bool, is_large: bool) -> Table {
+    let mut table = random_table(random, symmetry);
+    let mut rules = (*table.rules).clone();
+    for deeds in rules.values_mut() {
+        deeds.retain(|it| *it != Deed::Halt);
+    }
+    if is_large {
+        // Seven nodes are few enough for the explorer only if each reacts to little.
+        let is_kept = |(id, state, cause): &(u8, u8, Cause)| {
+            *id == 0 && *state == 0 && *cause != Cause::Message(1)
+        };
+        let quiet = |deeds: &Vec<Deed>| {
+            deeds.iter().copied().filter(|it| !symmetry || !matches!(it, Deed::Send(..))).collect()
+        };
+        let kept = rules.iter().filter(|it| is_kept(it.0));
+        let ids = if symmetry { vec![0, 1, 2, 3, 4, 5, 6] } else { vec![0, 4, 5, 6] };
+        rules = kept
+            .flat_map(|(&(_, state, cause), deeds)| {
+                ids.iter().map(move |&id| ((id, state, cause), quiet(deeds)))
+            })
+            .collect();
+        for id in ids {
+            rules.insert((id, 0, Cause::Start), vec![Deed::Arm]);
+            rules.entry((id, 0, Cause::Timer)).or_default().push(Deed::Become(1));
+        }
+        table.nodes = 7;
+    }
+    Table { rules: rules.into(), ..table }
+}
+
 /// The reductions and the options of a world and of its search.
 const SWITCHES: [&str; 9] = [
     "symmetry",
@@ -268,42 +299,13 @@ fn each_pair_of_options_and_reductions_reaches_what_the_naive_explorer_does() {
             is_reference,
             is_large,
         ] = drawn;
-        let mut table = random_table(&mut random, symmetry);
-        let mut rules = (*table.rules).clone();
-        for deeds in rules.values_mut() {
-            deeds.retain(|it| *it != Deed::Halt);
-        }
-        if is_large {
-            // Seven nodes are few enough for the explorer only if each reacts to little.
-            let is_kept = |(id, state, cause): &(u8, u8, Cause)| {
-                *id == 0 && *state == 0 && *cause != Cause::Message(1)
-            };
-            let quiet = |deeds: &Vec<Deed>| {
-                deeds
-                    .iter()
-                    .copied()
-                    .filter(|it| !symmetry || !matches!(it, Deed::Send(..)))
-                    .collect()
-            };
-            let kept = rules.iter().filter(|it| is_kept(it.0));
-            let ids = if symmetry { vec![0, 1, 2, 3, 4, 5, 6] } else { vec![0, 4, 5, 6] };
-            rules = kept
-                .flat_map(|(&(_, state, cause), deeds)| {
-                    ids.iter().map(move |&id| ((id, state, cause), quiet(deeds)))
-                })
-                .collect();
-            for id in ids {
-                rules.insert((id, 0, Cause::Start), vec![Deed::Arm]);
-                rules.entry((id, 0, Cause::Timer)).or_default().push(Deed::Become(1));
-            }
-            table.nodes = 7;
-        }
+        let table = calm_table(&mut random, symmetry, is_large);
         let clocks = if has_clocks {
             Clocks::Free { fastest: 1, pauses: 0, longest: 3 }
         } else {
             Clocks::Off
         };
-        let table = Table { rules: rules.into(), clocks, ..table };
+        let table = Table { clocks, ..table };
         let (crashes, stops, pending_max) =
             (has_crashes.into(), has_stops.into(), usize::from(is_slow));
         let Some(expected) = reachable(&table, crashes, stops, pending_max) else { continue };
