@@ -200,7 +200,8 @@ async fn measure<C: Cluster>(run: Run, duration: Duration) -> Result<Figures, Bo
         sleep(Duration::from_millis(100)).await;
     }
     is_over.set(true);
-    let (took, cpu, snapshots) = (start.elapsed(), cpu_time() - cpu_before, snapshots());
+    let (took, cpu, snapshots) =
+        (start.elapsed(), cpu_time().saturating_sub(cpu_before), snapshots());
     let mut all = tasks.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?.concat();
     if cluster.term() != term {
         return Err(format!("{} had an election", C::NAME).into());
