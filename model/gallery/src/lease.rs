@@ -122,7 +122,7 @@ fn spec(name: &'static str, question: &'static str, fences: bool) -> WorldSpec<C
 /// With fencing tokens, the store applies writes in the order of their leases.
 pub fn fenced() -> WorldSpec<Cluster<Node>> {
     spec("lease-fenced", "whether leases and fencing tokens keep writes in order", true)
-        .states(11_542)
+        .states(32_392)
 }
 
 /// Without them, a delayed write overwrites that of a later holder.

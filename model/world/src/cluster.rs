@@ -37,7 +37,8 @@ impl<T: Process> Cluster<T> {
         Self { stops, ..self }
     }
 
-    /// Lets time pass. In each step of time, every clock advances by 1 or by `fastest`.
+    /// Lets time pass. In each step of time, every clock advances by 1 or by `fastest`. A fast clock may make all but
+    /// its last tick before the others move.
     ///
     /// # Panics
     ///
@@ -122,19 +123,28 @@ impl<T: Process> Bounded for Cluster<T> {
     }
 
     fn restrictions(&self) -> Vec<String> {
-        match self.clocks {
+        let mut all = match self.clocks {
             Clocks::Free { fastest: 1, .. } => vec!["no clock drift".to_owned()],
             Clocks::Free { fastest, .. } => vec![format!("clock rates 1 or {fastest}")],
             Clocks::Off | Clocks::Prompt => Vec::new(),
+        };
+        if size_of::<T::Durable>() > 0 {
+            all.push("a step saves before it sends".to_owned());
         }
+        all
     }
 }
 
 impl<T: Process> Snapshot<'_, Cluster<T>> {
     /// The process of node `id`. Its clock shows 0, because the origin of time is always the present.
+    ///
+    /// # Panics
+    ///
+    /// If there is no such node.
     #[must_use]
+    #[track_caller]
     pub fn process(&self, id: u8) -> &T {
-        self.nodes[usize::from(id)].machine.process()
+        self.node(id).machine.process()
     }
 
     /// The processes of all nodes, by id.

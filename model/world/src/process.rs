@@ -3,6 +3,7 @@
 use crate::world::protocol::Explored;
 use ringleader_core::ids::{IoNumber, ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
+use ringleader_engine::search::panics::WRONG_SETUP;
 use std::collections::VecDeque;
 use std::fmt;
 
@@ -105,8 +106,12 @@ impl<'n, T: Process> Context<'n, T> {
     ///
     /// In a cluster without [clocks](crate::Cluster::clocks), where no deadline would ever pass.
     #[must_use]
+    #[track_caller]
     pub fn now(&self) -> u64 {
-        assert!(self.setup.has_clock, "a process reads its clock, so its cluster needs `clocks`");
+        assert!(
+            self.setup.has_clock,
+            "{WRONG_SETUP}a process reads its clock, so its cluster needs `clocks`"
+        );
         self.now.0
     }
 
@@ -125,7 +130,8 @@ impl<'n, T: Process> Context<'n, T> {
         self.sends.extend((0..self.nodes()).filter(|&to| to != id).map(|to| (to, message.clone())));
     }
 
-    /// Replaces what the disk holds. No message of this step or a later one leaves before that is durable.
+    /// Replaces what the disk holds. No message of this step or a later one leaves before that is durable. This includes
+    /// the messages that the step has sent before this call, so a check cannot find a send that comes before its save.
     pub fn save(&mut self, durable: T::Durable) {
         self.saved = Some(durable);
     }

@@ -69,6 +69,7 @@ impl fmt::Debug for Move {
         match self.fate {
             _ if self.interruption.is_some() => f.write_str("Interrupt"),
             Fate::Plain | Fate::Arrives if self.action.is_stop() => f.write_str("Stop"),
+            Fate::Plain | Fate::Arrives if self.action.is_run_ahead() => f.write_str("RunAhead"),
             Fate::Plain | Fate::Arrives => self.action.fmt(f),
             Fate::Duplicated => f.write_str("Duplicate"),
             Fate::Lost => f.write_str("Lose"),

@@ -4,7 +4,7 @@ use super::Catalog;
 use super::output::{counted, grouped, program, remark};
 use super::verdicts::{Checked, Shown, cpu_seconds, describe_cost, length, verdict_label};
 use crate::check::{Listed, Report, Verdict};
-use crate::search::panics::NO_PROPERTY_PANIC;
+use crate::search::panics::{NO_PROPERTY_PANIC, ending_of};
 use crate::spec::LEFT_BOUNDARY;
 use ringleader_trace::{Trace, diagram};
 use std::fmt::Write as _;
@@ -38,8 +38,14 @@ pub(super) fn describe_violation(
         NO_PROPERTY_PANIC => "a property panics".to_owned(),
         property => format!("{property} is violated"),
     };
+    // A column of the diagram may break or shorten the message, and an editor can open only a place that is whole.
+    let panic = match ending_of(trace) {
+        Some((message, Some(place))) => format!("the panic, at {place}: {message}\n"),
+        Some((message, None)) => format!("the panic: {message}\n"),
+        None => String::new(),
+    };
     format!(
-        "{heading}:\n\n{diagram}\n{}",
+        "{heading}:\n\n{diagram}\n{panic}{}",
         kept.map(|it| how_to_replay(catalog, it) + "\n").unwrap_or_default()
     )
 }

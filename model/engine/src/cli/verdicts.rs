@@ -4,7 +4,7 @@ use super::bounds::Chosen;
 use super::list::Tier;
 use super::output::{BROKEN, CHANGED, UNDECIDED, VIOLATED, counted, grouped};
 use crate::check::{Report, Verdict};
-use crate::search::panics::{NO_PROPERTY_PANIC, PANICS};
+use crate::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, WRONG_SETUP, ending_of};
 use ringleader_trace::html::escape_xml;
 use ringleader_trace::{Trace, diagram};
 use serde_json::{Value, json};
@@ -43,11 +43,18 @@ pub(super) struct Shown {
 impl Checked<'_> {
     /// Why the check is undecided, cut or an error.
     fn why(&self) -> Option<String> {
-        let Verdict::Violated { property: NO_PROPERTY_PANIC, trace } = &self.report.verdict else {
-            return self.report.verdict.why_undecided().map(str::to_owned);
-        };
-        let message = trace.steps.last()?.notes.iter().find_map(|it| it.strip_prefix(PANICS))?;
-        Some(format!("the model panicked: {message}"))
+        match self.mistake() {
+            Some(message) => Some(format!("the model panicked: {message}")),
+            None => self.report.verdict.why_undecided().map(str::to_owned),
+        }
+    }
+
+    /// The message of a panic that is a mistake of the model's author, and no fault of the protocol.
+    fn mistake(&self) -> Option<&str> {
+        let Verdict::Violated { property, trace } = &self.report.verdict else { return None };
+        let (message, _) = ending_of(trace)?;
+        let is_setup = *property == NO_PANIC && message.starts_with(WRONG_SETUP);
+        (is_setup || *property == NO_PROPERTY_PANIC).then_some(message)
     }
 
     /// The properties that were not exercised although they should be, and what else never happened.
@@ -128,6 +135,7 @@ pub(super) fn verdict_name(checked: &Checked) -> &'static str {
     match checked.report.verdict {
         Verdict::Violated { property, .. } if must_fail == Some(property) => "refuted",
         Verdict::Violated { property: NO_PROPERTY_PANIC, .. } => "error",
+        Verdict::Violated { .. } if checked.mistake().is_some() => "error",
         Verdict::Holds if must_fail.is_some() => "survived",
         Verdict::Holds if checked.expected_count => "holds",
         Verdict::Holds => "changed",

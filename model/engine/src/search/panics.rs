@@ -1,5 +1,6 @@
 //! Catches the panics of a model, so that a check can show the steps that lead to them.
 
+use ringleader_trace::Trace;
 use std::any::Any;
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
@@ -13,6 +14,8 @@ pub const NO_PANIC: &str = "NO-PANIC";
 pub const NO_PROPERTY_PANIC: &str = "NO-PANIC-IN-PROPERTY";
 /// Begins the note of a trace that holds a panic's message.
 pub const PANICS: &str = "panics: ";
+/// Begins the message of a panic that shows a mistake in the setup of a model, and says nothing about its protocol.
+pub const WRONG_SETUP: &str = "wrong setup: ";
 /// The last step of a trace to a state whose actions cannot be listed.
 pub const LISTING_ACTIONS: &str = "the actions are listed";
 /// The last step of a trace to a state in which a property panics.
@@ -39,6 +42,13 @@ impl Panic {
             format!("{PANICS}{}", self.message.split_whitespace().collect::<Vec<_>>().join(" "));
         [message].into_iter().chain(self.location.as_ref().map(|it| format!("at {it}"))).collect()
     }
+}
+
+/// The message of the panic in which a trace ends, and its place in the source if that is known.
+pub(crate) fn ending_of(trace: &Trace) -> Option<(&str, Option<&str>)> {
+    let notes = &trace.steps.last()?.notes;
+    let at = notes.iter().position(|it| it.starts_with(PANICS))?;
+    Some((&notes[at][PANICS.len()..], notes.get(at + 1).and_then(|it| it.strip_prefix("at "))))
 }
 
 /// The text with which a thread panicked.

@@ -3,6 +3,7 @@
 use crate::causes::{panicking, walk};
 use clap::{FromArgMatches, Subcommand};
 use ringleader_engine::check::Listed;
+use ringleader_engine::search::panics::WRONG_SETUP;
 use ringleader_engine::trace::Trace;
 use ringleader_engine::{Adjustable, cli};
 use std::path::{Path, PathBuf};
@@ -55,6 +56,16 @@ fn run(catalog: &cli::Catalog, arguments: &[&str]) -> Result<ExitCode, String> {
 
 fn catalog(model: impl Listed + 'static) -> cli::Catalog {
     cli::Catalog::new().with(model)
+}
+
+#[test]
+fn a_wrong_setup_is_an_error_and_no_violation() {
+    let scratch = Scratch::new("setup");
+    for (prefix, code) in [("", 1), (WRONG_SETUP, 101)] {
+        let spec = panicking([None, None]).fairness(move |_| panic!("{prefix}no fairness"));
+        let spec = spec.eventually("ENDS", |_, it| *it == 9).build();
+        assert_eq!(scratch.check(&catalog(spec), &[]), Ok(code.into()));
+    }
 }
 
 #[test]

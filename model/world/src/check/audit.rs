@@ -215,12 +215,15 @@ struct Twins<P: Protocol> {
     /// How far the plain copy's clock and I/O numbers are ahead.
     time: Tick,
     io: IoNumber,
+    /// A machine that has halted need not rebase any more, so the copies are not compared until it restarts.
+    has_halted: bool,
 }
 
 impl<P: Protocol> Twins<P> {
     fn new(node: &Node<P>) -> Self {
         let (rebased, plain) = (node.machine.clone(), node.machine.clone());
-        Self { id: node.id, rebased, plain, time: Tick(0), io: IoNumber::NONE }
+        let has_halted = node.violation.is_some();
+        Self { id: node.id, rebased, plain, time: Tick(0), io: IoNumber::NONE, has_halted }
     }
 
     /// Makes the calls of one step on both copies, and compares the results.
@@ -239,7 +242,7 @@ impl<P: Protocol> Twins<P> {
                         Recovered { durable: disk, checkpointed, wiped },
                     );
                     self.time = Tick(if protocol.clocks() == Clocks::Off { 0 } else { FIRST_TICK });
-                    self.io = IoNumber::NONE;
+                    (self.io, self.has_halted) = (IoNumber::NONE, false);
                     self.rebased = Machine::recover(&config, disk.clone(), Tick(0), &mut own);
                     self.plain = Machine::recover(&config, disk, self.time, &mut plain);
                     effects
@@ -263,6 +266,7 @@ impl<P: Protocol> Twins<P> {
             let plain: Vec<Effect<_>> =
                 plain.drain().map(|it| rebase_effect(it, self.io)).collect();
             self.compare("effects", &recorded, &plain)?;
+            self.has_halted |= recorded.iter().any(|it| matches!(it, Effect::Halt { .. }));
         }
         let (mut own, mut plain) = (self.rebased.clone(), self.plain.clone());
         own.rebase(Tick(0), IoNumber::NONE);
@@ -279,6 +283,7 @@ impl<P: Protocol> Twins<P> {
         node: &Node<P>,
     ) -> Result<(), String> {
         let waits: &[u64] = match protocol.clocks() {
+            _ if self.has_halted => return Ok(()),
             Clocks::Off => return Ok(()),
             Clocks::Free { .. } => &WAITS,
             // Time passes only until a timer is due.
@@ -308,7 +313,7 @@ impl<P: Protocol> Twins<P> {
     }
 
     fn compare<T: PartialEq + Debug>(&self, what: &str, own: &T, plain: &T) -> Result<(), String> {
-        if own == plain {
+        if own == plain || self.has_halted {
             return Ok(());
         }
         let changes = changes::between(&format!("{own:?}"), &format!("{plain:?}")).join("; ");

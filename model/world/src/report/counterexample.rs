@@ -125,10 +125,11 @@ fn changed_parts<P: Protocol>(
 pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
     let protocol = world.protocol();
     let step = |node: u8, from: Option<u8>, what: String| Step { node, from, what, notes: vec![] };
-    if let Action::Pass(way) = action {
-        let clocks = protocol.clocks();
-        let advance = |id: u8| clocks.advance(*way, id).0.to_string();
-        let advances: Vec<String> = (0..protocol.nodes()).map(advance).collect();
+    if let Action::Pass(_) = action {
+        let advance =
+            |(_, it)| if let Stimulus::Pass(time) = it { Some(time.0.to_string()) } else { None };
+        let advances: Vec<String> =
+            world.stimuli(state, action).into_iter().filter_map(advance).collect();
         return step(0, None, format!("clocks + {}", advances.join(", ")));
     }
     let Some((id, stimulus)) = world.stimulus(state, action) else {
@@ -143,6 +144,9 @@ pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action
         Stimulus::Pass(_) => unreachable!("time passes for all nodes at once"),
         Stimulus::Pause => step(id.0, None, "is paused: what happens next happens late".to_owned()),
         Stimulus::Cut(_) if action.is_stop() => step(id.0, None, "stops for good".to_owned()),
+        Stimulus::Cut(_) if action.is_run_ahead() => {
+            step(id.0, None, format!("its clock runs ahead by {}", protocol.clocks().lead().0))
+        }
         Stimulus::Cut(from) => {
             let from: Vec<String> = from.iter().map(|id| id.0.to_string()).collect();
             let from = from.join(", ");

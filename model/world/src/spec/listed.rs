@@ -96,6 +96,9 @@ impl<P: Bounded> Listed for WorldSpec<P> {
         let text =
             format!("{}, {crashes} crash{plural}{stops}, {fsync}", self.protocol.describe_bounds());
         let mut restrictions = self.protocol.restrictions();
+        if self.protocol.clocks().lead().0 > 0 && self.protocol.ticks_together() {
+            restrictions.push("all clocks tick at the same moments".to_owned());
+        }
         if !self.assumptions.is_lossy {
             restrictions.push("no loss for the properties of runs".to_owned());
         }
@@ -166,7 +169,9 @@ impl<P: Bounded> Listed for WorldSpec<P> {
         let of_states = replay(&self.world_with(false), trace);
         // Either search may have met a panic.
         let shows = |it: &Replayed| it.violated.contains(&trace.property.as_str());
-        if trace.property == NO_PROPERTY_PANIC && !of_states.as_ref().is_ok_and(shows) {
+        if [NO_PANIC, NO_PROPERTY_PANIC].contains(&trace.property.as_str())
+            && !of_states.as_ref().is_ok_and(shows)
+        {
             return of_runs().ok().filter(shows).map_or(of_states, Ok);
         }
         of_states

@@ -5,6 +5,7 @@ use crate::world::clock::Clocks;
 use crate::world::node::{Fsync, Node};
 use crate::world::protocol::Protocol;
 use ringleader_core::machine::Machine;
+use ringleader_engine::search::panics::WRONG_SETUP;
 
 /// Something that may happen in a state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -42,7 +43,7 @@ pub enum Action {
     /// A node is paused.
     Pause(u8),
     /// The links to a node from the nodes in this bit mask are cut. If the mask holds the node itself, the node stops
-    /// for good.
+    /// for good. If the mask is empty, the node's clock [runs ahead](crate::world::clock).
     Cut(u8, u8),
 }
 
@@ -55,6 +56,16 @@ impl Action {
     /// Whether a node stops for good.
     pub(crate) fn is_stop(&self) -> bool {
         matches!(*self, Self::Cut(id, _) if *self == Self::stop(id))
+    }
+
+    /// The action by which the clock of a node runs ahead.
+    pub(crate) fn run_ahead(id: u8) -> Self {
+        Self::Cut(id, 0)
+    }
+
+    /// Whether the clock of a node runs ahead.
+    pub(crate) fn is_run_ahead(&self) -> bool {
+        matches!(self, Self::Cut(_, 0))
     }
 
     /// Where it is counted, among [`ACTION_KINDS`].
@@ -215,7 +226,10 @@ impl<P: Protocol> World<P> {
         self.disturbances(node, actions);
         let requests = self.protocol.requests(self.ghosts.get(state.ghost), node);
         // An action numbers its request in one byte, so any further one would never be explored.
-        assert!(requests.len() < 256, "a node may offer at most 255 actions or requests at a time");
+        assert!(
+            requests.len() < 256,
+            "{WRONG_SETUP}a node may offer at most 255 actions or requests at a time"
+        );
         let asking = (0..).zip(requests);
         actions.extend(asking.map(|(nth, _)| Action::Ask(id, nth)));
         let chores = (0..).zip(self.protocol.chores(node));
@@ -250,9 +264,15 @@ impl<P: Protocol> World<P> {
         (0..ways).filter(move |way| way & fast == fast).map(Action::Pass)
     }
 
-    /// Whether a node's clock is never slow, where clocks may differ.
+    /// Whether a node's clock is fast in the next step of time, where clocks may differ.
     pub(super) fn is_fast(&self, node: &Node<P>) -> bool {
-        self.protocol.clocks().ways(self.protocol.nodes()) > 1 && !self.protocol.may_be_slow(node)
+        self.protocol.clocks().ways(self.protocol.nodes()) > 1
+            && (node.is_ahead() || !self.protocol.may_be_slow(node))
+    }
+
+    /// Whether a clock may run ahead of the others.
+    pub(crate) fn has_early_ticks(&self) -> bool {
+        self.protocol.clocks().lead().0 > 0 && !self.protocol.ticks_together()
     }
 
     /// Whether time may pass: where it is prompt, nothing else may be due.
@@ -270,6 +290,9 @@ impl<P: Protocol> World<P> {
         let (id, count) = (node.id.0, self.protocol.nodes());
         if node.may_pause() && self.protocol.may_pause(node) {
             actions.push(Action::Pause(id));
+        }
+        if self.has_early_ticks() && !node.is_ahead() {
+            actions.push(Action::run_ahead(id));
         }
         if self.protocol.cuts_links() && node.deaf_to().size() == 0 {
             let others = (1_u8..1 << count).filter(|from| from & 1 << id == 0);

@@ -7,7 +7,8 @@
 //! * **Off.** No clock is read; timers fire at any moment.
 //! * **Free.** Time passes in steps in which each clock advances by 1 or by more, and otherwise
 //!   nothing is known about it: messages and timers take as long as they like. For what must hold
-//!   however slow anything is, as long as the *rates* of clocks are bounded.
+//!   however slow anything is, as long as the *rates* of clocks are bounded. A fast clock may also *run ahead*: it
+//!   makes all but the last of its ticks before the step of time, so that its node can act while no slow clock has moved.
 //! * **Prompt.** Clocks agree, messages arrive and timers fire on time: what is said arrives, once
 //!   and in one order, before anything else happens, and time passes only when no timer is due. For
 //!   what must hold when all is well but the links that are cut.
@@ -51,6 +52,14 @@ impl Clocks {
         match self {
             Self::Free { fastest, .. } if way & 1 << id != 0 => Tick(fastest),
             Self::Off | Self::Free { .. } | Self::Prompt => Tick(1),
+        }
+    }
+
+    /// How far a fast clock may run ahead before the next step of time.
+    pub(crate) fn lead(self) -> Tick {
+        match self {
+            Self::Free { fastest, .. } => Tick(fastest.saturating_sub(1)),
+            Self::Off | Self::Prompt => Tick(0),
         }
     }
 

@@ -82,6 +82,8 @@ const INTERCHANGEABLE_MAX: u8 = 5;
 pub const NO_HALT: &str = "NO-HALT";
 /// The name under which coverage counts the nodes that stop for good.
 pub(crate) const STOP: &str = "stop";
+/// The name under which coverage counts the clocks that run ahead.
+const EARLY_TICK: &str = "early tick";
 /// Stands for a node that the world does not have.
 const NOBODY: u32 = u32::MAX;
 
@@ -363,13 +365,20 @@ impl<P: Protocol> World<P> {
             "time" => clocks != Clocks::Off,
             "pause" => clocks.pauses() > 0,
             "cut" => self.protocol.cuts_links(),
+            // A clock runs ahead only while its node waits for something.
+            EARLY_TICK => false,
             "chore" => self.protocol.has_chores(),
             _ => true,
         };
         let count = |number: usize| counts.get(number).copied().unwrap_or(0);
-        // A stop is encoded as a cut, so a world without cuts counts its stops there.
-        let is_stop = |name| name == "cut" && self.stops > 0 && !self.protocol.cuts_links();
-        let names = ACTION_KINDS.iter().map(|&it| if is_stop(it) { STOP } else { it });
+        // A stop and an early tick are encoded as cuts, so a world without cuts counts them there.
+        let cut = match (self.protocol.cuts_links(), self.stops > 0, self.has_early_ticks()) {
+            (false, true, false) => STOP,
+            (false, true, true) => "stop or early tick",
+            (false, false, true) => EARLY_TICK,
+            _ => "cut",
+        };
+        let names = ACTION_KINDS.iter().map(|&it| if it == "cut" { cut } else { it });
         let names = names.chain(self.protocol.marks().iter().copied());
         let counted = names.enumerate().map(|(number, name)| (name, count(number)));
         counted.filter(|(name, count)| has(name) || *count > 0).collect()

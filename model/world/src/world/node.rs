@@ -34,6 +34,8 @@ pub struct Node<P: Protocol> {
     elapsed: Tick,
     /// Nothing happens to it for a while: the next thing happens late.
     paused: bool,
+    /// Its clock has made all but the last tick of the next step of time.
+    is_ahead: bool,
     /// How often it may still be paused.
     pauses_left: u8,
     /// Nothing that these nodes say arrives here any more. A node that is deaf to itself has stopped for good.
@@ -108,7 +110,8 @@ pub enum Stimulus<P: Protocol> {
     Pass(Tick),
     /// It is paused.
     Pause,
-    /// The links from these nodes are cut. If the node itself is among them, it stops for good.
+    /// The links from these nodes are cut. If the node itself is among them, it stops for good. If there are none,
+    /// and clocks drift, the node's clock [runs ahead](crate::world::clock).
     Cut(ReplicaSet),
     /// The host does something in its own time.
     Chore(u8),
@@ -253,6 +256,7 @@ impl<P: Protocol> Node<P> {
             timers: BTreeMap::new(),
             elapsed: Tick(0),
             paused: false,
+            is_ahead: false,
             pauses_left: protocol.clocks().pauses(),
             deaf_to: ReplicaSet::default(),
             violation: None,
@@ -334,6 +338,7 @@ impl<P: Protocol> Node<P> {
             timers: self.timers.clone(),
             elapsed: self.elapsed,
             paused: self.paused,
+            is_ahead: self.is_ahead,
             pauses_left: self.pauses_left,
             deaf_to: self.deaf_to.iter().map(name).collect(),
             violation: self.violation,
@@ -403,6 +408,11 @@ impl<P: Protocol> Node<P> {
         self.pauses_left > 0 && !self.paused
     }
 
+    /// Whether its clock has run ahead since the last step of time.
+    pub(crate) fn is_ahead(&self) -> bool {
+        self.is_ahead
+    }
+
     /// The senders whose messages no longer arrive here.
     #[must_use]
     pub fn deaf_to(&self) -> ReplicaSet {
@@ -454,10 +464,14 @@ impl<P: Protocol> Node<P> {
         let mut node = self.clone();
         match what {
             Stimulus::Pass(time) => {
-                node.elapsed = Tick(node.elapsed.0 + time.0).min(protocol.clocks().longest());
-                if !node.paused {
-                    node.rebase_time(out);
-                }
+                node.pass(protocol, *time, out);
+                node.is_ahead = false;
+                return node;
+            }
+            Stimulus::Cut(from) if from.size() == 0 && protocol.clocks().lead() > Tick(0) => {
+                node.pass(protocol, protocol.clocks().lead(), out);
+                // If the node waits for nothing, to be ahead is the same as to be slow in the next step of time.
+                node.is_ahead = node != *self;
                 return node;
             }
             Stimulus::Pause => {
@@ -518,6 +532,14 @@ impl<P: Protocol> Node<P> {
         node.paused = false;
         node.rebase_time(out);
         node
+    }
+
+    /// Advances its clock.
+    fn pass(&mut self, protocol: &P, time: Tick, out: &mut Outbox<P>) {
+        self.elapsed = Tick(self.elapsed.0 + time.0).min(protocol.clocks().longest());
+        if !self.paused {
+            self.rebase_time(out);
+        }
     }
 
     /// Whatever was late is done: its clock shows 0 again.

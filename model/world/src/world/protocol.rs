@@ -136,6 +136,11 @@ pub trait Protocol: Explored + Ord {
     fn may_be_slow(&self, _node: &Node<Self>) -> bool {
         true
     }
+    /// Whether clocks of different rates advance only all at once. That saves states, but no node then acts between two
+    /// ticks of a fast clock, so a wait that is too short by less than one step of time goes unnoticed.
+    fn ticks_together(&self) -> bool {
+        false
+    }
     /// Whether this node may be paused now, if any may.
     fn may_pause(&self, _node: &Node<Self>) -> bool {
         true
@@ -470,8 +475,24 @@ pub struct Snapshot<'a, P: Protocol> {
 
 impl<P: Protocol> Snapshot<'_, P> {
     /// Whether node `id` has [stopped for good](crate::WorldSpec::stops).
+    ///
+    /// # Panics
+    ///
+    /// If there is no such node.
     #[must_use]
+    #[track_caller]
     pub fn has_stopped(&self, id: u8) -> bool {
-        self.nodes[usize::from(id)].has_stopped()
+        self.node(id).has_stopped()
+    }
+
+    /// Node `id`. A wrong number is reported at the place in the user's property.
+    #[track_caller]
+    pub(crate) fn node(&self, id: u8) -> &Node<P> {
+        let count = self.nodes.len();
+        assert!(
+            usize::from(id) < count,
+            "there is no node {id}: the world has {count}, counted from 0"
+        );
+        self.nodes[usize::from(id)]
     }
 }

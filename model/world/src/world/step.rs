@@ -5,8 +5,8 @@ use super::network::{EMPTY, End, LINKS_MAX, bundled, link, pairs};
 use super::{Action, NOBODY, NODES_MAX, State, World, replicas};
 use crate::world::node::{Fsync, Node, Outbox, Stimulus};
 use crate::world::protocol::Protocol;
-use ringleader_core::ids::ReplicaId;
-use ringleader_engine::search::panics::caught;
+use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_engine::search::panics::{WRONG_SETUP, caught};
 
 /// All that the step of one node depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -157,7 +157,7 @@ impl<P: Protocol> World<P> {
             let Outbox { sends, events, marks, .. } = out;
             assert!(
                 sends.iter().all(|it| it.0 != after.id),
-                "a node sends a message to itself, which a world has no link for: handle it within the step"
+                "{WRONG_SETUP}a node sends a message to itself, which a world has no link for: handle it within the step"
             );
             let bundle = |message, to| bundled(message, after.id.0, to);
             let sends = self.bundles_of(bundle, sends, |nth| Origin::Sent { cause, nth });
@@ -212,6 +212,8 @@ impl<P: Protocol> World<P> {
             Action::Chore(_, nth) => {
                 Stimulus::Chore(self.protocol.chores(node).into_iter().nth(nth.into())?)
             }
+            // A clock that has run ahead has one tick of this step left.
+            Action::Pass(_) if node.is_ahead() => Stimulus::Pass(Tick(1)),
             Action::Pass(way) => Stimulus::Pass(self.protocol.clocks().advance(way, node.id.0)),
             Action::Pause(_) if node.may_pause() => Stimulus::Pause,
             Action::Cut(_, from) => Stimulus::Cut(replicas(from)),

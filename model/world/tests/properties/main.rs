@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod causes;
+mod drift;
 mod guards;
 mod interruptions;
 mod naive;

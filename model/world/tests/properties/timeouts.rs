@@ -1,7 +1,8 @@
 //! A process with one timeout gets no false verdict, however its rule and its properties are written.
 
 use crate::verdict;
-use ringleader_engine::check::Listed;
+use ringleader_engine::check::{Listed, Options, Verdict};
+use ringleader_engine::search::panics::WRONG_SETUP;
 use ringleader_world::{Cluster, Context, Process, WorldSpec};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,6 +19,7 @@ struct Alarm {
     started: u64,
     deadline: u64,
     has_rung: bool,
+    has_halted: bool,
 }
 
 impl Process for Alarm {
@@ -28,7 +30,12 @@ impl Process for Alarm {
     type Durable = ();
 
     fn start((): (), node: &mut Context<Self>) -> Self {
-        Self { started: node.now(), deadline: node.now() + node.config().1, has_rung: false }
+        Self {
+            started: node.now(),
+            deadline: node.now() + node.config().1,
+            has_rung: false,
+            has_halted: false,
+        }
     }
 
     fn actions(&self, node: &Context<Self>) -> Vec<()> {
@@ -43,6 +50,7 @@ impl Process for Alarm {
     fn act(&mut self, (): (), node: &mut Context<Self>) {
         self.has_rung = true;
         if node.config().0 == Rule::Halts {
+            self.has_halted = true;
             node.halt("it rings");
         }
     }
@@ -50,6 +58,10 @@ impl Process for Alarm {
     fn receive(&mut self, _: u8, (): (), _: &mut Context<Self>) {}
 
     fn rebase(&mut self, elapsed: u64) {
+        // Like a replica of Raft, a process that has halted no longer keeps its times.
+        if self.has_halted {
+            return;
+        }
         self.started = self.started.saturating_sub(elapsed);
         self.deadline = self.deadline.saturating_sub(elapsed);
     }
@@ -103,6 +115,25 @@ fn only_kinds_of_steps_get_the_advice_to_excuse_them() {
     let advice = |unreached| alarm(Rule::AtLeast, 1).how_to_excuse(unreached);
     assert!(advice(&["deliver", "it rings"]).unwrap().contains(r#"`.unreachable(&["deliver"])`"#));
     assert_eq!(advice(&["it rings"]), None);
+}
+
+#[test]
+fn a_cluster_without_clocks_is_a_wrong_setup() {
+    let spec =
+        Cluster::<Alarm>::new(1, (Rule::AtLeast, 1)).spec("alarm", "").always("ANY", |_, _| true);
+    let found = spec.check(None, Options::default(), &mut |_| ()).verdict;
+    let Verdict::Violated { trace, .. } = found else { panic!("{found:?}") };
+    let notes = &trace.steps[0].notes;
+    assert!(notes[0].contains(WRONG_SETUP) && notes[1].contains("timeouts.rs"), "{notes:?}");
+}
+
+#[test]
+fn a_panic_in_the_choice_of_fair_requests_replays() {
+    let spec = alarm(Rule::AtLeast, 1).fair_requests(|_, ()| panic!("unfair"));
+    let spec = spec.eventually("RINGS", |_, it| it.process(0).has_rung);
+    let found = spec.check(None, Options::default(), &mut |_| ()).verdict;
+    let Verdict::Violated { property, trace } = found else { panic!("{found:?}") };
+    assert_eq!(spec.replay(&trace).unwrap().violated, [property]);
 }
 
 #[test]

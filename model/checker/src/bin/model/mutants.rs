@@ -386,6 +386,9 @@ fn try_model(build: &mut SwitchedBuild, model: &str, mutant: &Mutant) -> Result<
         }),
         Some("incomplete") => Outcome::Undecided(model.to_owned()),
         Some("error") => Outcome::Broken(format!("{model}: {}", text_of(&report["why"]))),
+        Some("undecided") => {
+            Outcome::Survived(format!("{model} (undecided: {})", text_of(&report["why"])))
+        }
         _ => Outcome::Survived(model.to_owned()),
     })
 }

@@ -311,6 +311,10 @@ impl Protocol for StoreProtocol {
         node.machine.replica(PARENT).is_some_and(|it| it.group().is_leader())
     }
 
+    fn ticks_together(&self) -> bool {
+        true
+    }
+
     fn may_pause(&self, node: &StoreNode) -> bool {
         holds_a_lease(node).next().is_some()
     }

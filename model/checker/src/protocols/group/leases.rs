@@ -31,7 +31,8 @@ pub struct Timed {
     pub transfers: u8,
     /// How many eventual reads clients may ask for.
     pub peeks: u8,
-    /// Whether followers' clocks run at every rate, and not only at the fastest.
+    /// Whether followers' clocks run at every rate, and not only at the fastest. Every clock may then also run ahead
+    /// between two steps of time.
     pub every_rate: bool,
     /// Whether replica `k` alone campaigns for term `k + 1`, unless it is told to by a leader, and is
     /// asked there for command `k + 1`; the first alone is asked to read, and to renew its lease. In

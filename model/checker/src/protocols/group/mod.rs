@@ -538,6 +538,10 @@ impl Protocol for GroupProtocol {
         self.time.every_rate || node.machine.is_leader()
     }
 
+    fn ticks_together(&self) -> bool {
+        !self.time.every_rate
+    }
+
     /// Only who may be reading alone is worth a pause.
     fn may_pause(&self, node: &Node<Self>) -> bool {
         node.machine.holds_lease(node.now())

@@ -117,6 +117,11 @@ pub(super) fn standard() -> Vec<Entry> {
                 timed(2, 2, 2, paused),
             )
         },
+        plain(
+            "lease-ticks",
+            "whether a lease holds when every clock may be slow, or fast and ahead of the others",
+            timed(2, 1, 0, Timed { timing: lease(1, 3), every_rate: true, ..LEASES }),
+        ),
         Entry {
             goal: Some(super::LED),
             ..plain(
