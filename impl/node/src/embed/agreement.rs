@@ -194,7 +194,7 @@ impl<S: State> Service<S> {
 
     /// Fails if a majority of the voters agree on another digest than this member's. Without such a majority nobody can
     /// tell which copy is wrong, so the difference is only reported.
-    pub(super) fn check_digests(&self) -> Result<(), Error> {
+    pub(super) fn check_digests(&self) -> Result<(), String> {
         let Some(&(index, own)) = self.bridge.digests().iter().rev().find(|(index, own)| {
             let notes = self.agreement.notes.borrow();
             notes.values().any(|it| it.0.digest_at(*index).is_some_and(|theirs| theirs != *own))
@@ -211,10 +211,10 @@ impl<S: State> Service<S> {
         }
         let voters = members.voters.iter().count();
         holders.values().find(|it| 2 * it.len() > voters).map_or(Ok(()), |majority| {
-            Err(Error::failed(format!(
+            Err(format!(
                 "at index {index} its state differs from that of the members {majority:?}, so `apply` is not \
                  deterministic or differs between their versions; its data is kept, and a new member should replace it"
-            )))
+            ))
         })
     }
 

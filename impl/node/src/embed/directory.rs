@@ -17,7 +17,7 @@ use ringleader_wire::codec;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use std::fmt::Display;
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Write};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -34,6 +34,9 @@ const RUNS: &[u8] = b"es";
 
 /// The copy of the backup that a state on disk restores at its first start.
 const SEED_FILE: &str = "backup.seed";
+
+/// Marks the directory of a member whose state differs from that of a majority. Its text is only for the operator.
+const DIVERGED_FILE: &str = "diverged";
 
 /// The owner of a member's log and store: seven bytes of the cluster's id above the member's id, or a hash of both if
 /// the member's id needs more than a byte.
@@ -148,6 +151,13 @@ impl<'a> Directory<'a> {
         let disk = self.lock()?;
         let opened = Wal::open(&disk, wal::Options::new(self.owner));
         let (wal, recovered) = opened.map_err(|error| self.log_error(error))?;
+        if self.path.join(DIVERGED_FILE).try_exists().map_err(|error| self.error(error))? {
+            return Err(self.error(format!(
+                "this member has stopped because its state differs from that of a majority; remove it from the cluster, \
+                 and add a member with a new id and an empty directory. If only its `digest` was wrong, and not its \
+                 state, correct that and delete the file `{DIVERGED_FILE}`"
+            )));
+        }
         let file = store_file(&*disk);
         disk.open(file).map_err(|error| self.error(format!("{file}: {error}")))?;
         let store = self.store(&disk)?;
@@ -181,6 +191,23 @@ impl<'a> Directory<'a> {
         store.set_record(ORIGIN, Some(&origin.encode()));
         store.flush().map_err(|error| self.error(error))?;
         Ok(Opened { disk, wal, recovered, store, origin, final_id: final_id.transpose()?, runs })
+    }
+
+    /// Keeps the member from starting again, because it would serve its wrong state until the next comparison. Returns the
+    /// error with which the member stops.
+    pub(super) fn mark_diverged(&self, why: &str) -> Error {
+        let mark = || {
+            let mut file = File::create(self.path.join(DIVERGED_FILE))?;
+            // An empty file is a marker too, so a full disk need not prevent it.
+            File::open(self.path)?.sync_all()?;
+            writeln!(file, "{why}").and_then(|()| file.sync_all())
+        };
+        match mark() {
+            Ok(()) => Error::failed(why),
+            Err(error) => Error::failed(format!(
+                "{why}; do not start it again, although the file `{DIVERGED_FILE}` could not be written: {error}"
+            )),
+        }
     }
 
     fn lock(&self) -> Result<Arc<dyn Disk>, Error> {

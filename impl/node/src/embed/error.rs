@@ -47,7 +47,7 @@ pub enum Error {
     /// [`Config::init`](super::Config::init) found a member's data.
     #[error("{} is initialized already", .0.display())]
     AlreadyInitialized(PathBuf),
-    /// The directory is in use, belongs to another member or cluster, or cannot be read.
+    /// The directory is in use, belongs to another member or cluster, holds a state that differs from the others, or cannot be read.
     #[error("data directory {}: {}", .0.display(), .1)]
     Directory(PathBuf, String),
     /// The member could not start or go on: its port is taken, its disk has failed, its state machine

@@ -172,7 +172,8 @@ async fn serve<S: State>(
     states: impl FnOnce(Surroundings<'_>) -> Made<S>,
 ) -> Result<(), Error> {
     let (random, progress, stirred) = (random()?, Arc::new(Notify::new()), Rc::new(Notify::new()));
-    let opened = config.data_directory().open(S::IS_ON_DISK, config.origin(), random)?;
+    let directory = config.data_directory();
+    let opened = directory.open(S::IS_ON_DISK, config.origin(), random)?;
     let woken = Rc::clone(&stirred);
     let bridge = Rc::new(Bridge::new(config.version, random, move || woken.notify_one()));
     let (states, held) = states(Surroundings {
@@ -210,7 +211,7 @@ async fn serve<S: State>(
              initialized again, or member {by} is left over from an earlier cluster; replace the outdated member \
              by one with a new id"
         ))),
-        error = service.keep_up() => Err(error),
+        error = service.keep_up(&directory) => Err(error),
         () = service.tidy_table() => Ok(()),
         () = service.keep_agreement() => Ok(()),
         () = lanes.stop.notified() => Ok(()),

@@ -5,6 +5,7 @@
 
 use super::agreement::NOTE_SERVICE;
 use super::changes::{ADD, CHANGE_SERVICE, DEMOTE, Setback};
+use super::directory::Directory;
 use super::error::Error;
 use super::reads::QUERY_SERVICE;
 use super::report::has_applied_own_term;
@@ -162,7 +163,7 @@ impl<S: State> Service<S> {
     }
 
     /// Runs until this member must stop.
-    pub(super) async fn keep_up(&self) -> Error {
+    pub(super) async fn keep_up(&self, directory: &Directory<'_>) -> Error {
         let mut last_spread = (Instant::now() - SPREAD_INTERVAL, None);
         let (mut last_told, mut snapshot_failures) = (None, 0);
         loop {
@@ -176,8 +177,11 @@ impl<S: State> Service<S> {
                     "an invariant of Raft is broken; the data directory holds a crash dump",
                 );
             }
-            if let Err(error) = self.follow_identity().and_then(|()| self.check_digests()) {
+            if let Err(error) = self.follow_identity() {
                 return error;
+            }
+            if let Err(why) = self.check_digests() {
+                return directory.mark_diverged(&why);
             }
             if let (count, Some(error)) = self.bridge.snapshot_failures()
                 && std::mem::replace(&mut snapshot_failures, count) < count

@@ -157,8 +157,18 @@ fn a_member_whose_state_differs_from_the_majority_stops() {
     let failure = faulty.stopped().wait().unwrap_err().to_string();
     assert!(failure.contains("differs from that of the members [0, 1]"), "{failure}");
     assert_eq!(one.query(&()).wait().unwrap(), ["a"]);
-    // Its state is in its snapshot now, and no further command comes.
-    assert!(start(2).stopped().wait().is_err());
+
+    // Its state is in its snapshot now, and no majority is left that could find it out again.
+    drop((zero, one));
+    let restart = || Member::start(site.config(2), Queue::default());
+    for _ in 0..2 {
+        let refusal = restart().unwrap_err().to_string();
+        assert!(refusal.contains("add a member with a new id"), "{refusal}");
+    }
+    let marker = site.path(2).join("diverged");
+    assert!(std::fs::read_to_string(&marker).unwrap().contains("the members [0, 1]"));
+    std::fs::remove_file(marker).unwrap();
+    assert_eq!(restart().unwrap().query_stale(&()).wait(), Ok(Vec::new()));
 }
 
 #[tokio::test]
