@@ -26,6 +26,10 @@ use tokio::time::{Instant, sleep};
 pub(super) const NOTE_SERVICE: u8 = 8;
 const NOTE_BYTES_MAX: usize = 4096;
 
+/// One-way messages with the final id. A member that has connected before the founding, and is not sent the log, has no
+/// other way to learn that id.
+pub(super) const FINAL_ID_SERVICE: u8 = 9;
+
 /// A note shows for this long that its sender runs this release.
 const NOTE_LIFE: Duration = Duration::from_secs(3);
 
@@ -100,9 +104,24 @@ impl<S: State> Service<S> {
         self.agreement.lineage.get().is_final(self.cluster_id())
     }
 
-    /// Whether the cluster will have its final id as soon as it has a leader, so that commands should wait for it.
+    /// Whether the cluster will have its final id as soon as it has a leader, so that commands should wait for it. A
+    /// member that joins assumes so until it meets an earlier release.
     pub(super) fn awaits_founding(&self) -> bool {
-        self.agreement.lineage.get().origin.founds_at_once() && !self.is_founded()
+        !self.is_from_earlier_release() && !self.is_founded()
+    }
+
+    fn is_from_earlier_release(&self) -> bool {
+        matches!(self.agreement.lineage.get().origin, Origin::Earlier | Origin::Mixed)
+    }
+
+    /// Takes the final id from a peer, as a new handshake with that peer would.
+    pub(super) fn on_final_id(&self, message: &[u8]) {
+        if let Ok(id) = message.try_into()
+            && !self.is_founded()
+            && self.node.cluster().learn(identity(id))
+        {
+            self.stirred.notify_one();
+        }
     }
 
     /// Whether the machine gives digests. It is asked only once, because a digest may be costly.
@@ -137,9 +156,9 @@ impl<S: State> Service<S> {
 
     /// Sends this member's note if it is due, has changed, or has further receivers.
     pub(super) fn send_note(&self, is_due: bool) {
-        let (digests, origin) = (self.bridge.digests(), self.agreement.lineage.get().origin);
+        let digests = self.bridge.digests();
         let note = Note {
-            is_from_earlier_release: matches!(origin, Origin::Earlier | Origin::Mixed),
+            is_from_earlier_release: self.is_from_earlier_release(),
             awaits_comparison: self.gives_digests() && digests.is_empty(),
             digests,
         };
@@ -149,6 +168,10 @@ impl<S: State> Service<S> {
         if is_due || *self.agreement.last_sent.borrow() != current {
             let message = codec::encode(&current.0, NOTE_BYTES_MAX).expect("a note is short");
             for &peer in &current.1 {
+                // It comes first, so that a note about an earlier release misleads nobody after the upgrade.
+                if self.is_founded() {
+                    self.node.send(peer, FINAL_ID_SERVICE, self.cluster_id().to_vec().into());
+                }
                 self.node.send(peer, NOTE_SERVICE, Bytes::from(message.clone()));
             }
             self.agreement.last_sent.replace(current);
@@ -180,7 +203,9 @@ impl<S: State> Service<S> {
             if self.with_replica(|it| it.group().log().last() > LogIndex::ZERO) == Some(true) {
                 keep(FINAL_ID, &self.cluster_id());
             }
-        } else if lineage.origin == Origin::Founder && self.has_met_earlier_release() {
+        } else if matches!(lineage.origin, Origin::Founder | Origin::Joiner)
+            && self.has_met_earlier_release()
+        {
             self.agreement.lineage.set(Lineage { origin: Origin::Mixed, ..lineage });
             keep(ORIGIN, &Origin::Mixed.encode());
         }
@@ -221,7 +246,16 @@ impl<S: State> Service<S> {
     /// Writes the entries of this module when they are due. A write that fails is tried again in the next round.
     pub(super) async fn keep_agreement(&self) {
         let (mut reports, mut leads_since) = (self.reports.subscribe(), None);
+        let mut last_asked = Instant::now();
         while !self.is_founded() {
+            // An earlier release is recognized by its first frame, and may send none to a member that is not added yet.
+            if self.agreement.lineage.get().origin == Origin::Joiner
+                && last_asked.elapsed() >= NOTE_WAIT
+            {
+                last_asked = Instant::now();
+                let read = self.node.read(GROUP, &[], Request::Members.encode());
+                drop(tokio::time::timeout(INTERVAL, read).await);
+            }
             let leads = reports.borrow_and_update().is_leader();
             leads_since = leads_since.or(Some(Instant::now())).filter(|_| leads);
             if leads_since.is_some_and(|since| self.may_found(since)) {
@@ -234,6 +268,7 @@ impl<S: State> Service<S> {
             drop(tokio::time::timeout(interval, reports.changed()).await);
         }
         self.stirred.notify_one();
+        self.send_note(true);
         let mut last_compared = (Instant::now(), None);
         loop {
             self.announce_version().await;

@@ -405,7 +405,7 @@ impl<S: State> Pipeline<'_, S> {
             && self.open.len() < batches_max
             && self.open_bytes < OPEN_BYTES_MAX
         {
-            if has_batches && has_copy && self.awaits_announcements() {
+            if has_batches && self.awaits_announcements(has_copy) {
                 return Some(self.now + RETRY_DELAY);
             }
             let room = self.window.commands(self.now).saturating_sub(self.open_commands);
@@ -440,10 +440,13 @@ impl<S: State> Pipeline<'_, S> {
     }
 
     /// Whether the next command requires a version that the members may be about to announce.
-    fn awaits_announcements(&self) -> bool {
-        let required = self.queue.front().map_or(0, |it| it.work.required);
+    fn awaits_announcements(&self, has_copy: bool) -> bool {
+        let Some(next) = self.queue.front() else { return false };
+        // A member without a copy may just have been added. It announces its own version once it learns that.
+        let since = if has_copy { self.led_since } else { Some(next.began) };
+        let required = next.work.required;
         required > 0
-            && self.led_since.is_none_or(|since| self.now < since + ANNOUNCEMENTS)
+            && since.is_none_or(|since| self.now < since + ANNOUNCEMENTS)
             && required > self.service.reports.borrow().cluster_version
     }
 

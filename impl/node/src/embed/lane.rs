@@ -55,7 +55,7 @@ pub(super) trait Work {
 /// A call that has not ended.
 pub(super) struct Queued<T> {
     pub(super) work: T,
-    began: Instant,
+    pub(super) began: Instant,
     /// Whether it was made through a waiting handle.
     waits: bool,
 }

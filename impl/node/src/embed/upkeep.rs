@@ -3,7 +3,7 @@
 //! A member that is new, or was down while the leader joined, cannot get the table from the log: it must know the
 //! leader's address and slot before it accepts any entry. So every member also sends its table to all others.
 
-use super::agreement::NOTE_SERVICE;
+use super::agreement::{FINAL_ID_SERVICE, NOTE_SERVICE};
 use super::changes::{ADD, CHANGE_SERVICE, DEMOTE, Setback};
 use super::directory::Directory;
 use super::error::Error;
@@ -75,6 +75,8 @@ impl<S: State> Service<S> {
         });
         let service = Rc::clone(self);
         self.node.listen(NOTE_SERVICE, move |from, message| service.on_note(from, &message));
+        let service = Rc::clone(self);
+        self.node.listen(FINAL_ID_SERVICE, move |_, message| service.on_final_id(&message));
         for number in [ADDRESS_SERVICE, TABLE_SERVICE] {
             let decode =
                 if number == TABLE_SERVICE { Members::decode_with_table } else { Members::decode };

@@ -34,7 +34,7 @@ pub enum Origin {
     Earlier,
     /// It is a founder's, and began empty.
     Founder,
-    /// The same, but the founder has met a member that an earlier release runs or has run.
+    /// It began empty, and its member has met one that an earlier release runs or has run.
     Mixed,
     /// It is that of a member which joins, and began empty.
     Joiner,

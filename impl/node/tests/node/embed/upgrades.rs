@@ -141,6 +141,27 @@ fn a_new_command_waits_for_the_last_upgrade_and_rules_out_a_downgrade() {
 }
 
 #[test]
+fn a_member_that_has_connected_before_the_founding_never_uses_the_first_format() {
+    let site = initialized(2);
+    let zero = new(&site, 0);
+    let (config, address) = site.joining(70);
+    config.init().unwrap();
+    let joiner = Member::start(config.version(2), Queue::default()).unwrap();
+    crate::embed::until(|| joiner.status().wait().unwrap().connected == [0]);
+    let jobs: Vec<_> = (0..100).map(|it| it.to_string()).collect();
+    let calls: Vec<_> = jobs.iter().map(|it| joiner.apply(&push(it))).collect();
+    let _one = new(&site, 1);
+    assert!(calls.into_iter().all(|it| it.wait().is_ok()));
+    assert_eq!(zero.query(&()).wait().unwrap(), jobs);
+
+    // The first format has no versions.
+    report_when(&zero, |it| it.cluster_version == 2);
+    assert_eq!(joiner.apply(&Command::Purge).wait(), Ok(0));
+    zero.add_learner(70, address).wait().unwrap();
+    assert_eq!(joiner.apply(&Command::Purge).wait(), Ok(0));
+}
+
+#[test]
 fn a_member_whose_state_differs_from_the_majority_stops() {
     let site = initialized(3);
     let start = |id: u8| {
@@ -283,6 +304,14 @@ fn the_directories_of_each_release_open_whole_and_move_on_to_batches() {
         members[1].apply("new=1").wait().unwrap();
         let early = members[1].apply_requiring(1, "never=1").wait().unwrap_err().to_string();
         assert!(early.contains("earlier release of the library"), "{early}");
+        if !is_on_disk {
+            // A new member does not wait for a final id that the cluster cannot have yet.
+            let (path, founders) = (directory.path().join("70"), ["a:1", "b:1", "c:1"]);
+            let config = Config::joining("fixture", founders, 70, free_address(), path);
+            let config = (0..).zip(&addresses).fold(config, |it, (id, at)| it.address(id, at));
+            let joiner = crate::embed::first_start(config.timeout(crate::embed::TIMEOUT));
+            joiner.apply("").wait().unwrap();
+        }
         let last = start(2);
         crate::embed::until(|| {
             let refusal = last.apply_requiring(1, "never=1").wait().unwrap_err();
