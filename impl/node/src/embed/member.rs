@@ -94,7 +94,9 @@ impl Member {
         let (started, has_started) = oneshot::channel();
         let (publisher, reports) = watch::channel(Report::default());
         let channels = Channels { started, lanes: Arc::clone(&lanes), reports: publisher };
-        let thread = thread::Builder::new().name(format!("member-{}", config.id));
+        let thread = thread::Builder::new()
+            .name(format!("member-{}", config.id))
+            .stack_size(super::thread::STACK_BYTES);
         let thread = thread.spawn(move || drop(end.send_replace(Some(run(&config, channels)))));
         let thread = match thread {
             Ok(thread) => joins.then_some(thread),

@@ -29,6 +29,10 @@ thread_local! {
     pub(super) static IS_MEMBERS_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
+/// The stack of each of those threads, of which only the used part takes memory. The default of 2 MiB hardly suffices to
+/// encode the deepest typed state in a debug build.
+pub(super) const STACK_BYTES: usize = 32 << 20;
+
 /// An operator's call. These are rare and take several steps, so each gets a task.
 pub(super) enum Job {
     Change(Change, Reply<()>),
@@ -155,6 +159,7 @@ fn run<S: State>(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_name(format!("member-{}", config.id))
+        .thread_stack_size(STACK_BYTES)
         .on_thread_start(|| IS_MEMBERS_THREAD.set(true))
         .build()
         .map_err(Error::failed)?;

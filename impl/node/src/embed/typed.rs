@@ -4,11 +4,11 @@
 //! variant, or a field with `#[serde(default)]`, and still read the commands and snapshots of this one.
 //! `examples/counter.rs` is a whole program.
 
-use super::{Config, Error, Pending};
-use ringleader_replica::embed::typed::decode_output;
+use super::{BoxError, Config, Error, Pending};
 pub use ringleader_replica::embed::typed::{
     Batch, DiskStateMachine, Encoded, StateMachine, decode, encode,
 };
+use ringleader_replica::embed::typed::{decode_output, encode_checked};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
@@ -48,6 +48,11 @@ pub trait Types<M> {
 
     /// The version that the machine requires for a command.
     fn required_version(command: &Self::Command) -> u64;
+
+    #[doc(hidden)]
+    fn encode_query(query: &Self::Query) -> Result<Vec<u8>, BoxError> {
+        encode(query)
+    }
 }
 
 impl<M: StateMachine> Types<M> for InMemory {
@@ -59,6 +64,10 @@ impl<M: StateMachine> Types<M> for InMemory {
     fn required_version(command: &M::Command) -> u64 {
         M::required_version(command)
     }
+
+    fn encode_query(query: &M::Query) -> Result<Vec<u8>, BoxError> {
+        encode_checked(query)
+    }
 }
 
 impl<M: DiskStateMachine> Types<M> for OnDisk {
@@ -69,6 +78,10 @@ impl<M: DiskStateMachine> Types<M> for OnDisk {
 
     fn required_version(command: &M::Command) -> u64 {
         M::required_version(command)
+    }
+
+    fn encode_query(query: &M::Query) -> Result<Vec<u8>, BoxError> {
+        encode_checked(query)
     }
 }
 
@@ -121,7 +134,7 @@ impl<M: 'static, K: Types<M> + 'static> Member<M, K> {
     /// member are applied at most once, and in the order of their calls.
     pub fn apply(&self, command: &K::Command) -> Pending<K::Answer> {
         // Every member would halt at a command that does not decode.
-        let checked = encode(command).and_then(|it| decode::<K::Command>(&it).map(|_| it));
+        let checked = encode_checked(command).and_then(|it| decode::<K::Command>(&it).map(|_| it));
         let call = checked.map(|it| self.untyped.apply_requiring(K::required_version(command), it));
         let call = call.map_err(|it| Error::Refused(format!("cannot encode the command: {it}")));
         Pending::new(async move {
@@ -148,7 +161,7 @@ impl<M: 'static, K: Types<M> + 'static> Member<M, K> {
     }
 
     fn ask(query: &K::Query, call: impl FnOnce(Vec<u8>) -> Pending<Vec<u8>>) -> Pending<K::Reply> {
-        let call = encode(query).map(call);
+        let call = K::encode_query(query).map(call);
         let call = call.map_err(|it| Error::Refused(format!("cannot encode the query: {it}")));
         Pending::new(async move {
             decode_output(&call?.await?).map_err(|error| Error::Refused(error.to_string()))

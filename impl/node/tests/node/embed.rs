@@ -1,6 +1,7 @@
 //! `embed` as an application uses it: real directories, sockets, threads and processes.
 
 mod cluster;
+mod encoding;
 mod guide;
 mod identity;
 mod large_state;

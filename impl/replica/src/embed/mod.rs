@@ -35,6 +35,7 @@ mod machine;
 mod members;
 mod on_disk;
 mod sessions;
+mod shape;
 mod state;
 pub mod typed;
 

@@ -4,6 +4,7 @@
 //! variant, or a field with `#[serde(default)]`, and still read the commands and snapshots of this one.
 
 use super::machine::{self, BoxError, Halt, Records};
+use super::shape::ambiguous_options;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
@@ -105,7 +106,7 @@ pub trait DiskStateMachine: Send + 'static {
 
 /// [`machine::Batch`] with commands of type `C` and answers of type `A`.
 #[derive(Debug)]
-pub struct Batch<'a, C, A>(machine::Batch<'a>, PhantomData<fn(C) -> A>);
+pub struct Batch<'a, C, A>(machine::Batch<'a>, fn(A) -> Vec<u8>, PhantomData<fn(C)>);
 
 impl<C: DeserializeOwned, A: Serialize> Batch<'_, C, A> {
     /// Calls `apply` with each command and its index, in order, and returns the last index.
@@ -116,7 +117,7 @@ impl<C: DeserializeOwned, A: Serialize> Batch<'_, C, A> {
         self,
         mut apply: impl FnMut(u64, C) -> Result<A, BoxError>,
     ) -> Result<u64, BoxError> {
-        self.0.run(|index, command| Ok(output(Ok(apply(index, decode_command(command)?)?))))
+        self.0.run(|index, command| Ok(self.1(apply(index, decode_command(command)?)?)))
     }
 }
 
@@ -134,6 +135,30 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, BoxError> {
     Ok(bytes)
 }
 
+/// [`encode`] for a value that must arrive as it is.
+///
+/// # Errors
+/// Also when the value is nested too deeply, or one of its `Some`s would be decoded as `None`.
+#[doc(hidden)]
+pub fn encode_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, BoxError> {
+    encode_within(value, DEPTH_MAX, decode)
+}
+
+fn encode_within<T: Serialize>(
+    value: &T,
+    levels: usize,
+    decode: fn(&[u8]) -> Result<T, BoxError>,
+) -> Result<Vec<u8>, BoxError> {
+    let (ambiguous, bytes) = (ambiguous_options(value, levels)?, encode(value)?);
+    // A type may tell the two apart by itself, for example by leaving a field out if it is `None`.
+    if ambiguous > 0 && ambiguous_options(&decode(&bytes)?, levels)? < ambiguous {
+        let why = "it holds a value such as `Some(None)` or `Some(())`, which would be decoded as `None`; \
+                   use an enum of your own in place of the outer `Option`";
+        return Err(why.into());
+    }
+    Ok(bytes)
+}
+
 /// The inverse of [`encode`].
 ///
 /// # Errors
@@ -144,18 +169,40 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
     Ok(T::deserialize(&mut decoder)?)
 }
 
-/// The deepest nesting that is decoded. A deeper value might overflow the stack of a member's thread.
+/// A command, a query or an answer has fewer levels than this. A deeper value might overflow the stack of a member's thread.
 const DEPTH_MAX: usize = 256;
+
+/// A snapshot is written only of a state with fewer levels than this.
+const STATE_DEPTH_MAX: usize = 1024;
+
+/// The stack on which a state is decoded, of which only the used part takes memory. A level takes some kilobytes in a debug
+/// build.
+const STATE_STACK_BYTES: usize = 128 << 20;
+
+fn decode_state<M: StateMachine>(snapshot: &[u8]) -> Result<M, BoxError> {
+    let decode = || {
+        let mut decoder = rmp_serde::Deserializer::from_read_ref(snapshot);
+        // A stored snapshot may have been written without the limit.
+        decoder.set_max_depth(8 * STATE_DEPTH_MAX);
+        Ok(M::deserialize(&mut decoder)?)
+    };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(STATE_STACK_BYTES);
+        let decoded = thread.spawn_scoped(scope, decode)?.join();
+        decoded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
 
 /// The first byte of an answer or a reply. A value follows, or the text of a failure.
 const VALUE: u8 = 0;
 const FAILURE: u8 = 1;
 
-fn output<T: Serialize>(result: Result<T, BoxError>) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(32);
-    bytes.push(VALUE);
-    match result.and_then(|value| Ok(rmp_serde::encode::write_named(&mut bytes, &value)?)) {
-        Ok(()) => bytes,
+fn output<T: Serialize + DeserializeOwned>(result: Result<T, BoxError>) -> Vec<u8> {
+    match result.and_then(|value| encode_checked(&value)) {
+        Ok(mut bytes) => {
+            bytes.insert(0, VALUE);
+            bytes
+        }
         Err(error) => [&[FAILURE], error.to_string().as_bytes()].concat(),
     }
 }
@@ -198,12 +245,12 @@ impl<M: StateMachine> machine::StateMachine for Encoded<M> {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        encode(&self.0).unwrap_or_else(|error| panic!("cannot encode the state: {error}"))
+        encode_within(&self.0, STATE_DEPTH_MAX, decode_state)
+            .unwrap_or_else(|error| panic!("cannot encode the state: {error}"))
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        // The state was on some member's heap, however deep it is, so only the decoder's own limit applies.
-        self.0 = rmp_serde::from_slice(snapshot)?;
+        self.0 = decode_state(snapshot)?;
         Ok(())
     }
 }
@@ -223,7 +270,7 @@ impl<M: DiskStateMachine> machine::DiskStateMachine for Encoded<M> {
     }
 
     fn apply_batch(&mut self, batch: machine::Batch<'_>) -> Result<(), BoxError> {
-        self.0.apply(Batch(batch, PhantomData))
+        self.0.apply(Batch(batch, |answer| output(Ok(answer)), PhantomData))
     }
 
     fn query(&self, query: &[u8]) -> Result<Vec<u8>, BoxError> {

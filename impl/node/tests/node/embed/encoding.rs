@@ -1,0 +1,131 @@
+//! Typed values that the encoding cannot carry are refused, and never changed or stored.
+
+use crate::embed::{Site, assert_refused};
+use ringleader_node::embed::typed::{Encoded, Member, StateMachine};
+use ringleader_node::embed::{self, Error, Halt};
+use serde::{Deserialize, Deserializer, Serialize};
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Tree(Vec<Tree>);
+
+impl Tree {
+    fn of(levels: usize) -> Self {
+        (1..levels).fold(Self::default(), |inner, _| Self(vec![inner]))
+    }
+
+    fn levels(&self) -> usize {
+        std::iter::successors(Some(self), |it| it.0.first()).count()
+    }
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Limit(Option<u8>);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Garden {
+    tree: Tree,
+    limit: Option<Limit>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Grow(usize),
+    Plant(Tree),
+    Wrapped(Box<Command>),
+    Set(Option<Limit>),
+    /// Tells `Some` from `None` by the presence of its field.
+    Patch {
+        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+        limit: Option<Limit>,
+    },
+}
+
+fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Limit>, D::Error> {
+    Limit::deserialize(field).map(Some)
+}
+
+impl StateMachine for Garden {
+    type Command = Command;
+    type Answer = Option<()>;
+    type Query = Option<()>;
+    type Reply = Option<()>;
+
+    fn apply(&mut self, _index: u64, command: Command) -> Result<Option<()>, Halt> {
+        match command {
+            Command::Grow(levels) => self.tree = Tree::of(levels),
+            Command::Plant(tree) => self.tree = tree,
+            Command::Wrapped(_) => {}
+            Command::Set(limit) | Command::Patch { limit } => self.limit = limit,
+        }
+        Ok(self.query(None))
+    }
+
+    fn query(&self, _: Option<()>) -> Option<()> {
+        self.limit.as_ref().map(drop)
+    }
+}
+
+fn start(site: &Site) -> Member<Garden> {
+    Member::start(site.config(0), Garden::default()).unwrap()
+}
+
+#[track_caller]
+fn assert_no_snapshot(site: &Site, member: &Member<Garden>, words: &str) {
+    for call in [member.take_snapshot(), member.backup(site.path(9))] {
+        let error = call.wait().unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+    assert!(!site.path(9).exists());
+}
+
+#[test]
+fn a_deep_state_is_restored_or_stays_in_the_log() {
+    let site = Site::new(1);
+    site.config(0).init().unwrap();
+    let member = start(&site);
+    member.apply(&Command::Plant(Tree::of(254))).wait().unwrap();
+    assert_refused(member.apply(&Command::Plant(Tree::of(255))), "more than 255 levels");
+    let wrapped = (0..300).fold(Command::Grow(1), |it, _| Command::Wrapped(Box::new(it)));
+    assert_refused(member.apply(&wrapped), "more than 255 levels");
+    member.apply(&Command::Grow(1022)).wait().unwrap();
+    member.take_snapshot().wait().unwrap();
+    drop(member);
+
+    let member = start(&site);
+    assert_eq!(member.read(|it| it.tree.levels()).wait(), Ok(1022));
+    member.apply(&Command::Grow(1023)).wait().unwrap();
+    assert_no_snapshot(&site, &member, "more than 1023 levels");
+    drop(member);
+    assert_eq!(start(&site).read(|it| it.tree.levels()).wait(), Ok(1023));
+}
+
+#[test]
+fn a_snapshot_that_was_written_without_the_limit_is_restored_on_a_small_stack() {
+    // A map of one field, whose value is 1,999 arrays of one element around an empty one.
+    let snapshot = [&b"\x81\xa4tree"[..], &[0x91; 1999], &[0x90]].concat();
+    let restore = move || {
+        let mut garden = Encoded(Garden::default());
+        embed::StateMachine::restore(&mut garden, &snapshot).unwrap();
+        garden
+    };
+    let thread = std::thread::Builder::new().stack_size(64 << 10).spawn(restore).unwrap();
+    assert_eq!(thread.join().unwrap().0.tree.levels(), 2000);
+}
+
+#[test]
+fn a_some_never_arrives_as_none() {
+    let (site, words) = (Site::new(1), "would be decoded as `None`");
+    site.config(0).init().unwrap();
+    let member = start(&site);
+    assert_refused(member.apply(&Command::Set(Some(Limit(None)))), words);
+    assert_refused(member.query(&Some(())), words);
+    assert_eq!(member.query(&None).wait(), Ok(None));
+
+    // This command arrives whole. Its answer, the reply and the state would not.
+    let patch = Command::Patch { limit: Some(Limit(None)) };
+    assert_eq!(member.apply(&patch).wait(), Err(Error::AnswerLost));
+    assert_refused(member.query(&None), words);
+    assert_no_snapshot(&site, &member, words);
+    drop(member);
+    assert_eq!(start(&site).read(|it| it.limit == Some(Limit(None))).wait(), Ok(true));
+}
