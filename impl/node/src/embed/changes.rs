@@ -54,6 +54,15 @@ fn refusal<T>(why: impl Into<String>) -> Result<T, Setback> {
     Err(Setback::Final(Error::Refused(why.into())))
 }
 
+/// Stricter than the check of the settings, which must accept the addresses that a running cluster has.
+fn check_new_member(id: u64, address: &str) -> Result<(), String> {
+    check_member(id, address)?;
+    if address.contains(|it: char| it.is_whitespace() || it.is_control()) {
+        return Err(format!("the address {address:?} has a space or a control character"));
+    }
+    Ok(())
+}
+
 fn answer_of(outcome: Outcome) -> Result<Vec<u8>, Setback> {
     match outcome {
         Outcome::Done(answer) => match result_of(Response::decode(&answer)) {
@@ -132,7 +141,7 @@ impl<S: State> Service<S> {
         address: Option<&str>,
         votes: bool,
     ) -> Result<(), Error> {
-        address.map_or(Ok(()), |it| check_member(id, it)).map_err(Error::Refused)?;
+        address.map_or(Ok(()), |it| check_new_member(id, it)).map_err(Error::Refused)?;
         let (node, is_recorded) = (NodeId(id), Cell::new(false));
         self.repeat(async || {
             let mut members = self.read_members().await?;
@@ -226,8 +235,11 @@ impl<S: State> Service<S> {
             self.require_this_release(members).await?;
             return self.edit(edit, address.unwrap_or_default()).await;
         };
-        let is_there =
-            address.is_none_or(|it| members.added().get(&node).is_some_and(|known| known == it));
+        // A member with an id from 64 on may have announced another address than it was added with.
+        let is_there = address.is_none_or(|it| {
+            members.added().get(&node).is_some_and(|known| known == it)
+                || self.node.address(node).as_deref() == Some(it)
+        });
         match table.member(node) {
             Some((_, Standing::Voter)) if votes && is_there => Ok(()),
             None if address.is_some()

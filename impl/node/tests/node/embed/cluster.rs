@@ -114,6 +114,8 @@ fn invalid_membership_changes_are_refused_and_an_add_can_be_cancelled() {
         (member.add_member(0, site.address(2)), "has or had this id"),
         (member.add_voter(1 << 63, site.address(2)), "not below 2^63"),
         (member.add_member(2, "nowhere"), "HOST:PORT"),
+        (member.add_learner(2, format!(" {}", site.address(2))), "has a space"),
+        (member.add_voter(2, "host\n:1"), "has a space"),
         (member.remove_member(2), "no member has"),
         (member.remove_member(0), "no member would be left"),
     ] {

@@ -170,6 +170,18 @@ fn a_mistyped_address_does_not_use_an_id_up() {
     assert_refused(zero.add_voter(1, site.address(2)), "has or had this id");
 }
 
+#[test]
+fn a_voter_that_has_announced_its_address_can_be_added_again_with_that_address() {
+    let site = Site::new(1);
+    let (zero, (config, address)) = (site.first_start(0), site.joining(70));
+    let _joiner = first_start(config);
+    crate::embed::until(|| zero.status().wait().unwrap().connected == [70]);
+    zero.add_voter(70, site.address(1)).wait().unwrap();
+    zero.add_voter(70, &address).wait().unwrap();
+    assert_eq!(zero.membership().wait().unwrap()[&70].address, address);
+    assert_refused(zero.add_voter(70, site.address(2)), "has or had this id");
+}
+
 /// Replaces the oldest of three voters, again and again, while clients append numbers and read them.
 fn replace_members(ids: impl IntoIterator<Item = u64>) {
     let site = Site::new(3);
