@@ -29,7 +29,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 fn check(rules: Rules) -> Report {
-    world::model("lock", "", rules).check(None, Options::default(), &mut |_| ())
+    // Several threads may find another counterexample of the same length.
+    let options = Options { threads: 1, ..Options::default() };
+    world::model("lock", "", rules).check(None, options, &mut |_| ())
 }
 
 const GUIDE: &str = include_str!("../../../../docs/guide/state-machines.md");
