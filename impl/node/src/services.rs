@@ -78,13 +78,13 @@ impl Services {
         Box::pin(mishap.befall(self.call_once(to, service, request, CALL_TIMEOUT), errors)).await
     }
 
-    /// Makes a call that ends as unknown after `patience`.
+    /// Makes a call that ends as unknown after `time_limit`.
     pub(crate) async fn call_once(
         self: &Rc<Self>,
         to: NodeId,
         service: u8,
         request: Bytes,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Bytes, CallError> {
         let made = &self.made[usize::from(service)];
         if request.len() > CALL_BYTES_MAX || made.get() >= CALLS_MAX {
@@ -101,7 +101,7 @@ impl Services {
         } else if !self.network.push(to, &PeerFrame::Call(request_id, service, Payload(request))) {
             return Err(CallError::NotSent);
         }
-        match timeout(patience, answer).await {
+        match timeout(time_limit, answer).await {
             Ok(Ok(Some(Payload(answer)))) => Ok(answer),
             Ok(Ok(None)) => Err(CallError::NotSent),
             Ok(Err(_)) | Err(_) => Err(CallError::Unknown),

@@ -297,7 +297,7 @@ impl<S: State> Service<S> {
         if members.table().is_none() {
             return Ok(());
         }
-        // The removal has happened, and the leader's upkeep repeats this step if it fails. But a cancellation may have won.
+        // The removal has happened, and the leader's background task repeats this step if it fails. But a cancellation may have won.
         match self.edit(Edit::Unlist(node), "").await {
             Err(Setback::Passing(Error::Unavailable(why))) if why == OUTDATED => passing(why),
             Ok(()) | Err(_) => Ok(()),

@@ -304,8 +304,8 @@ impl<S: State> Service<S> {
                 break;
             }
         }
-        let (services, patience) = (&self.node.0.services, self.timeout.max(CALL_TIMEOUT));
-        let answer = services.call_once(peer, QUERY_SERVICE, request.into(), patience).await;
+        let (services, time_limit) = (&self.node.0.services, self.timeout.max(CALL_TIMEOUT));
+        let answer = services.call_once(peer, QUERY_SERVICE, request.into(), time_limit).await;
         let answer = answer.ok().filter(|it| !it.is_empty());
         let answer = answer.ok_or_else(|| refused(RefusedBecause::TimedOut))?;
         Items(&answer).for_each(|it| backlog.answer(Response::from_bytes(it)));

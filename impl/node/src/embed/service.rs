@@ -141,10 +141,10 @@ impl<S: State> Service<S> {
                 }
             }
         };
-        let patience = self.timeout.max(REQUEST_TIMEOUT);
+        let time_limit = self.timeout.max(REQUEST_TIMEOUT);
         tokio::select! {
             biased;
-            found = timeout(patience, found) => found.map_err(|_| Error::Unavailable(obstacle.to_owned())),
+            found = timeout(time_limit, found) => found.map_err(|_| Error::Unavailable(obstacle.to_owned())),
             () = self.node.stopped() => Err(Error::Stopped),
         }
     }

@@ -50,9 +50,7 @@ pub trait Types<M> {
     fn required_version(command: &Self::Command) -> u64;
 
     #[doc(hidden)]
-    fn encode_query(query: &Self::Query) -> Result<Vec<u8>, BoxError> {
-        encode(query)
-    }
+    fn encode_query(query: &Self::Query) -> Result<Vec<u8>, BoxError>;
 }
 
 impl<M: StateMachine> Types<M> for InMemory {

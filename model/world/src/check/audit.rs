@@ -28,7 +28,7 @@ use std::fmt::Debug;
 const WALKS: usize = 60;
 const STEPS: usize = 60;
 /// See [`repeat`].
-pub(super) const PATIENCE: usize = 6;
+pub(super) const STALE_WALKS_MAX: usize = 6;
 /// The symmetry is tested in one of so many states, because the test takes every step twice.
 const SYMMETRY_EVERY: usize = 6;
 /// What the clock of a plain copy shows at a start. A deadline that `recover` sets then differs at once.
@@ -69,17 +69,18 @@ pub(crate) fn confirm<P: Protocol>(
 pub(crate) fn doubt<P: Protocol>(world: &World<P>, equality: Equality) -> Option<String> {
     let mut random = Random::new(1);
     // With clocks, a step that was taken before may show something new, because the plain copies are at another time.
-    let patience = if world.protocol().clocks() == Clocks::Off { PATIENCE } else { WALKS };
-    let walks = repeat(patience, &mut |taken| walk(world, equality, taken, &mut random));
+    let stale_walks_max =
+        if world.protocol().clocks() == Clocks::Off { STALE_WALKS_MAX } else { WALKS };
+    let walks = repeat(stale_walks_max, &mut |taken| walk(world, equality, taken, &mut random));
     walks.and_then(|()| forgetting::test(world, &mut random)).err()
 }
 
 /// The steps that the walks have taken.
 pub(super) type Taken = FxHashSet<(State, Action)>;
 
-/// Takes the walks. In a small world, they end once `patience` of them in a row have taken no new step.
+/// Takes the walks. In a small world, they end once `stale_walks_max` of them in a row have taken no new step.
 pub(super) fn repeat(
-    patience: usize,
+    stale_walks_max: usize,
     walk: &mut dyn FnMut(&mut Taken) -> Result<(), String>,
 ) -> Result<(), String> {
     let (mut taken, mut stale) = (Taken::default(), 0);
@@ -87,7 +88,7 @@ pub(super) fn repeat(
         let known = taken.len();
         walk(&mut taken)?;
         stale = if taken.len() == known { stale + 1 } else { 0 };
-        if stale == patience {
+        if stale == stale_walks_max {
             break;
         }
     }

@@ -4,7 +4,7 @@
 //! must leave its receiver and the history as they are, or as a few deliveries of the world's own messages would. What the
 //! receiver sends in reply joins the forgotten messages.
 
-use super::audit::{PATIENCE, Taken, choose, repeat};
+use super::audit::{STALE_WALKS_MAX, Taken, choose, repeat};
 use crate::report::counterexample::tell;
 use crate::world::clock::Clocks;
 use crate::world::node::{Node, Outbox, Stimulus};
@@ -30,7 +30,7 @@ pub(super) fn test<P: Protocol>(world: &World<P>, random: &mut Random) -> Result
         return Ok(());
     }
     let world = world.with_all_promises();
-    repeat(PATIENCE, &mut |taken| {
+    repeat(STALE_WALKS_MAX, &mut |taken| {
         Walk { world: &world, state: world.first_state(), forgotten: Vec::new() }
             .take(taken, random)
     })
