@@ -10,6 +10,7 @@
 use super::error::Error;
 use super::lane::{Deadline, Lane, Queued, Work};
 use super::pending::Reply;
+use super::progress::Progress;
 use super::service::{RETRY_DELAY, Service, State, no_leader, refused, result_of};
 use super::window::{Gathering, Window};
 use crate::client::Pipe;
@@ -116,6 +117,7 @@ struct Pipeline<'a, S: State> {
     /// Whether the queue is being held back for callers that may come back.
     is_gathering: bool,
     deadline: Deadline,
+    progress: Progress,
     leadership: Leadership,
     /// When this member first knew a leader.
     led_since: Option<Instant>,
@@ -141,6 +143,7 @@ impl<S: State> Service<S> {
             gathering: Gathering::new(),
             is_gathering: false,
             deadline: self.deadline(),
+            progress: Progress::default(),
             leadership: None,
             led_since: None,
             now,
@@ -462,7 +465,7 @@ impl<S: State> Pipeline<'_, S> {
                 let why =
                     "it requires a version, and some member runs an earlier release of the library";
                 command.work.fail(Error::NeedsUpgrade(why.to_owned()));
-            } else if command.goes_on(self.deadline, self.now, &late) {
+            } else if command.goes_on(self.deadline.of_unsent(), self.now, &late) {
                 command.work.reply.is_in_doubt = true;
                 bytes += command.work.bytes.len();
                 commands.push(command);
@@ -494,8 +497,14 @@ impl<S: State> Pipeline<'_, S> {
 
     /// Ends the calls that have timed out or were abandoned. This member's own answers must have been taken.
     fn sweep(&mut self) {
+        if let Some(oldest) = self.open.values().next() {
+            let timeout_at = oldest.first_sent.max(self.deadline.progress) + self.deadline.timeout;
+            if self.progress.observe(self.service.position(), self.now, timeout_at) {
+                self.deadline.restarted = Some(self.now);
+            }
+        }
         let (deadline, now, late) = (self.deadline, self.now, self.timed_out());
-        self.queue.retain_mut(|it| it.goes_on(deadline, now, &late));
+        self.queue.retain_mut(|it| it.goes_on(deadline.of_unsent(), now, &late));
         let report = self.service.reports.borrow();
         self.window.on_applied(now, report.applied, report.members.len());
         drop(report);

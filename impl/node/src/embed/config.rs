@@ -134,6 +134,7 @@ impl Config {
 
     /// For how long a call is retried: 10 s by default, and at least 2 s for a command or a read. The last attempt may
     /// take 5 s more, and twice that for a membership change. A query that has begun to run is never interrupted.
+    /// A command that was sent, and a linearizable read, do not time out while this member applies the commands in front of them.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }

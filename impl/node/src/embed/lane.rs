@@ -66,12 +66,24 @@ pub(super) struct Deadline {
     pub(super) timeout: Duration,
     /// When a call of the same queue was last answered. A call that waits times out only if the queue stands still.
     pub(super) progress: Instant,
+    /// When this member last worked on committed commands in front of the calls. Their timeouts begin again then.
+    pub(super) restarted: Option<Instant>,
+}
+
+impl Deadline {
+    /// The deadline of commands that have not been sent. Those can still fail without an effect, which is how an overloaded
+    /// member sheds load, so only the waiting ones outlast the commands in front of them.
+    pub(super) fn of_unsent(self) -> Self {
+        let progress = self.restarted.map_or(self.progress, |it| it.max(self.progress));
+        Self { progress, restarted: None, ..self }
+    }
 }
 
 impl<T: Work> Queued<T> {
     /// How long ago the call timed out, if it has.
     pub(super) fn overdue_by(&self, deadline: Deadline, now: Instant) -> Option<Duration> {
         let since = if self.waits { self.began.max(deadline.progress) } else { self.began };
+        let since = deadline.restarted.map_or(since, |it| it.max(since));
         now.saturating_duration_since(since).checked_sub(deadline.timeout)
     }
 

@@ -113,7 +113,7 @@ impl Member {
     }
 
     /// A handle of the same member whose calls wait for room, instead of failing when too many are open. They time out only
-    /// if no call of their kind is answered for [`Config::timeout`]. Dropping the [`Pending`] of such a command cancels it
+    /// if their queue stands still for [`Config::timeout`]. Dropping the [`Pending`] of such a command cancels it
     /// unless it has been sent, so the member holds no more commands than its callers wait for.
     #[must_use]
     pub fn waiting(&self) -> Self {

@@ -35,6 +35,7 @@ mod error;
 mod lane;
 mod member;
 mod pending;
+mod progress;
 mod reads;
 mod report;
 mod service;

@@ -8,6 +8,7 @@
 use super::error::Error;
 use super::lane::{Deadline, Lane, Queued, Work};
 use super::pending::Reply;
+use super::progress::{Position, Progress};
 use super::service::{RETRY_DELAY, Service, State, no_leader, refused, result_of};
 use crate::limits::{APPLY_SLICE, CALL_TIMEOUT};
 use crate::outcome::{Outcome, RefusedBecause};
@@ -35,6 +36,10 @@ const CALL_BYTES: usize = 1 << 20;
 
 /// A call is answered after this, however many of its queries are left. The caller sends those again if it still wants them.
 const CALL_SLICE: Duration = Duration::from_millis(50);
+
+/// Linearizable reads wait for the commands in front of them, however long those take, once none has been answered for so long.
+/// While reads are being answered, those that have timed out are shed as usual.
+const STANDSTILL: Duration = Duration::from_secs(1);
 
 /// A kind of read. A closure cannot go to another member, so closures have queues of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +141,8 @@ impl Read {
 struct Backlog {
     reads: VecDeque<Queued<Read>>,
     deadline: Deadline,
+    /// `None` for stale reads, which wait for no command.
+    progress: Option<Progress>,
 }
 
 fn overloaded() -> Error {
@@ -143,6 +150,19 @@ fn overloaded() -> Error {
 }
 
 impl Backlog {
+    /// Begins the timeouts again if the reads have waited for commands that this member is applying.
+    fn observe(&mut self, position: Option<Position>) {
+        let (Some(progress), Some(oldest)) = (&mut self.progress, self.reads.front()) else {
+            return;
+        };
+        let (now, since) = (Instant::now(), oldest.began.max(self.deadline.progress));
+        if progress.observe(position, now, since + self.deadline.timeout)
+            && now >= since + STANDSTILL
+        {
+            self.deadline.restarted = Some(now);
+        }
+    }
+
     /// Runs the reads that are still wanted, for one slice of time.
     fn run(&mut self, machine: &(impl Application + ?Sized)) {
         let (began, late) = (Instant::now(), overloaded());
@@ -200,7 +220,8 @@ impl<S: State> Loan<'_, S> {
 impl<S: State> Service<S> {
     /// Serves the reads of a lane for as long as the member runs.
     pub(super) async fn serve_reads(&self, lane: &Lane<Read>, kind: Kind) {
-        let mut backlog = Backlog { reads: VecDeque::new(), deadline: self.deadline() };
+        let progress = (!kind.is_stale()).then(Progress::default);
+        let mut backlog = Backlog { reads: VecDeque::new(), deadline: self.deadline(), progress };
         let mut failures = 0;
         loop {
             lane.take(&mut backlog.reads);
@@ -208,7 +229,9 @@ impl<S: State> Service<S> {
                 lane.filled(1).await;
                 continue;
             }
+            backlog.observe(self.position());
             let served = self.read_some(kind, &mut backlog, failures).await;
+            backlog.observe(self.position());
             let (deadline, now) = (backlog.deadline, Instant::now());
             let error = served.clone().err().unwrap_or_else(overloaded);
             backlog.reads.retain_mut(|it| it.goes_on(deadline, now, &error));
@@ -257,8 +280,9 @@ impl<S: State> Service<S> {
         };
         while !backlog.reads.is_empty() {
             let loan = self.borrow_machine(entry).await?;
-            let mut lent =
-                Backlog { reads: std::mem::take(&mut backlog.reads), deadline: backlog.deadline };
+            backlog.observe(self.position());
+            let (reads, progress) = (std::mem::take(&mut backlog.reads), backlog.progress.take());
+            let mut lent = Backlog { reads, deadline: backlog.deadline, progress };
             *backlog = loan
                 .run(move |machine| {
                     lent.run(machine);

@@ -5,6 +5,7 @@ use super::agreement::Agreement;
 use super::config::Config;
 use super::error::Error;
 use super::lane::Deadline;
+use super::progress::Position;
 use super::report::{AppliedBy, Report};
 use crate::input::Input;
 use crate::limits::{LEADERLESS_MAX, REQUEST_TIMEOUT};
@@ -90,7 +91,17 @@ impl<S: State> Service<S> {
 
     /// The deadline of a queue that has just begun. However short the timeout is, a call waits out an election.
     pub(super) fn deadline(&self) -> Deadline {
-        Deadline { timeout: self.timeout.max(LEADERLESS_MAX), progress: std::time::Instant::now() }
+        let timeout = self.timeout.max(LEADERLESS_MAX);
+        Deadline { timeout, progress: std::time::Instant::now(), restarted: None }
+    }
+
+    /// How far this member's copy has come, if it has one.
+    pub(super) fn position(&self) -> Option<Position> {
+        self.with_replica(|replica| {
+            let status = replica.status();
+            let command = replica.state().ledger().held();
+            Position { committed: status.commit, applied: status.applied, command }
+        })
     }
 
     /// Whether this member is sent every command, as a voter or a learner.

@@ -181,3 +181,31 @@ fn a_backlog_is_worked_off_and_what_cannot_be_fails_without_an_effect() {
         }
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn costly_commands_after_cheap_ones_slow_every_member_down_and_fail_nothing() {
+    let site = Site::new(3);
+    let members: [Member; 3] = cluster(&site, |it| it.timeout(Duration::from_secs(2)));
+    let [zero, one, two] = &members;
+    let (term, waiting) = (zero.report().term, one.waiting());
+    let cheap: Vec<_> = (0..30_000).map(|it| waiting.apply(request(it, 0, 0))).collect();
+    assert!(cheap.into_iter().all(|it| it.wait().is_ok()));
+
+    // These take over 12 s, which is more than a timeout and a last attempt.
+    let costly: Vec<_> = (0..1200).map(|it| waiting.apply(request(it, 10, 0))).collect();
+    std::thread::sleep(Duration::from_millis(500));
+    let cheap = || request(7, 0, 1);
+    let others: Vec<_> = (members.iter())
+        .flat_map(|it| [it.apply(cheap()), it.query(cheap()), it.query_local(cheap())])
+        .collect();
+    assert_eq!(two.query_stale(cheap()).wait(), Ok(vec![7]));
+    for (number, call) in others.into_iter().enumerate() {
+        assert_eq!(call.wait(), Ok(vec![7]), "call {number}");
+    }
+    for call in costly {
+        assert_eq!(call.wait(), Ok(vec![]));
+    }
+    assert_eq!(applied(two).len(), 30_000 + 1200 + 3);
+    assert_eq!(members.each_ref().map(|it| it.report().term), [term; 3]);
+}
