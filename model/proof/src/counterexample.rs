@@ -32,7 +32,11 @@ impl Search<'_> {
 
     /// Whether there is an instance in which every sort has so many elements.
     pub(crate) fn has_instance_of(&self, size: u64) -> Result<bool> {
-        self.has_instance(&vec![size; self.protocol.sorts.len()])
+        self.has_instance(&self.uniform(size))
+    }
+
+    fn uniform(&self, size: u64) -> Vec<u64> {
+        self.protocol.sorts.iter().map(|it| it.fixed_size().unwrap_or(size)).collect()
     }
 
     /// Returns the least size for which [`Self::has_instance_of`] is true.
@@ -48,8 +52,8 @@ impl Search<'_> {
     /// Returns a counterexample in words. Each sort in turn is made as small as it can be.
     pub(crate) fn counterexample(&self) -> Result<Option<String>> {
         let Some(size) = self.least_size()? else { return Ok(None) };
-        let mut sizes = vec![size; self.protocol.sorts.len()];
-        for sort in 0..sizes.len() {
+        let mut sizes = self.uniform(size);
+        for sort in (0..sizes.len()).filter(|&it| self.protocol.sorts[it].elements.is_empty()) {
             sizes[sort] = 1;
             while sizes[sort] < size && !self.has_instance(&sizes)? {
                 sizes[sort] += 1;
@@ -73,6 +77,9 @@ impl Search<'_> {
     }
 
     fn element(&self, sort: Sort, number: u64) -> String {
+        if let Some(name) = self.protocol.element_name(sort, number) {
+            return name.to_owned();
+        }
         match sort {
             Sort::Bool => (number == 1).to_string(),
             Sort::Declared(sort) if self.protocol.sorts[sort].is_ordered => number.to_string(),
@@ -103,8 +110,8 @@ impl Search<'_> {
     fn show(&self, sizes: &[u64], value: &mut dyn FnMut(String) -> u64) -> String {
         let (protocol, action) = (self.protocol, self.question.action());
         let is_initial = matches!(self.question, Question::Initiation(_));
-        let counts =
-            protocol.sorts.iter().zip(sizes).map(|(sort, size)| format!("{}: {size}", sort.name));
+        let counts = protocol.sorts.iter().zip(sizes).filter(|it| it.0.elements.is_empty());
+        let counts = counts.map(|(sort, size)| format!("{}: {size}", sort.name));
         let mut sections = vec![("sizes", vec![counts.collect::<Vec<_>>().join(", ")])];
         let (mut constants, mut state, mut changes) = (Vec::new(), Vec::new(), Vec::new());
         for symbol in &protocol.symbols {

@@ -1,5 +1,5 @@
 //! Executes a protocol's actions on concrete values. A value is a number below the size of its sort. `false` is 0,
-//! `true` is 1, and an ordered sort has the order of its numbers.
+//! `true` is 1, an ordered sort has the order of its numbers, and an enumeration numbers its elements from 0 on.
 
 use crate::syntax::{
     ARITY_MAX, ClaimKind, Expression, Meaning, Operator, Protocol, Sort, Symbol, Variable, tuples,
@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 /// One instance of a protocol: the sizes of its sorts, and the values of its constants.
 pub trait Structure {
-    /// The number of elements of a sort. Quantifiers range over the numbers below it.
+    /// The number of elements of a sort. Quantifiers range over the numbers below it. The size of an enumeration is
+    /// never asked for.
     fn size(&self, sort: &str) -> u64;
 
     /// The value of a constant at these arguments.
@@ -67,15 +68,17 @@ impl Protocol {
         let (wanted, given) = (found.parameters.len(), arguments.len());
         ensure!(wanted == given, "`{action}` has {wanted} parameters, but got {given} arguments");
         let mut evaluator = Evaluator::new(self, state, structure, arguments);
-        if let Some(sort) = self.sorts.iter().find(|it| structure.size(&it.name) == 0) {
+        if let Some(sort) =
+            self.sorts.iter().find(|it| it.elements.is_empty() && structure.size(&it.name) == 0)
+        {
             bail!("the structure gives the sort `{}` no element", sort.name);
         }
         for (parameter, value) in found.parameters.iter().zip(arguments) {
             evaluator.check_range(action, parameter.sort, *value)?;
         }
-        if let Some((guard, _)) = found.guards.iter().find(|it| !evaluator.holds(&it.1, 0)) {
+        if let Some(guard) = found.guards.iter().find(|it| !evaluator.holds(&it.formula, 0)) {
             let shown = self.show_values(&found.parameters, arguments, structure);
-            bail!("{action}({shown}) violates the guard `{guard}`");
+            bail!("{action}({shown}) violates the guard `{}`", guard.name);
         }
         let mut assignments = Vec::new();
         for update in &found.updates {
@@ -102,7 +105,7 @@ impl Protocol {
         Ok(())
     }
 
-    /// The value of a state, a definition or a constant.
+    /// The value of a state, a definition or a constant, or the number of an element of an enumeration.
     ///
     /// # Panics
     ///
@@ -165,7 +168,9 @@ impl Protocol {
         structure: &dyn Structure,
     ) -> String {
         let show = |(variable, value): (&Variable, &u64)| {
-            let value = structure.describe(self.sort_name(variable.sort), *value);
+            let describe = || structure.describe(self.sort_name(variable.sort), *value);
+            let value =
+                self.element_name(variable.sort, *value).map_or_else(describe, str::to_owned);
             format!("{} = {value}", variable.name)
         };
         variables.iter().zip(values).map(show).collect::<Vec<_>>().join(", ")
@@ -193,7 +198,9 @@ impl<'a> Evaluator<'a> {
     }
 
     fn size(&self, sort: Sort) -> u64 {
-        if sort == Sort::Bool { 2 } else { self.structure.size(self.protocol.sort_name(sort)) }
+        let Sort::Declared(sort) = sort else { return 2 };
+        let sort = &self.protocol.sorts[sort];
+        sort.fixed_size().unwrap_or_else(|| self.structure.size(&sort.name))
     }
 
     fn check_range(&self, action: &str, sort: Sort, value: u64) -> Result<()> {
@@ -236,6 +243,7 @@ impl<'a> Evaluator<'a> {
         match expression {
             Expression::Literal(truth) => u64::from(*truth),
             Expression::Zero(_) => 0,
+            Expression::Element(_, number) => *number,
             Expression::Variable(position) => self.stack[frame + position],
             Expression::Apply(symbol, arguments) => {
                 // An argument may bind variables, so none is pushed before all are evaluated.

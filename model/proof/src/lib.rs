@@ -36,6 +36,7 @@
 
 mod counterexample;
 mod execute;
+mod import;
 mod lexer;
 mod obligation;
 mod parser;
@@ -46,6 +47,7 @@ mod syntax;
 mod vacuity;
 
 pub use execute::{State, Structure};
+pub use obligation::Obligation;
 pub use prove::{Guard, Proof, Verdict};
 pub use solver::Solver;
 pub use syntax::Protocol;

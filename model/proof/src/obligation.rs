@@ -2,8 +2,39 @@
 //!
 //! The invariants hold initially, and each action preserves them. Lemmas and theorems follow from the invariants
 //! within one state, so the proof that an action preserves an invariant may assume them for the state before it.
+//!
+//! An imported file has a proof of its own, which carries over: more axioms and more guards only remove cases. So the
+//! importing file repeats an obligation only if it changes what the action assigns to the state that the invariant reads.
 
+use crate::smt::Encoder;
 use crate::syntax::{Action, Claim, ClaimKind, Protocol};
+
+/// One of the statements of which a proof consists.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Obligation<'p> {
+    pub(crate) protocol: &'p Protocol,
+    pub(crate) question: Question<'p>,
+}
+
+impl Obligation<'_> {
+    /// The name: `initially.INVARIANT`, `ACTION.INVARIANT`, or that of a lemma or a theorem.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let claim = self.question.goal().map_or("", |it| &self.protocol.claims[it].name);
+        match (self.question, self.question.action()) {
+            (Question::Initiation(_), _) => format!("initially.{claim}"),
+            (_, Some(action)) => format!("{}.{claim}", action.name),
+            (_, None) => claim.to_owned(),
+        }
+    }
+
+    /// The solver's input in SMT-LIB. It is unsatisfiable exactly if the obligation holds.
+    #[must_use]
+    pub fn script(&self) -> String {
+        Encoder::script(self.protocol, self.question, None)
+    }
+}
 
 /// One question about a protocol.
 #[derive(Clone, Copy, Debug)]
@@ -60,14 +91,34 @@ impl Protocol {
         (0..self.claims.len()).filter(move |&claim| is_meant(self.claims[claim].kind))
     }
 
-    /// The questions that must all have the answer no.
-    pub(crate) fn obligations(&self) -> Vec<Question<'_>> {
-        let initiations =
-            self.claims_where(|it| it == ClaimKind::Invariant).map(Question::Initiation);
-        let consequences =
-            self.claims_where(|it| matches!(it, ClaimKind::Lemma | ClaimKind::Theorem));
+    /// The obligations of the protocol's own file. Those of the files that it imports are not among them.
+    #[must_use]
+    pub fn obligations(&self) -> Vec<Obligation<'_>> {
+        let is_own = |claim: &usize| self.claims[*claim].file == self.file;
+        let invariants = self.claims_where(|it| it == ClaimKind::Invariant);
+        let initiations = invariants.filter(is_own).map(Question::Initiation);
+        let consequences = self
+            .claims_where(|it| matches!(it, ClaimKind::Lemma | ClaimKind::Theorem))
+            .filter(is_own);
         let consecutions = self.actions.iter().flat_map(|action| self.consecutions(action));
-        initiations.chain(consequences.map(Question::Consequence)).chain(consecutions).collect()
+        let questions =
+            initiations.chain(consequences.map(Question::Consequence)).chain(consecutions);
+        questions.map(|question| Obligation { protocol: self, question }).collect()
+    }
+
+    /// Returns the file of each assignment of an action to the state that a claim reads.
+    fn assigning_files<'p>(&self, action: &'p Action, claim: &Claim) -> Vec<&'p str> {
+        let read = self.state_read_by(&claim.body);
+        action.updates.iter().filter(|it| read.contains(&it.symbol)).map(|it| &*it.file).collect()
+    }
+
+    /// Whether the proof of an import shows that an action with the assignments of these files preserves a claim.
+    fn is_imported(&self, action: &str, claim: &str, files: &[&str]) -> bool {
+        self.imports.iter().any(|import| {
+            let action = import.actions.iter().find(|it| it.name == action);
+            let claim = import.claims.iter().find(|it| it.name == claim);
+            action.zip(claim).is_some_and(|it| import.assigning_files(it.0, it.1) == files)
+        })
     }
 
     /// The obligations of one action. It trivially preserves an invariant that reads nothing that it assigns.
@@ -76,8 +127,9 @@ impl Protocol {
         action: &'p Action,
     ) -> impl Iterator<Item = Question<'p>> {
         let is_affected = |claim: &usize| {
-            let read = self.state_read_by(&self.claims[*claim].body);
-            action.updates.iter().any(|update| read.contains(&update.symbol))
+            let claim = &self.claims[*claim];
+            let files = self.assigning_files(action, claim);
+            !files.is_empty() && !self.is_imported(&action.name, &claim.name, &files)
         };
         let invariants = self.claims_where(|it| it == ClaimKind::Invariant);
         invariants.filter(is_affected).map(move |claim| Question::Consecution(action, claim))
@@ -94,7 +146,10 @@ impl Protocol {
             Question::Initiation(_) | Question::Substance(_) | Question::Consistency => false,
             Question::Consecution(_, goal) | Question::Consequence(goal) if !is_finite => {
                 let is_preserved = at == goal && claim.kind == ClaimKind::Invariant;
-                let is_named = self.claims[goal].using.as_ref().is_none_or(|it| it.contains(&at));
+                let Claim { using, file, .. } = &self.claims[goal];
+                // The `using` of an imported invariant could not name the claims of the files after its own.
+                let is_later = at > goal && claim.file != *file;
+                let is_named = is_later || using.as_ref().is_none_or(|it| it.contains(&at));
                 is_preserved || is_named && self.may_assume(goal, at)
             }
             Question::Consecution(..) | Question::Consequence(_) | Question::Enabled(_) => {

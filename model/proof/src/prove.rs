@@ -1,7 +1,7 @@
 //! Runs a proof: discharges the obligations, and weakens guards.
 
 use crate::counterexample::{SIZE_MAX, Search};
-use crate::obligation::Question;
+use crate::obligation::{Obligation, Question};
 use crate::smt::Encoder;
 use crate::solver::{Answer, Solver};
 use crate::syntax::{Action, Protocol};
@@ -38,7 +38,7 @@ pub enum Verdict {
 pub struct Proof {
     /// How it ends.
     pub verdict: Verdict,
-    /// How many obligations it has.
+    /// How many obligations it has, without those of imported files.
     pub obligations: usize,
     /// Why it does not hold, with a counterexample if a small one exists. Empty if it holds.
     pub explanation: String,
@@ -80,19 +80,62 @@ pub(crate) fn first_result<T: Sync, R: Send>(
     results.into_iter().min_by_key(|it| it.0).map(|it| it.1).transpose()
 }
 
-impl Protocol {
-    /// Proves the invariants, lemmas and theorems for all sizes. Stops at the first obligation that is not proved.
+impl Obligation<'_> {
+    /// Proves this obligation alone. That assumes other claims, so it is only a part of a proof.
     ///
     /// # Errors
     ///
     /// If the solver cannot be started, or gives no answer.
     pub fn prove(&self, solver: &Solver) -> Result<Proof> {
+        let (verdict, explanation) =
+            self.discharge(solver)?.unwrap_or((Verdict::Holds, String::new()));
+        Ok(Proof { verdict, obligations: 1, explanation })
+    }
+
+    /// Returns a verdict with its explanation, unless the obligation is proved.
+    fn discharge(&self, solver: &Solver) -> Result<Option<(Verdict, String)>> {
+        let script = self.script();
+        if solver.proved().contains(&script) {
+            return Ok(None);
+        }
+        let failure = self.protocol.discharge(solver, self.question)?;
+        solver.proved().extend(failure.is_none().then_some(script));
+        Ok(failure)
+    }
+}
+
+impl Protocol {
+    /// Proves the invariants, lemmas and theorems for all sizes, first those of the imported files. Stops at the first
+    /// obligation that is not proved.
+    ///
+    /// # Errors
+    ///
+    /// If the solver cannot be started, or gives no answer.
+    pub fn prove(&self, solver: &Solver) -> Result<Proof> {
+        for import in self.imported() {
+            let obligations = import.obligations();
+            if let Some((verdict, text)) =
+                first_result(&obligations, solver.threads, |it| it.discharge(solver))?
+            {
+                let explanation = format!("in the imported file `{}`, {text}", import.file);
+                return Ok(Proof { verdict, obligations: self.obligations().len(), explanation });
+            }
+        }
+        self.prove_assuming_imports(solver)
+    }
+
+    /// Does what [`Protocol::prove`] does, but takes the proofs of the imported files for granted.
+    ///
+    /// # Errors
+    ///
+    /// If the solver cannot be started, or gives no answer.
+    pub fn prove_assuming_imports(&self, solver: &Solver) -> Result<Proof> {
         let obligations = self.obligations();
         let proof = |verdict, explanation| {
             Ok(Proof { verdict, obligations: obligations.len(), explanation })
         };
         if let Some((verdict, text)) =
-            first_result(&obligations, solver.threads, |it| self.discharge(solver, *it))?
+            first_result(&obligations, solver.threads, |it| it.discharge(solver))?
         {
             return proof(verdict, text);
         }
@@ -141,7 +184,8 @@ impl Protocol {
         })
     }
 
-    /// Drops each guard in turn, and repeats the obligations of its action. This is meaningful once the proof holds.
+    /// Drops each guard of the protocol's own file in turn, and repeats the obligations of its action. This is
+    /// meaningful once the proof holds.
     ///
     /// # Errors
     ///
@@ -149,9 +193,9 @@ impl Protocol {
     pub fn weaken_each_guard(&self, solver: &Solver) -> Result<Vec<Guard>> {
         let mut guards = Vec::new();
         for action in &self.actions {
-            for at in 0..action.guards.len() {
+            for at in (0..action.guards.len()).filter(|&it| action.guards[it].file == self.file) {
                 let mut weakened = action.clone();
-                let name = format!("{}.{}", action.name, weakened.guards.remove(at).0);
+                let name = format!("{}.{}", action.name, weakened.guards.remove(at).name);
                 guards.push(Guard { name, verdict: self.verdict_on(solver, &weakened)? });
             }
         }

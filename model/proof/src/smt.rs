@@ -1,6 +1,6 @@
 //! Translates a question into SMT-LIB.
 //!
-//! For a proof, every sort is uninterpreted, so the answer holds for any number of elements, finite or not. For a
+//! For a proof, every `sort` is uninterpreted, so the answer holds for any number of elements, finite or not. For a
 //! counterexample, every sort is an enumeration and every quantifier is expanded, so the solver always decides.
 
 use crate::obligation::Question;
@@ -81,8 +81,8 @@ impl<'a> Encoder<'a> {
         }
         if let Some(action) = question.action() {
             let mut scope = encoder.choose("parameter", &action.parameters);
-            for (_, guard) in &action.guards {
-                encoder.assert(&encoder.expression(guard, &mut scope, Moment::Before));
+            for guard in &action.guards {
+                encoder.assert(&encoder.expression(&guard.formula, &mut scope, Moment::Before));
             }
         }
         match question {
@@ -115,7 +115,8 @@ impl<'a> Encoder<'a> {
         let (sort, name) = (Sort::Declared(index), self.sort(Sort::Declared(index)));
         let (zero, at_most) = (format!("zero.{index}"), format!("at_most.{index}"));
         let is_ordered = self.protocol.sorts[index].is_ordered;
-        let Some(sizes) = self.sizes else {
+        let fixed_size = self.protocol.sorts[index].fixed_size();
+        let Some(size) = fixed_size.or(self.sizes.map(|it| it[index])) else {
             self.lines.push(format!("(declare-sort {name} 0)"));
             self.lines.extend(is_ordered.then(|| {
                 format!(
@@ -129,12 +130,12 @@ impl<'a> Encoder<'a> {
             }));
             return;
         };
-        let elements: Vec<String> = (0..sizes[index]).map(|it| element(sort, it)).collect();
+        let elements: Vec<String> = (0..size).map(|it| element(sort, it)).collect();
         self.lines.push(format!("(declare-datatype {name} (({})))", elements.join(") (")));
         if is_ordered {
             self.lines.push(format!("(define-fun {zero} () {name} {})", elements[0]));
             self.lines.push(format!("(declare-fun {at_most} ({name} {name}) Bool)"));
-            for pair in tuples(vec![sizes[index]; 2]) {
+            for pair in tuples(vec![size; 2]) {
                 let [left, right] = [pair[0], pair[1]].map(|it| element(sort, it));
                 self.assert(&format!("(= ({at_most} {left} {right}) {})", pair[0] <= pair[1]));
             }
@@ -284,6 +285,7 @@ impl<'a> Encoder<'a> {
         let (head, operands) = match expression {
             Expression::Literal(truth) => return truth.to_string(),
             Expression::Zero(sort) => return format!("zero.{sort}"),
+            Expression::Element(sort, number) => return element(Sort::Declared(*sort), *number),
             Expression::Variable(position) => return scope[*position].clone(),
             Expression::Forall(variables, body) => {
                 return self.quantified("forall", variables, scope, &|it| {

@@ -1,17 +1,19 @@
 //! Installs an SMT solver with `pip`, and runs it as a process.
 
 use anyhow::{Context, Result, bail, ensure};
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The versions are pinned, because the time that a proof takes depends on a solver's heuristics.
 const Z3: &str = "z3-solver==5.5.0.0";
 const CVC5: &str = "cvc5==1.4.2";
 
-/// An SMT solver.
+/// An SMT solver. It remembers what it has proved, so a file that several protocols import is proved once.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Solver {
@@ -20,6 +22,7 @@ pub struct Solver {
     is_cvc5: bool,
     pub(crate) time_limit: Duration,
     pub(crate) threads: usize,
+    proved: Arc<Mutex<HashSet<String>>>,
 }
 
 /// What a solver says about a script.
@@ -58,6 +61,7 @@ impl Solver {
             is_cvc5: false,
             time_limit: Duration::from_mins(1),
             threads,
+            proved: Arc::default(),
         }
     }
 
@@ -71,6 +75,11 @@ impl Solver {
     #[must_use]
     pub fn threads(self, threads: usize) -> Self {
         Self { threads: threads.max(1), ..self }
+    }
+
+    /// The scripts of the obligations that this solver has proved.
+    pub(crate) fn proved(&self) -> MutexGuard<'_, HashSet<String>> {
+        self.proved.lock().expect("no thread panics while it holds the lock")
     }
 
     /// Runs a script. Each `attempt` uses other heuristics.

@@ -1,6 +1,7 @@
 //! A protocol after parsing: every name is resolved, and every expression is well sorted.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The most parameters of a `state`.
 pub(crate) const ARITY_MAX: usize = 4;
@@ -13,6 +14,21 @@ pub struct Protocol {
     pub(crate) symbols: Vec<Symbol>,
     pub(crate) actions: Vec<Action>,
     pub(crate) claims: Vec<Claim>,
+    /// The protocol's own file.
+    pub(crate) file: File,
+    /// The files whose declarations the protocol holds, in the order of those declarations.
+    pub(crate) sources: Vec<Source>,
+    /// The files that its own file imports directly.
+    pub(crate) imports: Vec<Arc<Self>>,
+}
+
+/// The name under which a file is imported. It is empty for the file that the user has named.
+pub(crate) type File = Arc<str>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    pub(crate) name: File,
+    pub(crate) text: Arc<str>,
 }
 
 #[derive(Clone, Debug)]
@@ -20,6 +36,15 @@ pub(crate) struct DeclaredSort {
     pub(crate) name: String,
     /// Whether the sort is well-ordered, with the least element 0.
     pub(crate) is_ordered: bool,
+    /// The names of the elements of an enumeration. Empty for a sort of any size.
+    pub(crate) elements: Vec<String>,
+}
+
+impl DeclaredSort {
+    /// The size of an enumeration.
+    pub(crate) fn fixed_size(&self) -> Option<u64> {
+        (!self.elements.is_empty()).then_some(self.elements.len() as u64)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +84,8 @@ pub(crate) enum Expression {
     Literal(bool),
     /// The least element of the ordered sort with this index.
     Zero(usize),
+    /// An element of the enumeration with this index, by its number.
+    Element(usize, u64),
     /// A position among the variables in scope, counted from the outermost.
     Variable(usize),
     /// An index into [`Protocol::symbols`], and the arguments.
@@ -84,9 +111,17 @@ pub(crate) enum Operator {
 pub(crate) struct Action {
     pub(crate) name: String,
     pub(crate) parameters: Vec<Variable>,
-    pub(crate) guards: Vec<(String, Expression)>,
+    pub(crate) guards: Vec<Requirement>,
     /// All of them read the state before the action. Where two assign the same place, the later one counts.
     pub(crate) updates: Vec<Update>,
+}
+
+/// A guard of an action.
+#[derive(Clone, Debug)]
+pub(crate) struct Requirement {
+    pub(crate) name: String,
+    pub(crate) formula: Expression,
+    pub(crate) file: File,
 }
 
 /// `forall variables. symbol(arguments) := value`. Each variable is one of the arguments.
@@ -96,6 +131,7 @@ pub(crate) struct Update {
     pub(crate) symbol: usize,
     pub(crate) arguments: Vec<Expression>,
     pub(crate) value: Expression,
+    pub(crate) file: File,
 }
 
 /// A named formula: `forall variables. body`.
@@ -110,6 +146,7 @@ pub(crate) struct Claim {
     pub(crate) measure: Vec<(Expression, usize)>,
     /// The only invariants, lemmas and theorems that the proof assumes, as indexes into [`Protocol::claims`].
     pub(crate) using: Option<Vec<usize>>,
+    pub(crate) file: File,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,12 +162,13 @@ pub(crate) enum ClaimKind {
 }
 
 impl Protocol {
-    /// The names of the actions.
+    /// The names of the actions, with the imported ones.
     pub fn actions(&self) -> impl Iterator<Item = &str> {
         self.actions.iter().map(|action| action.name.as_str())
     }
 
-    /// The names of the theorems, or of the invariants if there is no theorem.
+    /// The names of the theorems, or of the invariants if there is no theorem. Imported claims are left out,
+    /// unless the file itself claims nothing.
     #[must_use]
     pub fn results(&self) -> Vec<&str> {
         self.result_indexes().map(|it| self.claims[it].name.as_str()).collect()
@@ -138,9 +176,14 @@ impl Protocol {
 
     /// The positions of [`Self::results`] among the claims.
     pub(crate) fn result_indexes(&self) -> impl Iterator<Item = usize> {
-        let has_theorem = self.claims.iter().any(|claim| claim.kind == ClaimKind::Theorem);
-        let kind = if has_theorem { ClaimKind::Theorem } else { ClaimKind::Invariant };
-        (0..self.claims.len()).filter(move |&it| self.claims[it].kind == kind)
+        let of = |kind: ClaimKind, is_own: bool| {
+            let is_meant = move |it: &Claim| it.kind == kind && (it.file == self.file) == is_own;
+            (0..self.claims.len()).filter(move |&it| is_meant(&self.claims[it]))
+        };
+        let choices = [true, false]
+            .into_iter()
+            .flat_map(|is_own| [ClaimKind::Theorem, ClaimKind::Invariant].map(|it| of(it, is_own)));
+        choices.into_iter().find(|it| it.clone().next().is_some()).into_iter().flatten()
     }
 
     pub(crate) fn sort_name(&self, sort: Sort) -> &str {
@@ -150,12 +193,21 @@ impl Protocol {
         }
     }
 
+    /// The name of an element, if its sort is an enumeration.
+    pub(crate) fn element_name(&self, sort: Sort, number: u64) -> Option<&str> {
+        let Sort::Declared(sort) = sort else { return None };
+        self.sorts[sort].elements.get(usize::try_from(number).ok()?).map(String::as_str)
+    }
+
     /// Returns the `state` symbols that an expression reads, also through definitions.
     pub(crate) fn state_read_by(&self, expression: &Expression) -> BTreeSet<usize> {
         let (mut read, mut open) = (BTreeSet::new(), vec![expression]);
         while let Some(expression) = open.pop() {
             match expression {
-                Expression::Literal(_) | Expression::Zero(_) | Expression::Variable(_) => {}
+                Expression::Literal(_)
+                | Expression::Zero(_)
+                | Expression::Element(..)
+                | Expression::Variable(_) => {}
                 Expression::Apply(symbol, arguments) => {
                     open.extend(arguments);
                     match &self.symbols[*symbol].meaning {

@@ -5,7 +5,7 @@ use crate::obligation::Question;
 use crate::prove::first_result;
 use crate::smt::Encoder;
 use crate::solver::{Answer, Solver};
-use crate::syntax::{Action, Claim, ClaimKind, Expression, Operator, Protocol};
+use crate::syntax::{Action, Claim, ClaimKind, Expression, File, Operator, Protocol};
 use anyhow::Result;
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use std::time::Duration;
 const TIME_LIMIT: Duration = Duration::from_millis(300);
 
 /// Returns invariants of which each would show that an action is never enabled. They bear the action's name.
-fn reasons_to_be_dead(action: &Action) -> Vec<Claim> {
-    let guards = || action.guards.iter().map(|it| it.1.clone());
+fn reasons_to_be_dead(action: &Action, file: &File) -> Vec<Claim> {
+    let guards = || action.guards.iter().map(|it| it.formula.clone());
     let both = |left, right| Expression::Binary(Operator::And, Box::new([left, right]));
     // "The flag is never set" is often inductive where "the guards are never all true" is not.
     let flags =
@@ -27,6 +27,7 @@ fn reasons_to_be_dead(action: &Action) -> Vec<Claim> {
         body: Expression::Not(Box::new(condition)),
         measure: Vec::new(),
         using: None,
+        file: file.clone(),
     };
     guards().reduce(both).into_iter().chain(flags).map(never).collect()
 }
@@ -65,7 +66,8 @@ impl Protocol {
     /// every reason for an action to be dead, and drops each for which induction fails, until the rest is inductive
     /// (the Houdini algorithm). So every action in the result is dead, but a dead action may be missing.
     fn dead_actions(&self, solver: &Solver) -> Result<Vec<&str>> {
-        let mut reasons: Vec<Claim> = self.actions.iter().flat_map(reasons_to_be_dead).collect();
+        let mut reasons: Vec<Claim> =
+            self.actions.iter().flat_map(|it| reasons_to_be_dead(it, &self.file)).collect();
         loop {
             let is_dead = |name: &str| reasons.iter().any(|it| it.name == name);
             let mut extended = self.clone();

@@ -11,13 +11,13 @@ mod report;
 mod search;
 mod transaction;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{ArgGroup, CommandFactory, Parser, ValueEnum};
 use clap_complete::Shell;
 use refinement::{Bounds, Part};
 use report::{Row, Verdict, overall};
 use ringleader_engine::cli::output::{self, BROKEN, remark, say};
-use ringleader_proof::Protocol;
+use ringleader_proof::{Obligation, Protocol};
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -52,6 +52,18 @@ struct Arguments {
     /// After each proof, drop each guard in turn, and require that the proof then fails.
     #[arg(long, conflicts_with_all = ["refinement", "only", "recordings", "mutant"])]
     guards: bool,
+    /// Take the proofs of imported files for granted. This saves time while you work on a file.
+    #[arg(long, requires = "files")]
+    assume_imports: bool,
+    /// Prove only these obligations: `ACTION.INVARIANT`, `initially.INVARIANT`, or all those of an action or a claim.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with_all = ["guards", "refinement", "only", "recordings", "mutant"])]
+    obligation: Vec<String>,
+    /// Print the names of the obligations, and prove nothing.
+    #[arg(long, conflicts_with_all = ["guards", "refinement", "only", "recordings", "mutant", "json"])]
+    list: bool,
+    /// Print the solver's input for the selected obligations in SMT-LIB, and prove nothing.
+    #[arg(long, requires = "obligation", conflicts_with_all = ["list", "json"])]
+    smt: bool,
     /// Check only the refinement, which needs no solver.
     #[arg(long)]
     refinement: bool,
@@ -88,6 +100,16 @@ impl Arguments {
         if let Some(shell) = self.completions {
             return output::completions(shell, Self::command());
         }
+        if self.list || self.smt {
+            let protocols = self.protocols()?;
+            let selected = proofs::select(&protocols, &self.obligation)?;
+            let show = |(file, it): &(&str, Obligation<'_>)| {
+                if self.smt { it.script() } else { format!("{file:<19} {}\n", it.name()) }
+            };
+            let shown: Vec<String> = selected.iter().map(show).collect();
+            say(&shown.join(if self.smt { "(reset)\n" } else { "" }))?;
+            return Ok(ExitCode::SUCCESS);
+        }
         let cores = || std::thread::available_parallelism().map_or(1, usize::from);
         let threads = self.threads.map_or_else(cores, |it| it.get().into());
         let (started, mut rows) = (Instant::now(), Vec::new());
@@ -122,11 +144,17 @@ impl Arguments {
         if !self.recordings.is_empty() {
             return report(raft::recordings::check(&self.recordings)?);
         }
+        if !self.obligation.is_empty() {
+            let protocols = self.protocols()?;
+            let selected = proofs::select(&protocols, &self.obligation)?;
+            let solver = self.solver.solver(threads)?;
+            return selected.iter().try_for_each(|it| report(proofs::prove_one(it, &solver)?));
+        }
         if !self.refinement && self.only.is_none() {
             let protocols = self.protocols()?;
             let solver = self.solver.solver(threads)?;
             for (name, protocol) in &protocols {
-                let row = proofs::prove(name, protocol, &solver)?;
+                let row = proofs::prove(name, protocol, &solver, self.assume_imports)?;
                 let weakens = self.guards && row.verdict == Verdict::Holds;
                 report(row)?;
                 if weakens {
@@ -149,15 +177,17 @@ impl Arguments {
     /// The protocols to prove, with their names.
     fn protocols(&self) -> Result<Vec<(String, Protocol)>> {
         if self.files.is_empty() {
-            let ours = [("raft", &raft::PROTOCOL), ("transaction", &transaction::PROTOCOL)];
+            let ours = [
+                // A file comes after the files that it imports.
+                ("raft", &raft::PROTOCOL),
+                ("transaction", &transaction::PROTOCOL),
+            ];
             return Ok(ours
                 .map(|(name, protocol)| (name.to_owned(), Protocol::clone(protocol)))
                 .into());
         }
         let read = |file: &PathBuf| {
-            let source = std::fs::read_to_string(file)
-                .with_context(|| format!("cannot read {}", file.display()))?;
-            let protocol = Protocol::parse(&source).with_context(|| file.display().to_string())?;
+            let protocol = Protocol::read(file)?;
             Ok((file.file_stem().unwrap_or_default().to_string_lossy().into_owned(), protocol))
         };
         self.files.iter().map(read).collect()

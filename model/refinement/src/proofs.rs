@@ -3,10 +3,10 @@
 use crate::report::{Row, Verdict};
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
-use ringleader_proof::{self as proof, Protocol, Solver};
+use ringleader_proof::{self as proof, Obligation, Proof, Protocol, Solver};
 use std::env;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Name {
@@ -53,20 +53,68 @@ fn directory() -> Result<PathBuf> {
         .join("ringleader/solvers"))
 }
 
-pub(crate) fn prove(name: &str, protocol: &Protocol, solver: &Solver) -> Result<Row> {
-    let proof = protocol.prove(solver)?;
+pub(crate) fn prove(
+    name: &str,
+    protocol: &Protocol,
+    solver: &Solver,
+    assumes_imports: bool,
+) -> Result<Row> {
+    let proof = if assumes_imports {
+        protocol.prove_assuming_imports(solver)?
+    } else {
+        protocol.prove(solver)?
+    };
+    let imports = protocol.imports().collect::<Vec<_>>().join(", ");
+    let scope = if assumes_imports && !imports.is_empty() {
+        format!("assuming {imports}")
+    } else {
+        "for every size".to_owned()
+    };
+    let results = protocol.results().join(", ");
+    let (count, plural) = (proof.obligations, if proof.obligations == 1 { "" } else { "s" });
+    Ok(row(name.to_owned(), proof, format!("{scope}: {results}; {count} obligation{plural}")))
+}
+
+/// Returns the obligations that these names select, or all without a name. Each comes with the name of its protocol.
+pub(crate) fn select<'p>(
+    protocols: &'p [(String, Protocol)],
+    names: &[String],
+) -> Result<Vec<(&'p str, Obligation<'p>)>> {
+    let selects = |name: &String, obligation: &Obligation<'_>| {
+        let full = obligation.name();
+        full == *name || full.split('.').any(|part| part == name)
+    };
+    let mut all = Vec::new();
+    for (file, protocol) in protocols {
+        all.extend(protocol.obligations().into_iter().map(|it| (file.as_str(), it)));
+    }
+    for name in names {
+        let is_known = all.iter().any(|it| selects(name, &it.1));
+        ensure!(is_known, "no obligation is called {name:?}: see --list");
+    }
+    all.retain(|it| names.is_empty() || names.iter().any(|name| selects(name, &it.1)));
+    Ok(all)
+}
+
+pub(crate) fn prove_one(
+    (file, obligation): &(&str, Obligation<'_>),
+    solver: &Solver,
+) -> Result<Row> {
+    let (started, proof) = (Instant::now(), obligation.prove(solver)?);
+    let seconds = started.elapsed().as_secs_f64();
+    let detail = format!("this obligation alone, in {seconds:.2} s");
+    Ok(row(format!("{file}.{}", obligation.name()), proof, detail))
+}
+
+/// Returns the row of a proof. `detail` describes one that holds.
+fn row(part: String, proof: Proof, detail: String) -> Row {
     let (verdict, detail) = match proof.verdict {
-        proof::Verdict::Holds => {
-            let results = protocol.results().join(", ");
-            let (count, plural) =
-                (proof.obligations, if proof.obligations == 1 { "" } else { "s" });
-            (Verdict::Holds, format!("for every size: {results}; {count} obligation{plural}"))
-        }
+        proof::Verdict::Holds => (Verdict::Holds, detail),
         proof::Verdict::Fails => (Verdict::Violated, "the proof fails".to_owned()),
         proof::Verdict::Vacuous => (Verdict::Void, "the proof is vacuous".to_owned()),
         proof::Verdict::Unknown | _ => (Verdict::Void, "the solver answers unknown".to_owned()),
     };
-    Ok(Row { part: name.to_owned(), verdict, detail, steps: 0, explanation: proof.explanation })
+    Row { part, verdict, detail, steps: 0, explanation: proof.explanation }
 }
 
 /// Checks that the proof of a protocol needs each of its guards.

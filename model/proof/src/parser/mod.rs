@@ -4,11 +4,13 @@ mod expression;
 
 use crate::lexer::{Token, tokens};
 use crate::syntax::{
-    ARITY_MAX, Action, Claim, ClaimKind, DeclaredSort, Expression, Meaning, Protocol, Sort, Symbol,
-    Update, Variable,
+    ARITY_MAX, Action, Claim, ClaimKind, DeclaredSort, Expression, File, Meaning, Protocol,
+    Requirement, Sort, Source, Symbol, Update, Variable,
 };
 use anyhow::Result;
 
+/// These words cannot be names. Any other word that begins a declaration, such as `enum`, is special only there, so that
+/// the language can grow without breaking a file.
 const KEYWORDS: [&str; 23] = [
     "action",
     "axiom",
@@ -39,6 +41,8 @@ struct Parser<'s> {
     tokens: Vec<Token<'s>>,
     position: usize,
     protocol: Protocol,
+    /// The file that the tokens come from.
+    file: File,
     /// The variables in scope, from the outermost on.
     scope: Vec<Variable>,
     /// How deeply the current expression is nested.
@@ -47,31 +51,38 @@ struct Parser<'s> {
     usings: Vec<(usize, Vec<Token<'s>>)>,
 }
 
-impl Protocol {
-    /// Reads a protocol from its source.
-    ///
-    /// # Errors
-    ///
-    /// If the source is malformed, uses an undeclared name, or mixes sorts. The error names the line and the column.
-    pub fn parse(source: &str) -> Result<Self> {
-        let mut parser = Parser {
-            tokens: tokens(source)?,
-            position: 0,
-            protocol: Self::default(),
-            scope: Vec::new(),
-            depth: 0,
-            usings: Vec::new(),
-        };
-        while !parser.peek().text.is_empty() {
-            parser.declaration()?;
-            parser.scope.clear();
-        }
-        parser.resolve_usings()?;
-        Ok(parser.protocol)
+/// Returns the names after the `import`s with which a source begins.
+pub(crate) fn imports(text: &str) -> Result<Vec<Token<'_>>> {
+    Parser::new(Protocol::default(), File::default(), text)?.imports()
+}
+
+/// Adds the declarations of a source to a protocol that holds those of its imports.
+pub(crate) fn add(protocol: Protocol, source: &Source) -> Result<Protocol> {
+    let mut parser = Parser::new(protocol, source.name.clone(), &source.text)?;
+    parser.imports()?;
+    while !parser.peek().text.is_empty() {
+        parser.declaration()?;
+        parser.scope.clear();
     }
+    parser.resolve_usings()?;
+    parser.protocol.sources.push(source.clone());
+    Ok(parser.protocol)
 }
 
 impl<'s> Parser<'s> {
+    fn new(protocol: Protocol, file: File, text: &'s str) -> Result<Self> {
+        let (scope, usings) = (Vec::new(), Vec::new());
+        Ok(Self { tokens: tokens(text)?, position: 0, protocol, file, scope, depth: 0, usings })
+    }
+
+    fn imports(&mut self) -> Result<Vec<Token<'s>>> {
+        let mut names = Vec::new();
+        while self.accept("import") {
+            names.push(self.name()?);
+        }
+        Ok(names)
+    }
+
     fn peek(&self) -> Token<'s> {
         self.tokens[self.position]
     }
@@ -175,7 +186,11 @@ impl<'s> Parser<'s> {
         self.position += 1;
         match keyword.text {
             "sort" => self.declare_sort(false),
+            "enum" => self.declare_enumeration(false),
+            "ordered" if self.accept("enum") => self.declare_enumeration(true),
             "ordered" => self.expect("sort").and_then(|()| self.declare_sort(true)),
+            "import" => Err(keyword.error("imports come before all other declarations")),
+            "extend" => self.extend_action(),
             "constant" | "state" | "define" => self.declare_symbol(keyword),
             "action" => self.declare_action(),
             "axiom" => self.declare_claim(ClaimKind::Axiom),
@@ -188,8 +203,29 @@ impl<'s> Parser<'s> {
 
     fn declare_sort(&mut self, is_ordered: bool) -> Result<()> {
         let name = self.new_name(|it, name| it.protocol.sorts.iter().any(|it| it.name == name))?;
-        self.protocol.sorts.push(DeclaredSort { name, is_ordered });
+        self.protocol.sorts.push(DeclaredSort { name, is_ordered, elements: Vec::new() });
         Ok(())
+    }
+
+    /// Parses `name { a, b }`. Each element becomes a definition.
+    fn declare_enumeration(&mut self, is_ordered: bool) -> Result<()> {
+        let sort = self.protocol.sorts.len();
+        self.declare_sort(is_ordered)?;
+        self.expect("{")?;
+        for number in 0.. {
+            let name = self.new_name(Self::names_a_value)?;
+            self.protocol.sorts[sort].elements.push(name.clone());
+            self.protocol.symbols.push(Symbol {
+                name,
+                parameters: Vec::new(),
+                result: Sort::Declared(sort),
+                meaning: Meaning::Definition(Expression::Element(sort, number)),
+            });
+            if !self.accept(",") || self.peek().text == "}" {
+                break;
+            }
+        }
+        self.expect("}")
     }
 
     fn declare_symbol(&mut self, keyword: Token<'s>) -> Result<()> {
@@ -226,11 +262,39 @@ impl<'s> Parser<'s> {
         let name = self.new_name(|it, name| it.protocol.actions().any(|it| it == name))?;
         let parameters = self.parameters()?;
         let mut action = Action { name, parameters, guards: Vec::new(), updates: Vec::new() };
+        self.action_body(&mut action)?;
+        self.protocol.actions.push(action);
+        Ok(())
+    }
+
+    /// Parses further guards and assignments of an earlier action, whose parameters it repeats.
+    fn extend_action(&mut self) -> Result<()> {
+        let name = self.name()?;
+        let Some(at) = self.protocol.actions().position(|it| it == name.text) else {
+            return Err(name.error(format!("no action is called `{}`", name.text)));
+        };
+        let mut action = self.protocol.actions[at].clone();
+        let show = |parser: &Self, parameters: &[Variable]| {
+            let show =
+                |it: &Variable| format!("{}: {}", it.name, parser.protocol.sort_name(it.sort));
+            parameters.iter().map(show).collect::<Vec<_>>().join(", ")
+        };
+        let (wanted, given) = (show(self, &action.parameters), self.parameters()?);
+        if show(self, &given) != wanted {
+            return Err(name.error(format!("repeat the parameters: `{}({wanted})`", name.text)));
+        }
+        self.action_body(&mut action)?;
+        self.protocol.actions[at] = action;
+        Ok(())
+    }
+
+    fn action_body(&mut self, action: &mut Action) -> Result<()> {
         self.expect("{")?;
         while self.accept("require") {
-            let name = self.new_name(|_, name| action.guards.iter().any(|it| it.0 == name))?;
+            let name = self.new_name(|_, name| action.guards.iter().any(|it| it.name == name))?;
             self.expect(":")?;
-            action.guards.push((name, self.of_sort(Sort::Bool)?));
+            let formula = self.of_sort(Sort::Bool)?;
+            action.guards.push(Requirement { name, formula, file: self.file.clone() });
         }
         while !self.accept("}") {
             if self.peek().text == "require" {
@@ -238,7 +302,6 @@ impl<'s> Parser<'s> {
             }
             action.updates.push(self.update()?);
         }
-        self.protocol.actions.push(action);
         Ok(())
     }
 
@@ -264,7 +327,7 @@ impl<'s> Parser<'s> {
         self.expect(":=")?;
         let value = self.of_sort(self.protocol.symbols[symbol].result)?;
         self.scope.truncate(outer);
-        Ok(Update { variables, symbol, arguments, value })
+        Ok(Update { variables, symbol, arguments, value, file: self.file.clone() })
     }
 
     fn declare_claim(&mut self, kind: ClaimKind) -> Result<()> {
@@ -291,7 +354,16 @@ impl<'s> Parser<'s> {
             let names = self.list(Self::name)?;
             self.usings.push((self.protocol.claims.len(), names));
         }
-        self.protocol.claims.push(Claim { kind, name, variables, body, measure, using: None });
+        let file = self.file.clone();
+        self.protocol.claims.push(Claim {
+            kind,
+            name,
+            variables,
+            body,
+            measure,
+            using: None,
+            file,
+        });
         Ok(())
     }
 

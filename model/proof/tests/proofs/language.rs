@@ -76,6 +76,31 @@ fn a_step_outside_the_structure_is_refused() {
 }
 
 #[test]
+fn an_enumeration_numbers_its_elements() {
+    let source = "enum light { red, amber, green, off }  state now: light = amber
+        define can_be_off: bool = exists l: light. l == off
+        action set(l: light) { require change: l != now  now := l }";
+    let protocol = Protocol::parse(source).unwrap();
+    let mut state = protocol.initial();
+    let values = ["now", "off", "can_be_off"].map(|it| protocol.value(&state, &Three, it, &[]));
+    assert_eq!(values, [1, 3, 1]);
+    let mut set = |to| protocol.step(&mut state, &Three, "set", &[to]).map_err(|it| it.to_string());
+    assert_eq!(set(3), Ok(()));
+    assert_eq!(set(3).unwrap_err(), "set(l = off) violates the guard `change`");
+    assert_eq!(set(4).unwrap_err(), "`set` uses the element 4 of `light`, whose size is 4");
+}
+
+#[test]
+fn a_word_that_only_begins_declarations_can_be_a_name() {
+    for word in ["import", "extend", "enum", "reachable"] {
+        let source =
+            "sort W state W(a: W): bool = false action W(a: W) { require W: !W(a) W(a) := true }
+            invariant W: forall a: W. W(a) lemma l: true using W";
+        assert_eq!(Protocol::parse(&source.replace('W', word)).unwrap().results(), [word]);
+    }
+}
+
+#[test]
 fn a_file_from_windows_is_read() {
     let source = format!("\u{feff}# A lock.{}", LOCK.replace('\n', "\r\n"));
     assert_eq!(Protocol::parse(&source).unwrap().results(), ["exclusive", "issued"]);
@@ -145,6 +170,14 @@ fn errors_name_their_place_and_cause() {
     let deep = format!("invariant i: {}", "(".repeat(10_000));
     for (line, expected) in [
         ("frobnicate", "column 1: expected a declaration, but found `frobnicate`"),
+        ("enum e {}", "column 9: expected a name, but found `}`"),
+        ("enum e { a, c }", "column 13: `c` is declared already"),
+        ("import other", "column 1: imports come before all other declarations"),
+        ("extend x {}", "column 8: no action is called `x`"),
+        (
+            "action x(a, b: s) {} extend x(b, a: s) {}",
+            "column 29: repeat the parameters: `x(a: s, b: s)`",
+        ),
         ("sort s", "column 6: `s` is declared already"),
         ("state g: t", "column 10: no sort is called `t`"),
         ("invariant i: g", "column 14: `g` is not declared"),

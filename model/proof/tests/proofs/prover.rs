@@ -5,7 +5,7 @@ use ringleader_proof::{Proof, Protocol, Solver, Verdict};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-fn z3() -> Solver {
+pub(crate) fn z3() -> Solver {
     Solver::z3(&Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("solvers")).unwrap()
 }
 
@@ -106,6 +106,27 @@ fn a_guard_that_the_proof_does_not_need_is_named() {
         ("acquire.idle", Verdict::Holds),
     ];
     assert_eq!(guards, expected);
+}
+
+const PHASES: &str = "
+sort node
+ordered enum phase { idle, waiting, inside, }
+state pc(n: node): phase = idle
+action ask(n: node) { require is_idle: pc(n) < waiting  pc(n) := waiting }
+action enter(n: node) { require free: forall m: node. pc(m) == idle | pc(m) == waiting  pc(n) := inside }
+invariant exclusive: forall n, m: node. pc(n) == inside & pc(m) == inside -> n == m
+lemma no_other_phase: forall p: phase. p == idle | p == waiting | p == inside
+";
+
+#[test]
+#[ignore = "slow"]
+fn an_enumeration_has_exactly_its_elements() {
+    assert_eq!(prove(PHASES).verdict, Verdict::Holds);
+    assert_eq!(prove(&PHASES.replace("inside, }", "inside, gone }")).verdict, Verdict::Fails);
+    let proof = prove(&PHASES.replace("pc(m) == waiting", "pc(n) == waiting"));
+    for text in ["sizes      node: 2\n", ") := inside"] {
+        assert!(proof.explanation.contains(text), "{}", proof.explanation);
+    }
 }
 
 #[test]
