@@ -36,11 +36,16 @@
 
 mod counterexample;
 mod execute;
+mod fragment;
 mod import;
+mod instance;
 mod lexer;
 mod obligation;
 mod parser;
 mod prove;
+mod reachability;
+mod search;
+mod sizes;
 mod smt;
 mod solver;
 mod syntax;

@@ -7,7 +7,7 @@
 //! importing file repeats an obligation only if it changes what the action assigns to the state that the invariant reads.
 
 use crate::smt::Encoder;
-use crate::syntax::{Action, Claim, ClaimKind, Protocol};
+use crate::syntax::{Action, Claim, ClaimKind, Protocol, Target};
 
 /// One of the statements of which a proof consists.
 #[derive(Clone, Copy, Debug)]
@@ -18,21 +18,24 @@ pub struct Obligation<'p> {
 }
 
 impl Obligation<'_> {
-    /// The name: `initially.INVARIANT`, `ACTION.INVARIANT`, or that of a lemma or a theorem.
+    /// The name: `initially.INVARIANT`, `ACTION.INVARIANT`, or that of a lemma, a theorem or a `reachable` query.
     #[must_use]
     pub fn name(&self) -> String {
         let claim = self.question.goal().map_or("", |it| &self.protocol.claims[it].name);
         match (self.question, self.question.action()) {
+            (Question::Run(target, _), _) => target.name.clone(),
             (Question::Initiation(_), _) => format!("initially.{claim}"),
             (_, Some(action)) => format!("{}.{claim}", action.name),
             (_, None) => claim.to_owned(),
         }
     }
 
-    /// The solver's input in SMT-LIB. It is unsatisfiable exactly if the obligation holds.
+    /// The solver's input in SMT-LIB. It is unsatisfiable exactly if the obligation holds. For a `reachable`
+    /// query, it is satisfiable if there is a run with up to three elements of each sort.
     #[must_use]
     pub fn script(&self) -> String {
-        Encoder::script(self.protocol, self.question, None)
+        let instance = matches!(self.question, Question::Run(..)).then(|| self.protocol.up_to(3));
+        Encoder::script(self.protocol, self.question, instance.as_ref())
     }
 }
 
@@ -51,6 +54,10 @@ pub(crate) enum Question<'p> {
     Substance(usize),
     /// Do the axioms have a model?
     Consistency,
+    /// Does a run of at most so many steps reach the target?
+    Run(&'p Target, usize),
+    /// Do the invariants allow a state in which the target's formula is true?
+    Allowed(&'p Target),
 }
 
 impl<'p> Question<'p> {
@@ -61,16 +68,19 @@ impl<'p> Question<'p> {
             | Self::Consecution(_, goal)
             | Self::Consequence(goal)
             | Self::Substance(goal) => Some(goal),
-            Self::Enabled(_) | Self::Consistency => None,
+            Self::Enabled(_) | Self::Consistency | Self::Run(..) | Self::Allowed(_) => None,
         }
     }
 
     pub(crate) fn action(self) -> Option<&'p Action> {
         match self {
             Self::Consecution(action, _) | Self::Enabled(action) => Some(action),
-            Self::Initiation(_) | Self::Consequence(_) | Self::Substance(_) | Self::Consistency => {
-                None
-            }
+            Self::Initiation(_)
+            | Self::Consequence(_)
+            | Self::Substance(_)
+            | Self::Consistency
+            | Self::Run(..)
+            | Self::Allowed(_) => None,
         }
     }
 }
@@ -103,6 +113,8 @@ impl Protocol {
         let consecutions = self.actions.iter().flat_map(|action| self.consecutions(action));
         let questions =
             initiations.chain(consequences.map(Question::Consequence)).chain(consecutions);
+        let targets = self.targets.iter().filter(|it| it.file == self.file);
+        let questions = questions.chain(targets.map(|it| Question::Run(it, it.steps)));
         questions.map(|question| Obligation { protocol: self, question }).collect()
     }
 
@@ -135,16 +147,20 @@ impl Protocol {
         invariants.filter(is_affected).map(move |claim| Question::Consecution(action, claim))
     }
 
-    /// The claims that a question assumes. A finite instance ignores `using` and omits what the invariants imply,
+    /// The claims that a question assumes. An instance ignores `using` and omits what the invariants imply,
     /// so that its counterexample satisfies all invariants.
     pub(crate) fn assumptions(
         &self,
         question: Question<'_>,
-        is_finite: bool,
+        is_instance: bool,
     ) -> impl Iterator<Item = &Claim> {
         let is_assumed = move |at: usize, claim: &Claim| match question {
-            Question::Initiation(_) | Question::Substance(_) | Question::Consistency => false,
-            Question::Consecution(_, goal) | Question::Consequence(goal) if !is_finite => {
+            Question::Initiation(_)
+            | Question::Substance(_)
+            | Question::Consistency
+            | Question::Run(..) => false,
+            Question::Allowed(_) => true,
+            Question::Consecution(_, goal) | Question::Consequence(goal) if !is_instance => {
                 let is_preserved = at == goal && claim.kind == ClaimKind::Invariant;
                 let Claim { using, file, .. } = &self.claims[goal];
                 // The `using` of an imported invariant could not name the claims of the files after its own.
@@ -173,6 +189,8 @@ impl Protocol {
             Question::Consequence(goal) => format!("`{}` follows from the invariants", name(goal)),
             Question::Enabled(action) => format!("`{}` is enabled in some state", action.name),
             Question::Substance(goal) => format!("`{}` rules out some state", name(goal)),
+            Question::Run(target, _) => format!("a run reaches `{}`", target.name),
+            Question::Allowed(target) => format!("the invariants allow `{}`", target.name),
             Question::Consistency => "the axioms have a model".to_owned(),
         }
     }

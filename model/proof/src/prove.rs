@@ -1,7 +1,9 @@
 //! Runs a proof: discharges the obligations, and weakens guards.
 
-use crate::counterexample::{SIZE_MAX, Search};
+use crate::fragment::Quantifiers;
+use crate::instance::SIZE_MAX;
 use crate::obligation::{Obligation, Question};
+use crate::search::Search;
 use crate::smt::Encoder;
 use crate::solver::{Answer, Solver};
 use crate::syntax::{Action, Protocol};
@@ -11,11 +13,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// A solver rarely refutes a quantified formula, so its first attempt is short, and small instances come next.
-const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
+pub(crate) const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
+/// Large instances take long, so a second attempt comes before them.
+const SECOND_ATTEMPT: Duration = Duration::from_secs(8);
 /// Most obligations are proved within this time, which spares them the search for a counterexample.
 const GLANCE: Duration = Duration::from_millis(150);
-/// How often the solver tries again with other heuristics.
-const RETRIES: u32 = 2;
+/// With how many different heuristics the solver tries.
+const ATTEMPTS: u32 = 3;
 
 /// How a proof ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,12 +27,12 @@ const RETRIES: u32 = 2;
 pub enum Verdict {
     /// Every obligation is proved, and the proof is not vacuous.
     Holds,
-    /// An obligation is false.
+    /// An obligation is false, or the invariants rule out a state that is to be reachable.
     Fails,
-    /// The solver could neither prove nor refute an obligation.
+    /// The solver could neither prove nor refute an obligation, or its time ran out.
     Unknown,
-    /// The protocol claims nothing, its axioms have no small model, a result is true of every small state, or an
-    /// action cannot happen.
+    /// The protocol claims nothing, its axioms have no small model, a result is true of every small state or
+    /// only of state that no action changes, or an action cannot happen.
     Vacuous,
 }
 
@@ -40,8 +44,17 @@ pub struct Proof {
     pub verdict: Verdict,
     /// How many obligations it has, without those of imported files.
     pub obligations: usize,
-    /// Why it does not hold, with a counterexample if a small one exists. Empty if it holds.
+    /// Why it does not hold, with a counterexample if a small one exists. Empty if it holds, except that the proof of a
+    /// single `reachable` query shows its run.
     pub explanation: String,
+    /// If a whole proof holds, the sizes that it covers in words: `for every size`, or which ones the axioms allow.
+    pub scope: String,
+}
+
+impl Proof {
+    fn new(obligations: usize, (verdict, explanation): (Verdict, String)) -> Self {
+        Self { verdict, obligations, explanation, scope: String::new() }
+    }
 }
 
 /// The result of dropping one guard.
@@ -87,9 +100,10 @@ impl Obligation<'_> {
     ///
     /// If the solver cannot be started, or gives no answer.
     pub fn prove(&self, solver: &Solver) -> Result<Proof> {
-        let (verdict, explanation) =
-            self.discharge(solver)?.unwrap_or((Verdict::Holds, String::new()));
-        Ok(Proof { verdict, obligations: 1, explanation })
+        if let Question::Run(target, _) = self.question {
+            return Ok(Proof::new(1, self.protocol.reach(solver, target, true)?));
+        }
+        Ok(Proof::new(1, self.discharge(solver)?.unwrap_or((Verdict::Holds, String::new()))))
     }
 
     /// Returns a verdict with its explanation, unless the obligation is proved.
@@ -118,7 +132,7 @@ impl Protocol {
                 first_result(&obligations, solver.threads, |it| it.discharge(solver))?
             {
                 let explanation = format!("in the imported file `{}`, {text}", import.file);
-                return Ok(Proof { verdict, obligations: self.obligations().len(), explanation });
+                return Ok(Proof::new(self.obligations().len(), (verdict, explanation)));
             }
         }
         self.prove_assuming_imports(solver)
@@ -131,18 +145,20 @@ impl Protocol {
     /// If the solver cannot be started, or gives no answer.
     pub fn prove_assuming_imports(&self, solver: &Solver) -> Result<Proof> {
         let obligations = self.obligations();
-        let proof = |verdict, explanation| {
-            Ok(Proof { verdict, obligations: obligations.len(), explanation })
-        };
-        if let Some((verdict, text)) =
-            first_result(&obligations, solver.threads, |it| it.discharge(solver))?
+        let proof = |ending| Proof::new(obligations.len(), ending);
+        if let Some(ending) = first_result(&obligations, solver.threads, |it| it.discharge(solver))?
         {
-            return proof(verdict, text);
+            return Ok(proof(ending));
         }
-        match self.vacuity(solver)? {
-            Some(cause) => proof(Verdict::Vacuous, cause),
-            None => proof(Verdict::Holds, String::new()),
+        let proof = match self.vacuity(solver)? {
+            Some(cause) => proof((Verdict::Vacuous, cause)),
+            None => Proof { scope: self.scope(solver)?, ..proof((Verdict::Holds, String::new())) },
+        };
+        if solver.is_out_of_time() {
+            let text = "the time ran out before it was known whether the proof is vacuous\n";
+            return Ok(Proof::new(obligations.len(), (Verdict::Unknown, text.to_owned())));
         }
+        Ok(proof)
     }
 
     /// Returns a verdict with its explanation, unless the obligation is proved.
@@ -151,18 +167,26 @@ impl Protocol {
         solver: &Solver,
         question: Question<'_>,
     ) -> Result<Option<(Verdict, String)>> {
+        if let Question::Run(target, _) = question {
+            return Ok(Some(self.reach(solver, target, false)?).filter(|it| it.0 != Verdict::Holds));
+        }
         let (script, claim) = (Encoder::script(self, question, None), self.describe(question));
-        let mut answer = solver.ask(&script, 0, FIRST_ATTEMPT)?;
-        if answer == Answer::Unsatisfiable {
-            return Ok(None);
+        let search = Search { protocol: self, solver, question };
+        let mut answer = Answer::Unknown;
+        for (attempt, time_limit) in [(0, FIRST_ATTEMPT), (1, SECOND_ATTEMPT)] {
+            if answer == Answer::Unknown {
+                answer = solver.ask(&script, attempt, time_limit)?;
+            }
+            if answer == Answer::Unsatisfiable {
+                return Ok(None);
+            }
+            if let Some(instance) = if attempt == 0 { search.small()? } else { search.large()? } {
+                let shown = search.show(instance)?.map(|it| format!(". A counterexample:\n{it}"));
+                let shown = shown.unwrap_or_else(|| "\n".to_owned());
+                return Ok(Some((Verdict::Fails, format!("it is false that {claim}{shown}"))));
+            }
         }
-        if let Some(shown) = (Search { protocol: self, solver, question }).counterexample()? {
-            return Ok(Some((
-                Verdict::Fails,
-                format!("it is false that {claim}. A counterexample:\n{shown}"),
-            )));
-        }
-        for attempt in 1..=RETRIES {
+        for attempt in (0..ATTEMPTS).rev() {
             if answer == Answer::Unknown {
                 answer = solver.ask(&script, attempt, solver.time_limit)?;
             }
@@ -171,10 +195,20 @@ impl Protocol {
             format!("no counterexample with up to {SIZE_MAX} elements of each sort was found");
         Ok(match answer {
             Answer::Unsatisfiable => None,
-            Answer::Unknown => Some((
+            Answer::Unknown if solver.is_out_of_time() => Some((
                 Verdict::Unknown,
-                format!("the solver cannot decide whether {claim}, and {none}\n"),
+                format!("the time ran out before it was known whether {claim}\n"),
             )),
+            Answer::Unknown => {
+                let cycle = Quantifiers::of(self, question).cycle();
+                let hint = cycle
+                    .map(|it| format!(". The question is outside the decidable fragment: {it}"));
+                let hint = hint.unwrap_or_default();
+                Some((
+                    Verdict::Unknown,
+                    format!("the solver cannot decide whether {claim}, and {none}{hint}\n"),
+                ))
+            }
             Answer::Satisfiable(_) => Some((
                 Verdict::Fails,
                 format!(
@@ -214,7 +248,7 @@ impl Protocol {
         }
         for size in 2..=SIZE_MAX {
             let refuted = first_result(&obligations, solver.threads, |&question| {
-                Ok(Search { protocol: self, solver, question }.has_instance_of(size)?.then_some(()))
+                Search { protocol: self, solver, question }.first([self.up_to(size)])
             })?;
             if refuted.is_some() {
                 return Ok(Verdict::Fails);

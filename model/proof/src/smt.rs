@@ -1,26 +1,36 @@
 //! Translates a question into SMT-LIB.
 //!
 //! For a proof, every `sort` is uninterpreted, so the answer holds for any number of elements, finite or not. For a
-//! counterexample, every sort is an enumeration and every quantifier is expanded, so the solver always decides.
+//! counterexample, the sorts are those of an [`Instance`]. Every quantifier over a finite sort is then expanded, so the
+//! solver always decides a finite instance.
 
+use crate::instance::{Extent, Instance};
 use crate::obligation::Question;
 use crate::syntax::{
-    Action, Claim, Expression, Meaning, Operator, Protocol, Sort, Symbol, Variable, tuples,
+    Action, Claim, Expression, Meaning, Operator, Protocol, Sort, Symbol, Target, Variable, tuples,
 };
 
-/// Which state an expression is about.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Moment {
-    Before,
+/// Which state an expression is about: the one after so many steps.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment(usize);
+
+impl Moment {
+    pub(crate) const BEFORE: Self = Self(0);
     /// After the action, or initially if there is no action.
-    After,
+    pub(crate) const AFTER: Self = Self(1);
 }
 
 pub(crate) struct Encoder<'a> {
     protocol: &'a Protocol,
-    /// The size of each sort, in a finite instance.
-    sizes: Option<&'a [u64]>,
+    instance: Option<&'a Instance>,
     lines: Vec<String>,
+}
+
+/// The second line of a script with natural numbers.
+const ARITHMETIC: &str = "(set-logic ALL)";
+
+pub(crate) fn has_arithmetic(script: &str) -> bool {
+    script.lines().nth(1) == Some(ARITHMETIC)
 }
 
 /// Returns `(head argument ...)`, or the head alone without arguments.
@@ -36,8 +46,21 @@ fn join(connective: &str, unit: &str, formulas: impl IntoIterator<Item = String>
 
 /// The solver's name of a symbol. A name in a source has no dot, so these never collide with the solver's own.
 pub(crate) fn symbol_name(symbol: &Symbol, moment: Moment) -> String {
-    let is_after = moment == Moment::After && !matches!(symbol.meaning, Meaning::Constant);
-    format!("{}.{}", if is_after { "after" } else { "before" }, symbol.name)
+    match (&symbol.meaning, moment.0) {
+        (Meaning::Constant, _) | (_, 0) => format!("before.{}", symbol.name),
+        (_, 1) => format!("after.{}", symbol.name),
+        (_, steps) => format!("after.{steps}.{}", symbol.name),
+    }
+}
+
+/// The solver's name of the fact that a run takes an action at a step.
+pub(crate) fn takes(action: &Action, step: usize) -> String {
+    format!("takes.{step}.{}", action.name)
+}
+
+/// The role of that action's parameters, for [`chosen`].
+pub(crate) fn parameter_role(action: &Action, step: usize) -> String {
+    format!("parameter.{step}.{}", action.name)
 }
 
 /// The solver's names of an action's parameters, or of a goal's variables.
@@ -53,11 +76,9 @@ pub(crate) fn element(sort: Sort, number: u64) -> String {
     }
 }
 
-pub(crate) fn size(sizes: &[u64], sort: Sort) -> u64 {
-    match sort {
-        Sort::Bool => 2,
-        Sort::Declared(sort) => sizes[sort],
-    }
+/// The solver's name of the fact that an [`Extent::AtMost`] has the element with this number. It always has the element 0.
+pub(crate) fn has_element(sort: usize, number: u64) -> String {
+    format!("has.{sort}.{number}")
 }
 
 impl<'a> Encoder<'a> {
@@ -65,34 +86,50 @@ impl<'a> Encoder<'a> {
     pub(crate) fn script(
         protocol: &'a Protocol,
         question: Question<'_>,
-        sizes: Option<&'a [u64]>,
+        instance: Option<&'a Instance>,
     ) -> String {
-        let mut encoder = Self {
-            protocol,
-            sizes,
-            lines: vec![format!("; {}\n(set-logic UFDT)", protocol.describe(question))],
-        };
+        let has_numbers = instance
+            .is_some_and(|it| it.extents.iter().any(|it| matches!(it, Extent::Naturals(_))));
+        let logic = if has_numbers { ARITHMETIC } else { "(set-logic UFDT)" };
+        let head = format!("; {}\n{logic}", protocol.describe(question));
+        let mut encoder = Self { protocol, instance, lines: vec![head] };
         (0..protocol.sorts.len()).for_each(|sort| encoder.declare_sort(sort));
-        protocol.symbols.iter().for_each(|symbol| encoder.declare_before(symbol));
-        for claim in protocol.assumptions(question, sizes.is_some()) {
+        let is_initial = matches!(question, Question::Run(..));
+        (0..protocol.symbols.len()).for_each(|it| encoder.declare_before(it, is_initial));
+        for claim in protocol.assumptions(question, instance.is_some()) {
             let body =
-                |scope: &mut Vec<String>| encoder.expression(&claim.body, scope, Moment::Before);
+                |scope: &mut Vec<String>| encoder.expression(&claim.body, scope, Moment::BEFORE);
             encoder.assert(&encoder.quantified("forall", &claim.variables, &mut Vec::new(), &body));
         }
         if let Some(action) = question.action() {
             let mut scope = encoder.choose("parameter", &action.parameters);
             for guard in &action.guards {
-                encoder.assert(&encoder.expression(&guard.formula, &mut scope, Moment::Before));
+                encoder.assert(&encoder.expression(&guard.formula, &mut scope, Moment::BEFORE));
             }
         }
         match question {
             Question::Initiation(goal) | Question::Consecution(_, goal) => {
                 (0..protocol.symbols.len())
                     .for_each(|it| encoder.declare_after(it, question.action()));
-                encoder.refute(&protocol.claims[goal], Moment::After);
+                encoder.refute(&protocol.claims[goal], Moment::AFTER);
             }
             Question::Consequence(goal) | Question::Substance(goal) => {
-                encoder.refute(&protocol.claims[goal], Moment::Before);
+                encoder.refute(&protocol.claims[goal], Moment::BEFORE);
+            }
+            Question::Run(target, steps) => {
+                (0..steps).for_each(|step| encoder.take_step(target, step));
+                encoder.assert(&encoder.expression(
+                    &target.formula,
+                    &mut Vec::new(),
+                    Moment(steps),
+                ));
+            }
+            Question::Allowed(target) => {
+                encoder.assert(&encoder.expression(
+                    &target.formula,
+                    &mut Vec::new(),
+                    Moment::BEFORE,
+                ));
             }
             Question::Enabled(_) | Question::Consistency => {}
         }
@@ -111,12 +148,43 @@ impl<'a> Encoder<'a> {
         }
     }
 
+    fn extent(&self, sort: Sort) -> Extent {
+        self.instance.map_or(Extent::Any, |it| it.extent(sort))
+    }
+
+    /// Returns the condition that a term is an element of its sort, if the solver's sort has other values too.
+    fn is_element(&self, term: &str, sort: Sort) -> Option<String> {
+        match (sort, self.extent(sort)) {
+            (Sort::Declared(index), Extent::AtMost(bound @ 2..)) => {
+                let case = |it| {
+                    format!("(=> (= {term} {}) {})", element(sort, it), has_element(index, it))
+                };
+                Some(join("and", "true", (1..bound).map(case)))
+            }
+            (_, Extent::Naturals(_)) => Some(format!("(<= 0 {term})")),
+            (_, Extent::Any | Extent::Exactly(_) | Extent::AtMost(_)) => None,
+        }
+    }
+
     fn declare_sort(&mut self, index: usize) {
         let (sort, name) = (Sort::Declared(index), self.sort(Sort::Declared(index)));
         let (zero, at_most) = (format!("zero.{index}"), format!("at_most.{index}"));
         let is_ordered = self.protocol.sorts[index].is_ordered;
-        let fixed_size = self.protocol.sorts[index].fixed_size();
-        let Some(size) = fixed_size.or(self.sizes.map(|it| it[index])) else {
+        let extent =
+            self.protocol.sorts[index].fixed_size().map_or(self.extent(sort), Extent::Exactly);
+        let size = extent.named();
+        if let Extent::Naturals(_) = extent {
+            self.lines.push(format!(
+                "(define-sort {name} () Int)
+(define-fun {zero} () Int 0)
+(define-fun {at_most} ((a Int) (b Int)) Bool (<= a b))"
+            ));
+            self.lines.extend(
+                (0..size).map(|it| format!("(define-fun {} () Int {it})", element(sort, it))),
+            );
+            return;
+        }
+        if extent == Extent::Any {
             self.lines.push(format!("(declare-sort {name} 0)"));
             self.lines.extend(is_ordered.then(|| {
                 format!(
@@ -129,7 +197,14 @@ impl<'a> Encoder<'a> {
                 )
             }));
             return;
-        };
+        }
+        for number in (1..size).filter(|_| matches!(extent, Extent::AtMost(_))) {
+            let has = has_element(index, number);
+            self.lines.push(format!("(declare-const {has} Bool)"));
+            if number > 1 {
+                self.assert(&format!("(=> {has} {})", has_element(index, number - 1)));
+            }
+        }
         let elements: Vec<String> = (0..size).map(|it| element(sort, it)).collect();
         self.lines.push(format!("(declare-datatype {name} (({})))", elements.join(") (")));
         if is_ordered {
@@ -152,64 +227,131 @@ impl<'a> Encoder<'a> {
     /// Declares a symbol without a meaning, or defines it by a body over the parameters that [`chosen`] names.
     fn declare(&mut self, symbol: &Symbol, moment: Moment, body: Option<String>) {
         let (name, result) = (symbol_name(symbol, moment), self.sort(symbol.result));
-        self.lines.push(if let Some(body) = body {
-            let parameters = self.binders(&chosen("at", &symbol.parameters), &symbol.parameters);
-            format!("(define-fun {name} ({parameters}) {result} {body})")
+        let place = chosen("at", &symbol.parameters);
+        let parameters = self.binders(&place, &symbol.parameters);
+        let sorts: Vec<String> = symbol.parameters.iter().map(|it| self.sort(it.sort)).collect();
+        let declaration =
+            |name: &str| format!("(declare-fun {name} ({}) {result})", sorts.join(" "));
+        let definition = |body: &str| format!("(define-fun {name} ({parameters}) {result} {body})");
+        if let Some(body) = body {
+            self.lines.push(definition(&body));
+        } else if let Extent::Naturals(_) = self.extent(symbol.result) {
+            let signed = format!("signed.{name}");
+            self.lines
+                .extend([declaration(&signed), definition(&call("abs", [call(&signed, place)]))]);
         } else {
-            let sorts: Vec<String> =
-                symbol.parameters.iter().map(|it| self.sort(it.sort)).collect();
-            format!("(declare-fun {name} ({}) {result})", sorts.join(" "))
-        });
+            self.lines.push(declaration(&name));
+            let has_element = |place: &mut Vec<String>| {
+                self.is_element(&call(&name, place.clone()), symbol.result)
+            };
+            if has_element(&mut Vec::new()).is_some() {
+                let body = |place: &mut Vec<String>| has_element(place).unwrap_or_default();
+                self.assert(&self.quantified("forall", &symbol.parameters, &mut Vec::new(), &body));
+            }
+        }
     }
 
     fn body(&self, symbol: &Symbol, body: &Expression, moment: Moment) -> String {
         self.expression(body, &mut chosen("at", &symbol.parameters), moment)
     }
 
-    fn declare_before(&mut self, symbol: &Symbol) {
+    /// Declares a symbol in the first state, which is an initial state or an arbitrary one.
+    fn declare_before(&mut self, index: usize, is_initial: bool) {
+        let symbol = &self.protocol.symbols[index];
         let body = match &symbol.meaning {
-            Meaning::Definition(body) => Some(self.body(symbol, body, Moment::Before)),
+            Meaning::Definition(body) => Some(self.body(symbol, body, Moment::BEFORE)),
+            Meaning::State(Some(body)) if is_initial => {
+                Some(self.body(symbol, body, Moment::BEFORE))
+            }
+            Meaning::Constant if self.instance.is_some_and(|it| it.successors.contains(&index)) => {
+                let place = chosen("at", &symbol.parameters);
+                let next = format!("(+ {} 1)", place[0]);
+                Some(place.get(1).map_or(next.clone(), |second| format!("(= {second} {next})")))
+            }
             Meaning::Constant | Meaning::State(_) => None,
         };
-        self.declare(symbol, Moment::Before, body);
+        self.declare(symbol, Moment::BEFORE, body);
     }
 
     fn declare_after(&mut self, index: usize, action: Option<&Action>) {
         let symbol = &self.protocol.symbols[index];
         let body = match (&symbol.meaning, action) {
             (Meaning::Constant, _) => return,
-            (Meaning::Definition(body), _) => Some(self.body(symbol, body, Moment::After)),
+            (Meaning::Definition(body), _) => Some(self.body(symbol, body, Moment::AFTER)),
             (Meaning::State(initial), None) => {
-                initial.as_ref().map(|it| self.body(symbol, it, Moment::Before))
+                initial.as_ref().map(|it| self.body(symbol, it, Moment::BEFORE))
             }
-            (Meaning::State(_), Some(action)) => Some(self.updated(index, action)),
+            (Meaning::State(_), Some(action)) => {
+                let old =
+                    call(&symbol_name(symbol, Moment::BEFORE), chosen("at", &symbol.parameters));
+                Some(self.updated((index, old), action, None))
+            }
         };
-        self.declare(symbol, Moment::After, body);
+        self.declare(symbol, Moment::AFTER, body);
     }
 
-    /// Returns the value of a `state` after an action.
-    fn updated(&self, index: usize, action: &Action) -> String {
-        let symbol = &self.protocol.symbols[index];
-        let place = chosen("at", &symbol.parameters);
-        let mut value = call(&symbol_name(symbol, Moment::Before), place.clone());
+    /// Wraps the assignments of an action around the value of a `state`. With a step of a run, they count only if the
+    /// run takes the action at that step.
+    fn updated(
+        &self,
+        (index, mut value): (usize, String),
+        action: &Action,
+        step: Option<usize>,
+    ) -> String {
+        let place = chosen("at", &self.protocol.symbols[index].parameters);
+        let role = step.map_or("parameter".to_owned(), |it| parameter_role(action, it));
+        let moment = step.map_or(Moment::BEFORE, Moment);
         for update in action.updates.iter().filter(|it| it.symbol == index) {
-            // Each variable of the update stands for the component of the place at which it is an argument.
-            let mut scope = chosen("parameter", &action.parameters);
-            for _ in &update.variables {
-                let is_variable =
-                    |it: &Expression| matches!(it, Expression::Variable(at) if *at == scope.len());
-                let component = update.arguments.iter().position(is_variable);
-                scope.push(place[component.expect("the parser has checked this")].clone());
-            }
-            let mut encode = |expression| self.expression(expression, &mut scope, Moment::Before);
+            let mut scope = chosen(&role, &action.parameters);
+            scope.extend(update.components(action).map(|it| place[it].clone()));
+            let mut encode = |expression| self.expression(expression, &mut scope, moment);
             let equalities = place
                 .iter()
                 .zip(&update.arguments)
                 .map(|(at, it)| format!("(= {at} {})", encode(it)));
-            let is_assigned = join("and", "true", equalities);
+            let is_assigned =
+                join("and", "true", equalities.chain(step.map(|it| takes(action, it))));
             value = format!("(ite {is_assigned} {} {value})", encode(&update.value));
         }
         value
+    }
+
+    /// Declares the state after one more step of a run. Unless the target names the step's action, the step takes any
+    /// action or none.
+    fn take_step(&mut self, target: &Target, step: usize) {
+        let (protocol, next) = (self.protocol, Moment(step + 1));
+        let actions = target.choices(protocol, step);
+        for (at, action) in actions.iter().enumerate() {
+            let is_taken = takes(action, step);
+            self.lines.push(format!("(declare-const {is_taken} Bool)"));
+            let mut scope = self.choose(&parameter_role(action, step), &action.parameters);
+            let guards = action
+                .guards
+                .iter()
+                .map(|it| self.expression(&it.formula, &mut scope, Moment(step)));
+            let no_other = actions[..at].iter().map(|it| format!("(not {})", takes(it, step)));
+            self.assert(&format!(
+                "(=> {is_taken} {})",
+                join("and", "true", guards.chain(no_other))
+            ));
+            if !target.actions.is_empty() {
+                self.assert(&is_taken);
+            }
+        }
+        for (index, symbol) in protocol.symbols.iter().enumerate() {
+            let body = match &symbol.meaning {
+                Meaning::Constant => continue,
+                Meaning::Definition(body) => self.body(symbol, body, next),
+                Meaning::State(_) => {
+                    let old =
+                        call(&symbol_name(symbol, Moment(step)), chosen("at", &symbol.parameters));
+                    actions
+                        .iter()
+                        .fold(old, |value, it| self.updated((index, value), it, Some(step)))
+                }
+            };
+            self.declare(symbol, next, Some(body));
+        }
     }
 
     /// Declares a constant for each variable, and returns their names.
@@ -217,6 +359,12 @@ impl<'a> Encoder<'a> {
         let names = chosen(role, variables);
         for (name, variable) in names.iter().zip(variables) {
             self.lines.push(format!("(declare-const {name} {})", self.sort(variable.sort)));
+            if let Some(condition) = self.is_element(name, variable.sort) {
+                self.assert(&condition);
+            }
+            if let Extent::Naturals(shown) = self.extent(variable.sort) {
+                self.assert(&format!("(< {name} {shown})"));
+            }
         }
         names
     }
@@ -250,30 +398,46 @@ impl<'a> Encoder<'a> {
         scope: &mut Vec<String>,
         body: &dyn Fn(&mut Vec<String>) -> String,
     ) -> String {
-        let outer = scope.len();
-        let mut body_with = |names: Vec<String>| {
-            scope.extend(names);
+        let (outer, is_forall) = (scope.len(), quantifier == "forall");
+        let is_expanded = |it: &Variable| self.extent(it.sort).is_finite();
+        let bound: Vec<Variable> =
+            variables.iter().filter(|it| !is_expanded(it)).cloned().collect();
+        let case = |tuple: Vec<u64>| {
+            let mut conditions = Vec::new();
+            for (variable, number) in variables.iter().zip(tuple) {
+                let Variable { name, sort } = variable;
+                if is_expanded(variable) {
+                    scope.push(element(*sort, number));
+                    if let (Sort::Declared(index), Extent::AtMost(_), 1..) =
+                        (sort, self.extent(*sort), number)
+                    {
+                        conditions.push(has_element(*index, number));
+                    }
+                } else {
+                    scope.push(format!("bound.{name}"));
+                    conditions.extend(self.is_element(&scope[scope.len() - 1], *sort));
+                }
+            }
             let body = body(scope);
             scope.truncate(outer);
-            body
-        };
-        if let Some(sizes) = self.sizes {
-            let values = tuples(variables.iter().map(|it| size(sizes, it.sort)).collect());
-            let names = |tuple: Vec<u64>| {
-                variables.iter().zip(tuple).map(|(it, at)| element(it.sort, at)).collect()
-            };
-            let instances = values.map(names).map(body_with);
-            if quantifier == "forall" {
-                join("and", "true", instances)
-            } else {
-                join("or", "false", instances)
+            if conditions.is_empty() {
+                return body;
             }
-        } else if variables.is_empty() {
-            body_with(Vec::new())
-        } else {
-            let names = chosen("bound", variables);
-            format!("({quantifier} ({}) {})", self.binders(&names, variables), body_with(names))
+            call(if is_forall { "=>" } else { "and" }, conditions.into_iter().chain([body]))
+        };
+        let sizes = variables
+            .iter()
+            .map(|it| if is_expanded(it) { self.extent(it.sort).named() } else { 1 });
+        let mut cases: Vec<String> = tuples(sizes.collect()).map(case).collect();
+        let formula = match (cases.len(), is_forall) {
+            (1, _) => cases.remove(0),
+            (_, true) => call("and", cases),
+            (_, false) => call("or", cases),
+        };
+        if bound.is_empty() {
+            return formula;
         }
+        format!("({quantifier} ({}) {formula})", self.binders(&chosen("bound", &bound), &bound))
     }
 
     fn expression(

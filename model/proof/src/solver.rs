@@ -1,17 +1,23 @@
 //! Installs an SMT solver with `pip`, and runs it as a process.
 
+use crate::smt::has_arithmetic;
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::HashSet;
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 /// The versions are pinned, because the time that a proof takes depends on a solver's heuristics.
 const Z3: &str = "z3-solver==5.5.0.0";
 const CVC5: &str = "cvc5==1.4.2";
+
+/// How long a solver may exceed its own time limit, which it does not notice in every phase.
+const GRACE: Duration = Duration::from_secs(5);
 
 /// An SMT solver. It remembers what it has proved, so a file that several protocols import is proved once.
 #[derive(Clone, Debug)]
@@ -21,6 +27,7 @@ pub struct Solver {
     program: PathBuf,
     is_cvc5: bool,
     pub(crate) time_limit: Duration,
+    deadline: Option<Instant>,
     pub(crate) threads: usize,
     proved: Arc<Mutex<HashSet<String>>>,
 }
@@ -55,11 +62,12 @@ impl Solver {
 
     /// Returns a z3 that is installed already.
     pub fn z3_at(program: impl Into<PathBuf>) -> Self {
-        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = thread::available_parallelism().map_or(1, usize::from);
         Self {
             program: program.into(),
             is_cvc5: false,
             time_limit: Duration::from_mins(1),
+            deadline: None,
             threads,
             proved: Arc::default(),
         }
@@ -69,6 +77,22 @@ impl Solver {
     #[must_use]
     pub fn time_limit(self, time_limit: Duration) -> Self {
         Self { time_limit, ..self }
+    }
+
+    /// Sets when all work ends. A proof that has not finished by then is [`Unknown`](crate::Verdict::Unknown).
+    #[must_use]
+    pub fn deadline(self, deadline: Instant) -> Self {
+        Self { deadline: Some(deadline), ..self }
+    }
+
+    /// Whether the deadline has passed.
+    #[must_use]
+    pub fn is_out_of_time(&self) -> bool {
+        self.time_left().is_zero()
+    }
+
+    fn time_left(&self) -> Duration {
+        self.deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()))
     }
 
     /// Sets how many solver processes run at once. The default is one for each core.
@@ -84,8 +108,12 @@ impl Solver {
 
     /// Runs a script. Each `attempt` uses other heuristics.
     pub(crate) fn ask(&self, script: &str, attempt: u32, time_limit: Duration) -> Result<Answer> {
+        if self.is_out_of_time() {
+            return Ok(Answer::Unknown);
+        }
         let mut command = Command::new(&self.program);
-        let milliseconds = time_limit.min(self.time_limit).as_millis().clamp(1, u32::MAX.into());
+        let time_limit = time_limit.min(self.time_limit);
+        let milliseconds = time_limit.as_millis().clamp(1, u32::MAX.into());
         if self.is_cvc5 {
             command.args(["-c", include_str!("run_cvc5.py"), "produce-models=true"]);
             command.arg(format!("tlimit-per={milliseconds}")).arg(format!("seed={attempt}"));
@@ -94,22 +122,29 @@ impl Solver {
             command.args([
                 "-in",
                 &format!("-t:{milliseconds}"),
-                // z3 does not notice the first limit in every phase. The second one ends the process.
-                &format!("-T:{}", milliseconds / 1_000 + 5),
+                // This limit ends z3 even if the program that has started it is killed.
+                &format!("-T:{}", milliseconds / 1_000 + u128::from(GRACE.as_secs())),
                 &format!("smt.random_seed={attempt}"),
             ]);
+            // z3 finds no model of "every number has a greater one" unless it eliminates the quantifiers first.
+            command.args(has_arithmetic(script).then_some("tactic.default_tactic=(then qe smt)"));
         }
         let name = self.program.display();
         let child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut child = child.with_context(|| format!("cannot start the solver {name}"))?;
         let mut input = child.stdin.take().context("the solver has no standard input")?;
-        let output = std::thread::scope(|scope| {
-            // A solver that stops reading has failed, and its output says why.
-            scope.spawn(move || input.write_all(script.as_bytes()));
-            child.wait_with_output()
-        })?;
-        let said = String::from_utf8_lossy(&output.stdout);
+        let script = script.to_owned();
+        // A solver that stops reading has failed, and its output says why.
+        thread::spawn(move || input.write_all(script.as_bytes()));
+        let (output, errors) = (read_all(child.stdout.take()), read_all(child.stderr.take()));
+        let Ok(said) = output.recv_timeout(time_limit.saturating_add(GRACE).min(self.time_left()))
+        else {
+            child.kill()?;
+            child.wait()?;
+            return Ok(Answer::Unknown);
+        };
+        let (said, status) = (said?, child.wait()?);
         // An error in the script is printed before the answer, so only the first line can be one.
         let (answer, rest) = said.split_once('\n').unwrap_or((&said, ""));
         match answer.split(' ').next().unwrap_or_default() {
@@ -117,15 +152,22 @@ impl Solver {
             "unsat" => Ok(Answer::Unsatisfiable),
             "unknown" | "timeout" => Ok(Answer::Unknown),
             _ => {
-                let complaint = String::from_utf8_lossy(&output.stderr);
-                bail!(
-                    "the solver {name} gave no answer ({}): {answer} {}",
-                    output.status,
-                    complaint.trim()
-                )
+                let complaint = errors.recv()??;
+                bail!("the solver {name} gave no answer ({status}): {answer} {}", complaint.trim())
             }
         }
     }
+}
+
+/// Reads a pipe to its end on a thread of its own, so that the caller can stop waiting.
+fn read_all(pipe: Option<impl Read + Send + 'static>) -> Receiver<io::Result<String>> {
+    let (sender, receiver) = mpsc::channel();
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        let read = pipe.map_or(Ok(0), |mut it| it.read_to_end(&mut bytes));
+        sender.send(read.map(|_| String::from_utf8_lossy(&bytes).into_owned()))
+    });
+    receiver
 }
 
 /// Installs a package into an environment of its own, and returns the directory of that environment's programs.

@@ -14,6 +14,7 @@ pub struct Protocol {
     pub(crate) symbols: Vec<Symbol>,
     pub(crate) actions: Vec<Action>,
     pub(crate) claims: Vec<Claim>,
+    pub(crate) targets: Vec<Target>,
     /// The protocol's own file.
     pub(crate) file: File,
     /// The files whose declarations the protocol holds, in the order of those declarations.
@@ -97,6 +98,35 @@ pub(crate) enum Expression {
     Exists(Vec<Variable>, Box<Self>),
 }
 
+impl Expression {
+    pub(crate) fn operands(&self) -> &[Self] {
+        match self {
+            Self::Literal(_) | Self::Zero(_) | Self::Element(..) | Self::Variable(_) => &[],
+            Self::Apply(_, arguments) => arguments,
+            Self::Binary(_, operands) => &operands[..],
+            Self::If(operands) => &operands[..],
+            Self::Not(body) | Self::Forall(_, body) | Self::Exists(_, body) => {
+                std::slice::from_ref(body)
+            }
+        }
+    }
+
+    /// The variables of a quantifier. Any other expression has none.
+    pub(crate) fn bound(&self) -> &[Variable] {
+        if let Self::Forall(variables, _) | Self::Exists(variables, _) = self {
+            variables
+        } else {
+            &[]
+        }
+    }
+
+    /// Whether the variable at this position of the scope occurs.
+    pub(crate) fn mentions(&self, position: usize) -> bool {
+        matches!(self, Self::Variable(at) if *at == position)
+            || self.operands().iter().any(|it| it.mentions(position))
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operator {
     And,
@@ -131,6 +161,29 @@ pub(crate) struct Update {
     pub(crate) symbol: usize,
     pub(crate) arguments: Vec<Expression>,
     pub(crate) value: Expression,
+    pub(crate) file: File,
+}
+
+impl Update {
+    /// Returns, for each of the variables, the component of the assigned place that it stands for.
+    pub(crate) fn components(&self, action: &Action) -> impl Iterator<Item = usize> {
+        (action.parameters.len()..).take(self.variables.len()).map(|position| {
+            let is_variable =
+                |it: &Expression| matches!(it, Expression::Variable(at) if *at == position);
+            self.arguments.iter().position(is_variable).expect("the parser has checked this")
+        })
+    }
+}
+
+/// A `reachable` query: some run must lead to a state in which the formula is true.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    pub(crate) name: String,
+    pub(crate) formula: Expression,
+    /// The most steps of the run.
+    pub(crate) steps: usize,
+    /// The action of each step, as an index into [`Protocol::actions`]. Empty if the solver chooses them.
+    pub(crate) actions: Vec<usize>,
     pub(crate) file: File,
 }
 
@@ -174,6 +227,11 @@ impl Protocol {
         self.result_indexes().map(|it| self.claims[it].name.as_str()).collect()
     }
 
+    /// The names of the `reachable` queries of the protocol's own file.
+    pub fn targets(&self) -> impl Iterator<Item = &str> {
+        self.targets.iter().filter(|it| it.file == self.file).map(|it| it.name.as_str())
+    }
+
     /// The positions of [`Self::results`] among the claims.
     pub(crate) fn result_indexes(&self) -> impl Iterator<Item = usize> {
         let of = |kind: ClaimKind, is_own: bool| {
@@ -203,24 +261,13 @@ impl Protocol {
     pub(crate) fn state_read_by(&self, expression: &Expression) -> BTreeSet<usize> {
         let (mut read, mut open) = (BTreeSet::new(), vec![expression]);
         while let Some(expression) = open.pop() {
-            match expression {
-                Expression::Literal(_)
-                | Expression::Zero(_)
-                | Expression::Element(..)
-                | Expression::Variable(_) => {}
-                Expression::Apply(symbol, arguments) => {
-                    open.extend(arguments);
-                    match &self.symbols[*symbol].meaning {
-                        Meaning::Definition(body) if read.insert(*symbol) => open.push(body),
-                        Meaning::State(_) => read.extend([*symbol]),
-                        Meaning::Definition(_) | Meaning::Constant => {}
-                    }
+            open.extend(expression.operands());
+            if let Expression::Apply(symbol, _) = expression {
+                match &self.symbols[*symbol].meaning {
+                    Meaning::Definition(body) if read.insert(*symbol) => open.push(body),
+                    Meaning::State(_) => read.extend([*symbol]),
+                    Meaning::Definition(_) | Meaning::Constant => {}
                 }
-                Expression::Binary(_, operands) => open.extend(operands.iter()),
-                Expression::If(operands) => open.extend(operands.iter()),
-                Expression::Not(body)
-                | Expression::Forall(_, body)
-                | Expression::Exists(_, body) => open.push(body),
             }
         }
         read.retain(|symbol| matches!(self.symbols[*symbol].meaning, Meaning::State(_)));

@@ -1,36 +1,18 @@
 //! Recognizes a proof that holds only because its protocol says nothing or does nothing.
 
-use crate::counterexample::{SIZE_MAX, Search};
+use crate::instance::SIZE_MAX;
 use crate::obligation::Question;
 use crate::prove::first_result;
+use crate::search::Search;
 use crate::smt::Encoder;
 use crate::solver::{Answer, Solver};
-use crate::syntax::{Action, Claim, ClaimKind, Expression, File, Operator, Protocol};
+use crate::syntax::{Action, Claim, ClaimKind, Expression, Meaning, Operator, Protocol, Variable};
 use anyhow::Result;
 use std::time::Duration;
 
-/// The time for one question about dead actions. A solver rarely refutes a quantified formula, so each action that is
-/// alive may cost this once.
+/// The time for one question about a conjecture. A solver rarely refutes a quantified formula, so each false
+/// conjecture may cost this once.
 const TIME_LIMIT: Duration = Duration::from_millis(300);
-
-/// Returns invariants of which each would show that an action is never enabled. They bear the action's name.
-fn reasons_to_be_dead(action: &Action, file: &File) -> Vec<Claim> {
-    let guards = || action.guards.iter().map(|it| it.formula.clone());
-    let both = |left, right| Expression::Binary(Operator::And, Box::new([left, right]));
-    // "The flag is never set" is often inductive where "the guards are never all true" is not.
-    let flags =
-        guards().filter(|it| action.guards.len() > 1 && matches!(it, Expression::Apply(..)));
-    let never = |condition| Claim {
-        kind: ClaimKind::Invariant,
-        name: action.name.clone(),
-        variables: action.parameters.clone(),
-        body: Expression::Not(Box::new(condition)),
-        measure: Vec::new(),
-        using: None,
-        file: file.clone(),
-    };
-    guards().reduce(both).into_iter().chain(flags).map(never).collect()
-}
 
 impl Protocol {
     /// Says why a proof whose obligations hold is vacuous, if it is.
@@ -40,16 +22,17 @@ impl Protocol {
                 "the protocol needs an action, and an invariant or a theorem\n".to_owned(),
             ));
         }
-        let enabled = self.actions.iter().map(Question::Enabled);
         // A theorem about constants alone has to follow from the axioms.
         let reads_state = |claim: &usize| !self.state_read_by(&self.claims[*claim].body).is_empty();
         let is_invariant = |claim: &usize| self.claims[*claim].kind == ClaimKind::Invariant;
-        let results = self.result_indexes().filter(|it| is_invariant(it) || reads_state(it));
-        let questions = [Question::Consistency].into_iter().chain(enabled);
-        let questions: Vec<_> = questions.chain(results.map(Question::Substance)).collect();
+        let results: Vec<usize> =
+            self.result_indexes().filter(|it| is_invariant(it) || reads_state(it)).collect();
+        let mut questions = vec![Question::Consistency];
+        questions.extend(self.actions.iter().map(Question::Enabled));
+        questions.extend(results.iter().copied().map(Question::Substance));
         let missing = first_result(&questions, solver.threads, |&question| {
-            let size = Search { protocol: self, solver, question }.least_size()?;
-            Ok(size.is_none().then(|| self.describe(question)))
+            let instance = Search { protocol: self, solver, question }.any()?;
+            Ok(instance.is_none().then(|| self.describe(question)))
         })?;
         if let Some(claim) = missing {
             return Ok(Some(format!(
@@ -57,38 +40,123 @@ impl Protocol {
             )));
         }
         let dead = self.dead_actions(solver)?;
-        Ok((!dead.is_empty()).then(|| format!("no run ever enables `{}`\n", dead.join("`, `"))))
+        if !dead.is_empty() {
+            return Ok(Some(format!("no run ever enables `{}`\n", dead.join("`, `"))));
+        }
+        self.untouched(solver, &results)
     }
 
-    /// Returns the names of the actions that are disabled initially, and that no other action can enable.
+    fn conjecture(&self, name: &str, variables: &[Variable], body: Expression) -> Claim {
+        Claim {
+            kind: ClaimKind::Invariant,
+            name: name.to_owned(),
+            variables: variables.to_vec(),
+            body,
+            measure: Vec::new(),
+            using: None,
+            file: self.file.clone(),
+        }
+    }
+
+    /// Returns the conjectures that are inductive together with the protocol's invariants.
     ///
-    /// The invariants may allow a state that enables such an action, although no run reaches that state. This assumes
-    /// every reason for an action to be dead, and drops each for which induction fails, until the rest is inductive
-    /// (the Houdini algorithm). So every action in the result is dead, but a dead action may be missing.
-    fn dead_actions(&self, solver: &Solver) -> Result<Vec<&str>> {
-        let mut reasons: Vec<Claim> =
-            self.actions.iter().flat_map(|it| reasons_to_be_dead(it, &self.file)).collect();
+    /// This assumes all of them, and drops each for which induction fails, until the rest is inductive (the Houdini
+    /// algorithm). `rules_out` says whether some conjectures make an action impossible.
+    fn inductive(
+        &self,
+        solver: &Solver,
+        mut conjectures: Vec<Claim>,
+        rules_out: impl Fn(&[Claim], &Action) -> bool,
+    ) -> Result<Vec<Claim>> {
         loop {
-            let is_dead = |name: &str| reasons.iter().any(|it| it.name == name);
             let mut extended = self.clone();
-            extended.claims.extend(reasons.iter().cloned());
+            extended.claims.extend(conjectures.iter().cloned());
             let goals = self.claims.len()..extended.claims.len();
-            let alive = self.actions.iter().filter(|it| !is_dead(&it.name));
+            let possible = self.actions.iter().filter(|it| !rules_out(&conjectures, it));
             let mut questions: Vec<_> = goals.clone().map(Question::Initiation).collect();
-            questions.extend(alive.flat_map(|it| extended.consecutions(it)));
+            questions.extend(possible.flat_map(|it| extended.consecutions(it)));
             let mut kept = Vec::new();
-            for (goal, reason) in goals.zip(&reasons) {
+            for (goal, conjecture) in goals.zip(&conjectures) {
                 let own: Vec<_> = questions.iter().filter(|it| it.goal() == Some(goal)).collect();
                 let failure = first_result(&own, solver.threads, |&&question| {
                     let script = Encoder::script(&extended, question, None);
                     Ok((solver.ask(&script, 0, TIME_LIMIT)? != Answer::Unsatisfiable).then_some(()))
                 })?;
-                kept.extend(failure.is_none().then(|| reason.clone()));
+                kept.extend(failure.is_none().then(|| conjecture.clone()));
             }
-            if kept.len() == reasons.len() {
-                return Ok(self.actions().filter(|it| is_dead(it)).collect());
+            if kept.len() == conjectures.len() {
+                return Ok(kept);
             }
-            reasons = kept;
+            conjectures = kept;
         }
     }
+
+    /// Returns invariants of which each would show that an action is never enabled.
+    fn reasons_to_be_dead(&self, action: &Action) -> Vec<Claim> {
+        let guards = || action.guards.iter().map(|it| it.formula.clone());
+        let both = |left, right| Expression::Binary(Operator::And, Box::new([left, right]));
+        // "The flag is never set" is often inductive where "the guards are never all true" is not.
+        let flags =
+            guards().filter(|it| action.guards.len() > 1 && matches!(it, Expression::Apply(..)));
+        let never = |condition| {
+            self.conjecture(&dead(action), &action.parameters, Expression::Not(Box::new(condition)))
+        };
+        guards().reduce(both).into_iter().chain(flags).map(never).collect()
+    }
+
+    /// Returns the names of the actions that are disabled initially, and that no other action can enable.
+    ///
+    /// The invariants may allow a state that enables such an action, although no run reaches that state. Every action
+    /// in the result is dead, but a dead action may be missing.
+    fn dead_actions(&self, solver: &Solver) -> Result<Vec<&str>> {
+        let is_dead =
+            |reasons: &[Claim], action: &Action| reasons.iter().any(|it| it.name == dead(action));
+        let reasons = self.actions.iter().flat_map(|it| self.reasons_to_be_dead(it)).collect();
+        let reasons = self.inductive(solver, reasons, is_dead)?;
+        Ok(self.actions.iter().filter(|it| is_dead(&reasons, it)).map(|it| &*it.name).collect())
+    }
+
+    /// Explains the first of these claims that holds only because some state always has its initial value.
+    ///
+    /// A flag that records a violation keeps its value too, but thanks to the guards and the invariants. So only the
+    /// state counts that no assignment would change even without them.
+    fn untouched(&self, solver: &Solver, results: &[usize]) -> Result<Option<String>> {
+        let mut unguarded = Self { claims: Vec::new(), imports: Vec::new(), ..self.clone() };
+        unguarded.actions.iter_mut().for_each(|it| it.guards.clear());
+        let keeps_its_value = |index: usize| {
+            let symbol = &self.symbols[index];
+            let Meaning::State(Some(initial)) = &symbol.meaning else { return None };
+            let place = (0..symbol.parameters.len()).map(Expression::Variable).collect();
+            let operands = Box::new([Expression::Apply(index, place), initial.clone()]);
+            let body = Expression::Binary(Operator::Equal, operands);
+            Some(self.conjecture(&symbol.name, &symbol.parameters, body))
+        };
+        let conjectures = (0..self.symbols.len()).filter_map(keeps_its_value).collect();
+        let frozen = unguarded.inductive(solver, conjectures, |_, _| false)?;
+        let mut assuming = self.clone();
+        assuming
+            .claims
+            .extend(frozen.iter().map(|it| Claim { kind: ClaimKind::Axiom, ..it.clone() }));
+        first_result(results, solver.threads, |&result| {
+            let claim = &self.claims[result];
+            let read =
+                self.state_read_by(&claim.body).into_iter().map(|it| &*self.symbols[it].name);
+            let names: Vec<&str> =
+                read.filter(|name| frozen.iter().any(|it| it.name == *name)).collect();
+            let search =
+                Search { protocol: &assuming, solver, question: Question::Substance(result) };
+            Ok((!names.is_empty() && search.any()?.is_none()).then(|| {
+                format!(
+                    "`{}` holds only because no action changes `{}`\n",
+                    claim.name,
+                    names.join("`, `")
+                )
+            }))
+        })
+    }
+}
+
+/// The name of the conjectures that an action is dead. No claim in a source can have that name.
+fn dead(action: &Action) -> String {
+    format!("{} is dead", action.name)
 }

@@ -3,6 +3,7 @@
 //! The protocols are in `protocols`. `docs/internals/proofs.md` says what is proved, checked and trusted.
 #![forbid(unsafe_code)]
 
+mod deadline;
 mod mutants;
 mod proofs;
 mod raft;
@@ -14,24 +15,26 @@ mod transaction;
 use anyhow::Result;
 use clap::{ArgGroup, CommandFactory, Parser, ValueEnum};
 use clap_complete::Shell;
+use deadline::Deadline;
 use refinement::{Bounds, Part};
 use report::{Row, Verdict, overall};
 use ringleader_engine::cli::output::{self, BROKEN, remark, say};
-use ringleader_proof::{Obligation, Protocol};
+use ringleader_proof::{Obligation, Protocol, Solver};
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
 /// Prove Raft and two-phase commit for every size with an SMT solver, and check that the Rust code refines them.
-#[derive(Parser)]
+#[derive(Clone, Parser)]
 #[command(
     name = "prove",
     version,
-    group = ArgGroup::new("job").args(["files", "proofs", "refinement", "only", "recordings", "mutant"]),
+    group = ArgGroup::new("job").args(["files", "proofs", "refinement", "recordings", "mutant"]),
     after_help = "Examples:
   prove
   prove model/gallery/proofs/two_phase.proof
+  prove model/gallery/proofs/two_phase.proof --obligation refuse.consistent --smt
   prove --proofs --guards --solver cvc5
   prove --refinement --states 300000 --walks 5000
   prove --recordings target/verify/flights
@@ -67,9 +70,9 @@ struct Arguments {
     /// Check only the refinement, which needs no solver.
     #[arg(long)]
     refinement: bool,
-    /// Run only this check of the refinement.
-    #[arg(long, value_enum, value_name = "CHECK")]
-    only: Option<Part>,
+    /// Run only these checks of the refinement, also for --mutant.
+    #[arg(long, value_enum, value_name = "CHECK", value_delimiter = ',', conflicts_with_all = ["files", "proofs", "refinement", "recordings"])]
+    only: Vec<Part>,
     /// Check only that a real cluster has refined Raft. Takes its full flight recordings, or their directories.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     recordings: Vec<PathBuf>,
@@ -80,6 +83,9 @@ struct Arguments {
     solver: proofs::Choice,
     #[command(flatten)]
     bounds: Bounds,
+    /// End the whole run after so many seconds, as void. Without this, each run of the solver has a minute.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    time_limit: Option<u64>,
     /// The number of threads [default: one for each core].
     #[arg(long, value_name = "N")]
     threads: Option<NonZero<u8>>,
@@ -90,6 +96,9 @@ struct Arguments {
     #[arg(long, value_name = "SHELL", exclusive = true)]
     completions: Option<Shell>,
 }
+
+/// Protocols with their names.
+type Protocols = Vec<(String, Protocol)>;
 
 fn main() -> ExitCode {
     output::exit_code(Arguments::parse().run())
@@ -119,9 +128,15 @@ impl Arguments {
             printed
         };
         if self.mutant.is_empty() {
-            self.check(threads, &mut report)?;
-        } else if let Err(error) =
-            mutants::Selection::of(&self.mutant)?.run(self.bounds, threads, &mut report)
+            let (arguments, proofs) = (self.clone(), self.prepare_proofs(threads)?);
+            let deadline = Deadline::after(self.time_limit);
+            let proofs = proofs.map(|(protocols, solver)| (protocols, deadline.limit(solver)));
+            deadline.run(
+                move |report| arguments.check(proofs.as_ref(), threads, report),
+                &mut report,
+            )?;
+        } else if let Err(error) = mutants::Selection::of(&self.mutant, self.parts())?
+            .run((self.bounds, threads, Deadline::after(self.time_limit)), &mut report)
         {
             remark(&format!("prove: {error:#}\n"));
             return Ok(ExitCode::from(BROKEN));
@@ -135,47 +150,66 @@ impl Arguments {
         } else if self.mutant.is_empty() {
             format!("prove: {} ({seconds:.0} s)\n", verdict.name())
         } else {
-            format!("prove: {killed} of {} mutants killed ({seconds:.0} s)\n", rows.len())
+            format!("prove: {killed} of {} mutants killed ({seconds:.0} s)\n", self.mutant.len())
         })?;
         Ok(ExitCode::from(verdict.exit_code()))
     }
 
-    fn check(&self, threads: usize, report: &mut dyn FnMut(Row) -> Result<()>) -> Result<()> {
+    /// Reads the protocols and installs the solver, if the run has proofs.
+    fn prepare_proofs(&self, threads: usize) -> Result<Option<(Protocols, Solver)>> {
+        if self.refinement || !self.only.is_empty() || !self.recordings.is_empty() {
+            return Ok(None);
+        }
+        let protocols = self.protocols()?;
+        // The author of a file can act on a warning. Whoever checks Ringleader's own proofs cannot.
+        for (file, (_, protocol)) in self.files.iter().zip(&protocols) {
+            if let Some(warning) = protocol.warning().filter(|_| self.obligation.is_empty()) {
+                remark(&format!("warning: {}: {warning}\n", file.display()));
+            }
+        }
+        Ok(Some((protocols, self.solver.solver(threads)?)))
+    }
+
+    fn check(
+        &self,
+        proofs: Option<&(Protocols, Solver)>,
+        threads: usize,
+        report: &mut dyn FnMut(Row) -> Result<()>,
+    ) -> Result<()> {
         if !self.recordings.is_empty() {
             return report(raft::recordings::check(&self.recordings)?);
         }
-        if !self.obligation.is_empty() {
-            let protocols = self.protocols()?;
-            let selected = proofs::select(&protocols, &self.obligation)?;
-            let solver = self.solver.solver(threads)?;
-            return selected.iter().try_for_each(|it| report(proofs::prove_one(it, &solver)?));
-        }
-        if !self.refinement && self.only.is_none() {
-            let protocols = self.protocols()?;
-            let solver = self.solver.solver(threads)?;
-            for (name, protocol) in &protocols {
-                let row = proofs::prove(name, protocol, &solver, self.assume_imports)?;
+        if let Some((protocols, solver)) = proofs {
+            if !self.obligation.is_empty() {
+                let selected = proofs::select(protocols, &self.obligation)?;
+                return selected.iter().try_for_each(|it| report(proofs::prove_one(it, solver)?));
+            }
+            for (name, protocol) in protocols {
+                let row = proofs::prove(name, protocol, solver, self.assume_imports)?;
                 let weakens = self.guards && row.verdict == Verdict::Holds;
                 report(row)?;
                 if weakens {
-                    report(proofs::weaken(name, protocol, &solver)?)?;
+                    report(proofs::weaken(name, protocol, solver)?)?;
                 }
             }
         }
-        if self.files.is_empty() {
-            // The proof of Raft says nothing about quorums that break its axioms, so `--proofs` checks those too.
-            let only = if self.proofs { Some(Part::RaftQuorums) } else { self.only };
-            for part in
-                Part::value_variants().iter().filter(|it| only.is_none_or(|only| only == **it))
-            {
-                report(part.check(self.bounds, threads))?;
-            }
-        }
-        Ok(())
+        self.parts().into_iter().try_for_each(|part| report(part.check(self.bounds, threads)))
     }
 
-    /// The protocols to prove, with their names.
-    fn protocols(&self) -> Result<Vec<(String, Protocol)>> {
+    /// The checks of the refinement to run.
+    fn parts(&self) -> Vec<Part> {
+        let is_wanted = |part: &Part| {
+            // A proof says nothing about quorums that break its axioms, so `--proofs` checks those too.
+            let is_of_axioms = part.name().ends_with("-quorums");
+            self.files.is_empty()
+                && (!self.proofs || is_of_axioms)
+                && (self.only.is_empty() || self.only.contains(part))
+        };
+        Part::value_variants().iter().copied().filter(is_wanted).collect()
+    }
+
+    /// The protocols to prove.
+    fn protocols(&self) -> Result<Protocols> {
         if self.files.is_empty() {
             let ours = [
                 // A file comes after the files that it imports.

@@ -1,9 +1,9 @@
 //! `prove --mutant`: checks the refinement in the build that holds every mutant behind a switch.
 
+use crate::deadline::Deadline;
 use crate::refinement::{Bounds, Part};
 use crate::report::{Row, Verdict};
 use anyhow::{Context, Result, ensure};
-use clap::ValueEnum;
 use ringleader_checker::mutation::{self, Mutant, SwitchedBuild};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -14,10 +14,12 @@ pub(crate) struct Selection {
     root: PathBuf,
     all: Vec<Mutant>,
     chosen: Vec<Mutant>,
+    /// The checks that may kill them.
+    parts: Vec<Part>,
 }
 
 impl Selection {
-    pub(crate) fn of(names: &[String]) -> Result<Self> {
+    pub(crate) fn of(names: &[String], parts: Vec<Part>) -> Result<Self> {
         let root = mutation::workspace_root()?;
         let all = mutation::all(&root)?;
         let find = |name: &String| {
@@ -33,14 +35,13 @@ impl Selection {
             Ok(mutant)
         };
         let chosen = names.iter().map(find).collect::<Result<_>>()?;
-        Ok(Self { root, all, chosen })
+        Ok(Self { root, all, chosen, parts })
     }
 
     /// Reports one row for each mutant. A row is violated if its mutant breaks the refinement, and void otherwise.
     pub(crate) fn run(
         self,
-        bounds: Bounds,
-        threads: usize,
+        (bounds, threads, deadline): (Bounds, usize, Deadline),
         report: &mut dyn FnMut(Row) -> Result<()>,
     ) -> Result<()> {
         let mut build = SwitchedBuild::open(&self.root, self.all)?;
@@ -53,6 +54,9 @@ impl Selection {
                 "--walks",
                 &bounds.walks.to_string(),
             ]);
+            if let Some(left) = deadline.left() {
+                command.args(["--time-limit", &(left.as_secs() + 1).to_string()]);
+            }
             let output = command
                 .args(["--seed", &bounds.seed.to_string()])
                 .stderr(Stdio::inherit())
@@ -73,15 +77,28 @@ impl Selection {
                 steps: 0,
                 explanation: String::new(),
             };
-            for &part in Part::value_variants() {
+            // The checks of the protocol that the mutant's file or name mentions come first.
+            let mut parts = self.parts.clone();
+            parts.sort_by_key(|part| {
+                let place = format!("{} {}", mutant.file.display(), mutant.name);
+                !place.contains(part.name().split('-').next().unwrap_or_default())
+            });
+            for part in parts {
                 let found = check(part, Some(mutant))?;
+                if deadline.has_passed() {
+                    return report(deadline.row());
+                }
                 if found["verdict"] != "violated" {
                     continue;
                 }
                 // A violation shows nothing unless the same check holds without the mutant.
                 if !controlled.contains(&part) {
+                    let control = check(part, None)?;
+                    if deadline.has_passed() {
+                        return report(deadline.row());
+                    }
                     ensure!(
-                        check(part, None)?["verdict"] == "holds",
+                        control["verdict"] == "holds",
                         "{} does not hold without a mutant",
                         part.name()
                     );

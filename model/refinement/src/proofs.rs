@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use ringleader_proof::{self as proof, Obligation, Proof, Protocol, Solver};
 use std::env;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Name {
@@ -14,8 +14,8 @@ enum Name {
     Cvc5,
 }
 
-/// Which solver runs, and for how long.
-#[derive(Debug, clap::Args)]
+/// Which solver runs.
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Choice {
     /// The solver. The first run installs it with pip: into target/solvers in a checkout, otherwise into the user's cache.
     #[arg(long, value_enum, default_value = "z3")]
@@ -23,9 +23,6 @@ pub(crate) struct Choice {
     /// Use this z3 program, and install nothing.
     #[arg(long, value_name = "PATH", conflicts_with = "solver")]
     z3: Option<PathBuf>,
-    /// The seconds for one run of the solver.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
-    time_limit: u64,
 }
 
 impl Choice {
@@ -35,7 +32,7 @@ impl Choice {
             (None, Name::Z3) => Solver::z3(&directory()?)?,
             (None, Name::Cvc5) => Solver::cvc5(&directory()?)?,
         };
-        Ok(solver.threads(threads).time_limit(Duration::from_secs(self.time_limit)))
+        Ok(solver.threads(threads))
     }
 }
 
@@ -65,14 +62,16 @@ pub(crate) fn prove(
         protocol.prove(solver)?
     };
     let imports = protocol.imports().collect::<Vec<_>>().join(", ");
-    let scope = if assumes_imports && !imports.is_empty() {
-        format!("assuming {imports}")
-    } else {
-        "for every size".to_owned()
-    };
-    let results = protocol.results().join(", ");
+    let mut claims = format!("{}: {}", proof.scope, protocol.results().join(", "));
+    if assumes_imports && !imports.is_empty() {
+        claims = format!("assuming the proof of {imports}, {claims}");
+    }
+    let targets = protocol.targets().collect::<Vec<_>>().join(", ");
+    if !targets.is_empty() {
+        claims = format!("{claims}; reaches {targets}");
+    }
     let (count, plural) = (proof.obligations, if proof.obligations == 1 { "" } else { "s" });
-    Ok(row(name.to_owned(), proof, format!("{scope}: {results}; {count} obligation{plural}")))
+    Ok(row(name.to_owned(), proof, format!("{claims}; {count} obligation{plural}")))
 }
 
 /// Returns the obligations that these names select, or all without a name. Each comes with the name of its protocol.
@@ -120,7 +119,7 @@ fn row(part: String, proof: Proof, detail: String) -> Row {
 /// Checks that the proof of a protocol needs each of its guards.
 pub(crate) fn weaken(name: &str, protocol: &Protocol, solver: &Solver) -> Result<Row> {
     let guards = protocol.weaken_each_guard(solver)?;
-    ensure!(!guards.is_empty(), "{name} has no guard");
+    ensure!(!guards.is_empty(), "{name} has no guard of its own");
     let (mut verdict, mut explanation) = (Verdict::Holds, String::new());
     for guard in guards.iter().filter(|it| it.verdict != proof::Verdict::Fails) {
         let (worse, text) = if guard.verdict == proof::Verdict::Holds {

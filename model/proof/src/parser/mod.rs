@@ -5,7 +5,7 @@ mod expression;
 use crate::lexer::{Token, tokens};
 use crate::syntax::{
     ARITY_MAX, Action, Claim, ClaimKind, DeclaredSort, Expression, File, Meaning, Protocol,
-    Requirement, Sort, Source, Symbol, Update, Variable,
+    Requirement, Sort, Source, Symbol, Target, Update, Variable,
 };
 use anyhow::Result;
 
@@ -36,6 +36,10 @@ const KEYWORDS: [&str; 23] = [
     "true",
     "using",
 ];
+
+/// The most steps of a run to a `reachable` state, unless the query names another number.
+const STEPS: usize = 10;
+const STEPS_MAX: usize = 100;
 
 struct Parser<'s> {
     tokens: Vec<Token<'s>>,
@@ -190,6 +194,7 @@ impl<'s> Parser<'s> {
             "ordered" if self.accept("enum") => self.declare_enumeration(true),
             "ordered" => self.expect("sort").and_then(|()| self.declare_sort(true)),
             "import" => Err(keyword.error("imports come before all other declarations")),
+            "reachable" => self.declare_target(),
             "extend" => self.extend_action(),
             "constant" | "state" | "define" => self.declare_symbol(keyword),
             "action" => self.declare_action(),
@@ -267,12 +272,16 @@ impl<'s> Parser<'s> {
         Ok(())
     }
 
+    /// Parses the name of an action, and returns its index.
+    fn action(&mut self) -> Result<usize> {
+        let name = self.name()?;
+        let action = self.protocol.actions().position(|it| it == name.text);
+        action.ok_or_else(|| name.error(format!("no action is called `{}`", name.text)))
+    }
+
     /// Parses further guards and assignments of an earlier action, whose parameters it repeats.
     fn extend_action(&mut self) -> Result<()> {
-        let name = self.name()?;
-        let Some(at) = self.protocol.actions().position(|it| it == name.text) else {
-            return Err(name.error(format!("no action is called `{}`", name.text)));
-        };
+        let (name, at) = (self.peek(), self.action()?);
         let mut action = self.protocol.actions[at].clone();
         let show = |parser: &Self, parameters: &[Variable]| {
             let show =
@@ -330,8 +339,34 @@ impl<'s> Parser<'s> {
         Ok(Update { variables, symbol, arguments, value, file: self.file.clone() })
     }
 
+    fn names_a_claim(&self, name: &str) -> bool {
+        let Protocol { claims, targets, .. } = &self.protocol;
+        claims.iter().any(|it| it.name == name) || targets.iter().any(|it| it.name == name)
+    }
+
+    fn declare_target(&mut self) -> Result<()> {
+        let name = self.new_name(Self::names_a_claim)?;
+        self.expect(":")?;
+        let formula = self.of_sort(Sort::Bool)?;
+        let (mut steps, mut actions, clause) = (STEPS, Vec::new(), self.peek());
+        if self.accept("by") {
+            actions = self.list(Self::action)?;
+            steps = actions.len();
+        } else if self.accept("within") {
+            let number = self.peek();
+            steps = number.text.parse().map_err(|_| number.instead_of("a number of steps"))?;
+            self.position += 1;
+        }
+        if steps > STEPS_MAX {
+            return Err(clause.error(format!("a run has at most {STEPS_MAX} steps")));
+        }
+        let file = self.file.clone();
+        self.protocol.targets.push(Target { name, formula, steps, actions, file });
+        Ok(())
+    }
+
     fn declare_claim(&mut self, kind: ClaimKind) -> Result<()> {
-        let name = self.new_name(|it, name| it.protocol.claims.iter().any(|it| it.name == name))?;
+        let name = self.new_name(Self::names_a_claim)?;
         self.expect(":")?;
         let variables = self.outer_variables()?;
         let body = if kind == ClaimKind::Axiom {

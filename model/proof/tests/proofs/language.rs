@@ -170,6 +170,9 @@ fn errors_name_their_place_and_cause() {
     let deep = format!("invariant i: {}", "(".repeat(10_000));
     for (line, expected) in [
         ("frobnicate", "column 1: expected a declaration, but found `frobnicate`"),
+        ("reachable r: c by x", "column 19: no action is called `x`"),
+        ("reachable r: c within few", "column 23: expected a number of steps, but found `few`"),
+        ("reachable r: c within 101", "column 16: a run has at most 100 steps"),
         ("enum e {}", "column 9: expected a name, but found `}`"),
         ("enum e { a, c }", "column 13: `c` is declared already"),
         ("import other", "column 1: imports come before all other declarations"),

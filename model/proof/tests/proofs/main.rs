@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod fragment;
 mod imports;
 mod language;
 mod prover;
+mod sizes;
 
 /// A lock whose clients take tickets in order.
 const LOCK: &str = "

@@ -9,7 +9,7 @@ pub(crate) fn z3() -> Solver {
     Solver::z3(&Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("solvers")).unwrap()
 }
 
-fn prove(source: &str) -> Proof {
+pub(crate) fn prove(source: &str) -> Proof {
     Protocol::parse(source).unwrap().prove(&z3()).unwrap()
 }
 
@@ -106,6 +106,67 @@ fn a_guard_that_the_proof_does_not_need_is_named() {
         ("acquire.idle", Verdict::Holds),
     ];
     assert_eq!(guards, expected);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_claim_about_state_that_never_changes_is_vacuous() {
+    let forgetful = LOCK.replace("  holds(c) := true\n", "");
+    for source in [
+        forgetful.replace("forall d: client. holds(d) := false", ""),
+        // `revoke` assigns the state, but only its initial value.
+        forgetful.clone(),
+        format!(
+            "{forgetful} action hand(c, d: client) {{ holds(d) := holds(c) holds(c) := false }}"
+        ),
+        format!(
+            "{forgetful} theorem t: forall c, d: client. holds(c) & holds(d) -> ticket_of(c) == ticket_of(d)"
+        ),
+    ] {
+        let proof = prove(&source);
+        let is_explained = proof.explanation.contains("only because no action changes `holds`");
+        assert!(proof.verdict == Verdict::Vacuous && is_explained, "{proof:?}");
+    }
+    // Only a guard keeps this flag from being set, so the invariant says something.
+    let flag = "state clash: bool = false
+        extend acquire(c: client, t: ticket) { clash := exists d: client. holds(d) }
+        invariant no_clash: !clash";
+    assert_eq!(prove(&format!("{LOCK} {flag}")).verdict, Verdict::Holds);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_state_is_reachable_only_if_a_run_is_found() {
+    let with = |query: &str| format!("{LOCK} reachable goal: {query}");
+    let second = "exists c, d: client. holds(c) & c != d & ticket_of(d) != 0";
+    let lock = Protocol::parse(&with(second)).unwrap();
+    assert_eq!(lock.prove(&z3()).unwrap().verdict, Verdict::Holds);
+    let run = lock.obligations().pop().unwrap().prove(&z3()).unwrap().explanation;
+    let steps: Vec<&str> =
+        run.lines().skip(2).map(|it| it[13..].split('(').next().unwrap()).collect();
+    assert_eq!(steps, ["acquire", "revoke", "acquire"], "{run}");
+    for (query, verdict) in [
+        (format!("{second} within 3"), Verdict::Holds),
+        (format!("{second} within 2"), Verdict::Unknown),
+        (format!("{second} by acquire, revoke, acquire"), Verdict::Holds),
+        (format!("{second} by acquire, acquire, revoke"), Verdict::Unknown),
+        ("exists c, d: client. holds(c) & holds(d) & c != d".to_owned(), Verdict::Fails),
+        // The invariants allow this state, but no run leads to it.
+        ("exists c: client. holds(c) & last == 0 within 4".to_owned(), Verdict::Unknown),
+    ] {
+        assert_eq!(prove(&with(&query)).verdict, verdict, "{query}");
+    }
+}
+
+#[test]
+fn no_proof_holds_after_the_deadline() {
+    let solver = Solver::z3_at("no-such-solver").deadline(std::time::Instant::now());
+    for source in [LOCK, "state x: bool  action a {}  theorem t: true"] {
+        let proof = Protocol::parse(source).unwrap().prove(&solver).unwrap();
+        assert!(
+            proof.verdict == Verdict::Unknown && proof.explanation.contains("the time ran out")
+        );
+    }
 }
 
 const PHASES: &str = "

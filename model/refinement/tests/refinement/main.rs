@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
@@ -63,6 +64,31 @@ fn the_guide_shows_what_the_program_prints() {
     fs::write(&first, &source[..source.find("invariant commit_was_sent").unwrap()]).unwrap();
     let said = prove(&[first.to_str().unwrap()], 1);
     assert!(guide.contains(&said[..said.find("\nprove: violated").unwrap()]), "{said}");
+}
+
+#[test]
+fn the_time_limit_ends_the_whole_run() {
+    let directory = TempDir::new().unwrap();
+    let solver = directory.path().join("solver");
+    fs::write(&solver, "#!/bin/sh\nexec sleep 600\n").unwrap();
+    fs::set_permissions(&solver, fs::Permissions::from_mode(0o755)).unwrap();
+    let said = prove(&["--proofs", "--z3", solver.to_str().unwrap(), "--time-limit", "1"], 3);
+    assert!(said.contains("the time ran out before it was known whether"), "{said}");
+    let said = prove(&["--only", "raft-walks", "--walks", "1000000", "--time-limit", "1"], 3);
+    assert!(said.contains("the run did not end within 1 s"), "{said}");
+}
+
+#[test]
+fn obligations_can_be_listed_and_printed_without_a_solver() {
+    let file = "model/gallery/proofs/two_phase.proof";
+    assert_eq!(prove(&[file, "--list"], 0).lines().count(), 20);
+    assert_eq!(prove(&[file, "--list", "--obligation", "refuse"], 0).lines().count(), 2);
+    let script = prove(&[file, "--obligation", "refuse.consistent", "--smt"], 0);
+    assert!(
+        script.starts_with("; `refuse` preserves `consistent`")
+            && script.ends_with("(check-sat)\n")
+    );
+    assert!(prove(&[file, "--obligation", "refuse.nothing", "--smt"], 2).contains("see --list"));
 }
 
 #[test]
