@@ -1,6 +1,7 @@
 //! The control plane's part on each node: it fences steps, and turns observations of the local
 //! replicas into incremental reports.
 
+use super::disks::Room;
 use super::report::{NodeReport, ReplicaReport};
 use super::state::NodeInfo;
 use super::step::Step;
@@ -24,6 +25,7 @@ pub struct Agent {
     incarnation: u64,
     sequence: u64,
     load_percent: u32,
+    room: Room,
     /// The highest revision of any orders.
     fence: u64,
     confirmed: BTreeMap<GroupId, u64>,
@@ -45,6 +47,7 @@ impl Agent {
             incarnation,
             sequence: 0,
             load_percent: 0,
+            room: Room::default(),
             fence: 0,
             confirmed: BTreeMap::new(),
             replicas: BTreeMap::new(),
@@ -92,6 +95,12 @@ impl Agent {
     /// Notes how busy the node is, in percent of its capacity.
     pub fn set_load(&mut self, percent: u32) {
         self.load_percent = percent;
+    }
+
+    /// Notes the node's free space.
+    #[doc(hidden)]
+    pub fn set_room(&mut self, room: Room) {
+        self.room = room;
     }
 
     /// Notes that the node should get no leader for the sake of balance, until its load is set again.
@@ -155,6 +164,7 @@ impl Agent {
             info: core::mem::take(&mut self.starts_afresh).then(|| self.info.clone()),
             replicas,
             gone,
+            room: self.room,
         }
     }
 }

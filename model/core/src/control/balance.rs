@@ -53,7 +53,9 @@ impl Planner {
     fn may_take_over(&self, node: NodeId, leader: &Leader) -> bool {
         let load_max = self.load_max_of_successor(leader);
         let onto = self.node_table.get(node);
-        onto.is_some_and(|it| self.now >= it.leads_after && Some(it.load_percent) <= load_max)
+        !self.is_full(node)
+            && onto
+                .is_some_and(|it| self.now >= it.leads_after && Some(it.load_percent) <= load_max)
     }
 
     /// Moves an active partition away from its leader's node, if that is overloaded.
@@ -107,7 +109,8 @@ impl Planner {
         load_max: u32,
     ) -> Option<(NodeId, usize)> {
         let copies = self.copies_for_balance();
-        let need = Need { copies, load_max, ..self.need(false, Some(member.slot)) };
+        let need =
+            Need { copies, load_max, is_optional: true, ..self.need(false, Some(member.slot)) };
         let Choice::Node(node) = self.choose(id, group, need) else { return None };
         Some((node, self.crowding(id, group, self.zone_of(node), need.replaces)))
     }
@@ -161,14 +164,14 @@ impl Planner {
         }
     }
 
-    fn transfer(&mut self, id: GroupId, leader: &Leader, to: Member) {
+    pub(super) fn transfer(&mut self, id: GroupId, leader: &Leader, to: Member) {
         let term = leader.report.term;
         self.order(leader.node, Step::Transfer { group: id, term, to: to.slot });
         self.count_leader(id, Some(to.node));
         self.rest(id);
     }
 
-    /// The working storage replica on another node that is not busy and leads the fewest groups.
+    /// The working storage replica on another node that has room, is not busy and leads the fewest groups.
     pub(super) fn successor(&self, id: GroupId, group: &GroupRecord, of: NodeId) -> Option<Member> {
         let load = |it: &&Member| {
             self.node_table
@@ -179,6 +182,10 @@ impl Planner {
             let has_replica = self.node_table.held(it.node, id).is_some();
             it.node != of && !group.is_log(it) && self.is_working(id, it) && has_replica
         };
-        group.members().filter(may_lead).min_by_key(|it| (self.is_draining(it), load(it))).copied()
+        group
+            .members()
+            .filter(may_lead)
+            .min_by_key(|it| (self.is_full(it.node), self.is_draining(it), load(it)))
+            .copied()
     }
 }

@@ -5,6 +5,8 @@
 //! * `HEALTH-2` a node with a new store is not ready while a group lacks a copy that the node could hold, or
 //!   still counts a failed member that was replaced.
 //! * `HEALTH-3` a cluster that has settled is healthy, and all its nodes are ready.
+//! * `HEALTH-4` a group that is said to survive some losses keeps both quorums and a storage replica, whichever of
+//!   its members are lost.
 
 use super::node_table::Health;
 use super::planner::Planner;
@@ -67,8 +69,13 @@ impl GroupHealth {
     /// Whether the group has a leader that can commit.
     #[must_use]
     pub fn is_available(&self) -> bool {
-        self.leader.and_then(|it| self.member(it)).is_some_and(|it| it.works)
-            && self.has_quorum(Quorum::Commit, None).contains(&true)
+        self.leader.and_then(|it| self.member(it)).is_some_and(|it| it.works) && self.can_commit()
+    }
+
+    /// Whether a commit quorum works.
+    #[must_use]
+    pub fn can_commit(&self) -> bool {
+        self.has_quorum(Quorum::Commit, None).contains(&true)
     }
 
     /// Whether the group tolerates fewer failures than it should.
@@ -94,6 +101,20 @@ impl GroupHealth {
                 && keeps(Quorum::Election)
                 && keeps(Quorum::Commit)
                 && storage * 2 >= self.storage.max(1)
+    }
+
+    /// How many further nodes the group can lose, whichever they are (`HEALTH-4`).
+    #[must_use]
+    pub fn tolerated_losses(&self) -> usize {
+        let storage = self.copies().filter(|it| !it.is_log).count();
+        let survives = |&lost: &usize| {
+            [true, false].into_iter().all(|changing_votes| {
+                let voters = self.members.iter().filter(|it| changing_votes || !it.is_changing);
+                let left = voters.clone().filter(|it| it.works).count().saturating_sub(lost);
+                Quorum::both_are_met_by_count(left, voters.count())
+            })
+        };
+        (1..storage).take_while(survives).count()
     }
 
     /// Whether a node with a new store must wait for this group (`HEALTH-2`). A node that has its copy can do
@@ -134,8 +155,7 @@ impl Planner {
         let Some(GroupRecord { shape, .. }) = followed.or(self.state.groups.get(&id)) else {
             return 1;
         };
-        let grown = usize::from(self.policy.home_copies).saturating_sub(shape.logs);
-        if id < GroupId::FIRST_PARTITION { shape.storage.max(grown) } else { shape.storage }
+        self.wanted_shape(if followed.is_some() { GroupId(0) } else { id }, *shape).storage
     }
 
     /// The health of a node, and whether it has ever reported to this planner.
@@ -155,8 +175,10 @@ impl Planner {
         let members: Vec<MemberHealth> = group.members().map(member).collect();
         // The control group follows group 0.
         let followed = self.state.groups.get(&GroupId(0)).filter(|_| id == GroupId::CONTROL);
-        let mut shape = followed.unwrap_or(group).shape;
-        shape.storage = self.wanted_copies(id);
+        let shape = match followed {
+            Some(home) => self.wanted_shape(GroupId(0), home.shape),
+            None => self.wanted_shape(id, group.shape),
+        };
         // A founder that has never run is a member without a record.
         let possible = storage_nodes.max(members.iter().filter(|it| !it.is_log).count());
         // A leader is not settled while it commits a change of members, but it serves.
@@ -200,6 +222,26 @@ mod tests {
             ("sSSSS", 5, 0, false),
         ] {
             assert_eq!(group(members, storage, logs).can_spare(NodeId(1)), expected, "{members}");
+        }
+    }
+
+    #[test]
+    fn a_group_survives_the_losses_that_leave_a_majority_and_its_tables() {
+        for (members, expected) in [
+            ("S", 0),
+            ("SS", 0),
+            ("SSS", 1),
+            ("SSs", 0),
+            ("SSL", 1),
+            ("SLL", 0),
+            ("SSSS", 1),
+            ("SSSc", 0),
+            ("SSSSC", 1),
+            ("SSSSS", 2),
+            ("SSSSs", 1),
+            ("SSLLL", 1),
+        ] {
+            assert_eq!(group(members, 3, 0).tolerated_losses(), expected, "{members}");
         }
     }
 

@@ -76,9 +76,8 @@ impl Planner {
         let birth = Birth::new(child, roster.clone(), leader.report.members);
         let owned = Extent { descriptor: right, ..extent.clone() };
         let mut record = GroupRecord::new(roster, Some(owned));
-        (record.phase, record.parent, record.shape) = (Phase::Planned, Some(id), parent.shape);
-        let voters = usize::from(self.policy.voters);
-        record.shape.storage = record.shape.storage.max(voters.saturating_sub(record.shape.logs));
+        (record.phase, record.parent, record.shape) =
+            (Phase::Planned, Some(id), self.child_shape(parent.shape));
         self.state.counters.next_group += 1;
         self.set_group(child, Some(record));
         let since = self.next_revision();

@@ -244,6 +244,7 @@ impl Planner {
         } else if self.is_lost(id, member)
             || !matches!(self.node_table.health(member.node), Health::Live | Health::Silent)
             || self.is_draining(member)
+            || self.is_full(member.node)
             || self.delays_healing(id, group, member)
         {
             self.begin_remove(id, slot);

@@ -27,12 +27,19 @@
 //!   has reported that their table or index is gone, or that it holds a new one of that name.
 //! * `CONTROL-8` once the faults end, healing and rebalancing come to an end.
 //! * `CONTROL-9` after that, no single move would improve the balance.
+//! * `CONTROL-10` no replica is placed on a node that has reported too little room for it.
+//! * `CONTROL-11` once the faults end, a full disk holds no replica that another node has room for, and no
+//!   leader that another member could replace.
+//! * `CONTROL-12` once the faults end, every group has the number of replicas that [`Copies`] asks for, as far
+//!   as there are nodes with room.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, sections 5.1 and 6.1 (log replicas, automatic healing).
 
 mod agent;
 mod balance;
 mod census;
+mod copies;
+mod disks;
 mod fork;
 mod invariant;
 mod membership;
@@ -48,6 +55,10 @@ mod view;
 pub use agent::Agent;
 #[doc(hidden)]
 pub use census::{GroupHealth, MemberHealth};
+#[doc(hidden)]
+pub use copies::Copies;
+#[doc(hidden)]
+pub use disks::Room;
 pub use fork::child_roster;
 pub use node_table::Health;
 pub use planner::{Plan, Planner};
@@ -79,13 +90,13 @@ pub struct Policy {
     pub create_after: Tick,
     /// How many snapshots a node receives at a time, and how many it sends. Rebalancing uses half.
     pub copies_per_node: u32,
-    /// The least number of voters of a partition, if there are enough nodes.
+    /// The least number of voters of a new partition, if there are enough nodes and [`Copies`] is unset.
     pub voters: u8,
     /// Whether replicas and leaders of partitions move to even out the nodes.
     pub rebalance: bool,
     /// How many home groups there are.
     pub home_groups: u32,
-    /// A home group with fewer members than this grows as nodes join. With 0 none does.
+    /// A home group with fewer members than this grows as nodes join, while [`Copies`] is unset. With 0 none does.
     pub home_copies: u8,
     /// The slots that the configuration file gives to the nodes of the home groups.
     pub configured: ReplicaSet,

@@ -1,6 +1,7 @@
 //! What the planner knows about nodes beyond their records: whether they report, which replicas they
 //! hold, and an index of them by zone and load.
 
+use super::disks::Room;
 use super::state::{GroupRecord, NodeRecord, NodeState};
 use super::{Policy, elapsed};
 use crate::host::{GroupId, NodeId};
@@ -52,6 +53,7 @@ pub(super) struct Watch {
     pub(super) leaders: u32,
     pub(super) weight: u32,
     pub(super) load_percent: u32,
+    pub(super) room: Room,
     /// The requests per second of the groups that it leads.
     pub(super) requests: u64,
     /// It gives away no further partition for its load before this.
@@ -75,7 +77,7 @@ impl Watch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct NodeTable {
     watches: BTreeMap<NodeId, Watch>,
-    /// The live, active nodes of each zone, by their share with one more replica.
+    /// The live, active nodes of each zone whose disks are not full, by their share with one more replica.
     pub(super) candidates: BTreeMap<String, BTreeSet<(u64, NodeId)>>,
 }
 
@@ -128,7 +130,8 @@ impl NodeTable {
         if let Some((zone, share)) = watch.ranked.take() {
             self.candidates.entry(zone).or_default().remove(&(share, node.id));
         }
-        if watch.health == Health::Live && node.state == NodeState::Active {
+        if watch.health == Health::Live && node.state == NodeState::Active && !watch.room.is_full()
+        {
             let share = watch.share(watch.planned + 1);
             self.candidates.entry(node.info.zone.clone()).or_default().insert((share, node.id));
             watch.ranked = Some((node.info.zone.clone(), share));

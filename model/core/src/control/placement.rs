@@ -1,8 +1,9 @@
 //! Which task an idle group takes up, and which nodes get its replicas.
 //!
 //! In order of urgency: replace a failed member, restore the number of copies, leave draining nodes,
-//! remove surplus members, fork, and [balance](super::balance).
+//! remove surplus members, leave [full disks](super::disks), fork, and [balance](super::balance).
 
+use super::copies::Copies;
 use super::node_table::{Health, Watch};
 use super::planner::{Leader, Planner};
 use super::state::{GroupRecord, Task};
@@ -37,6 +38,8 @@ pub(super) struct Need {
     pub(super) copies: u32,
     /// The node's load must be at most this, in percent.
     pub(super) load_max: u32,
+    /// Whether the group has all its copies without the new replica.
+    pub(super) is_optional: bool,
 }
 
 impl Planner {
@@ -50,11 +53,17 @@ impl Planner {
         } else {
             self.reconcile(id, group, leader)
                 || self.drop_displaced(id, group)
-                || self.grow_home(id, group)
+                || self.resize(id, group)
                 || self.heal(id, group, leader)
                 || self.replenish(id, group, leader)
                 || self.trim_surplus(id, group)
+                || self.leave_full_disk(id, group, leader)
         };
+        let is_idle = self.state.groups.get(&id).is_some_and(|it| it.task == Task::Idle);
+        let is_resting = self.observed.get(&id).is_some_and(|it| self.now < it.rest_until);
+        if is_idle && !is_resting {
+            self.lead_with_room(id, group, leader);
+        }
         let rest_until = self.observed(id).rest_until;
         if self.now < rest_until && self.policy.rebalance {
             self.wait(id);
@@ -67,7 +76,9 @@ impl Planner {
             self.balance(id, group, leader);
         }
         // A home group that grows takes the first nodes that join, whatever their zones.
-        let grows = id.is_home() && self.policy.home_copies > 0 && group.is_managed();
+        let grows = id.is_home()
+            && group.is_managed()
+            && (self.copies != Copies::Unset || self.policy.home_copies > 0);
         if self.policy.rebalance && grows && is_well {
             self.spread_over_zones(id, group);
         }
@@ -81,8 +92,8 @@ impl Planner {
         Tick(self.now.0 + self.policy.retry_after.0 * REST)
     }
 
-    /// Takes over a home group if a member is dead, halted or draining, and another node can replace it. Also
-    /// takes over one that is to grow.
+    /// Takes over a home group if a member is dead, halted, draining or on a full disk, and another node can replace it.
+    /// Also takes over one that is to grow or shrink.
     fn begin_adoption(&mut self, id: GroupId, group: &GroupRecord) -> bool {
         let is_leaving = |it: &&Member| {
             let is_halted = self.node_table.held(it.node, id).is_some_and(|held| held.is_halted);
@@ -92,27 +103,18 @@ impl Planner {
             let need = Need { copies: u32::MAX, ..self.need(group.is_log(it), Some(it.slot)) };
             self.choose(id, group, need) != Choice::None
         };
+        let can_leave_full_disk = |it: &Member| {
+            self.is_full(it.node)
+                && self.choose(id, group, self.need_of_full(group, it)) != Choice::None
+        };
         let adopts = group.members().filter(is_leaving).any(is_replaceable)
-            || self.missing_home_copies(id, group) > 0;
+            || group.members().any(can_leave_full_disk)
+            || self.wanted_shape(id, group.shape) != group.shape;
         if adopts {
             let since = self.next_revision();
             self.edit(id, |group| group.task = Task::Adopt { since });
         }
         adopts
-    }
-
-    fn missing_home_copies(&self, id: GroupId, group: &GroupRecord) -> usize {
-        let wanted = if id.is_home() { self.policy.home_copies.into() } else { 0_usize };
-        wanted.saturating_sub(group.shape.storage + group.shape.logs)
-    }
-
-    /// Raises the number of replicas that a home group should have to [`super::Policy::home_copies`].
-    fn grow_home(&mut self, id: GroupId, group: &GroupRecord) -> bool {
-        let missing = self.missing_home_copies(id, group);
-        if missing > 0 {
-            self.edit(id, |group| group.shape.storage += missing);
-        }
-        missing > 0
     }
 
     /// Removes a member whose machine has become another node, before that node is added. With two votes, the machine
@@ -144,14 +146,22 @@ impl Planner {
         let voters = home.members().filter(is_wanted);
         let wanted: Vec<(NodeId, bool)> = voters.map(|it| (it.node, home.is_log(it))).collect();
         let missing = wanted.iter().find(|(node, _)| {
-            control.member_on(*node).is_none() && self.node_table.health(*node) == Health::Live
+            control.member_on(*node).is_none()
+                && self.node_table.health(*node) == Health::Live
+                && !self.is_full(*node)
         });
         if let Some(&wanted) = missing {
             return self.begin_add(id, wanted, None);
         }
+        // A member stays while the node that should replace it has no room.
+        let waits_for_room =
+            wanted.iter().any(|it| control.member_on(it.0).is_none() && self.is_full(it.0));
+        let is_surplus = |it: &Member| {
+            !wanted.contains(&(it.node, control.is_log(it)))
+                && (!waits_for_room || self.is_draining(it))
+        };
         let unwanted = control.members().find(|it| {
-            (self.is_lost(id, it) || !wanted.contains(&(it.node, control.is_log(it))))
-                && self.works_without(id, control, it.slot)
+            (self.is_lost(id, it) || is_surplus(it)) && self.works_without(id, control, it.slot)
         });
         unwanted.inspect(|it| self.begin_remove(id, it.slot)).is_some()
     }
@@ -235,8 +245,10 @@ impl Planner {
                 return true;
             }
             // The only node for the storage replica holds the log replica that stands in for it.
-            let has_room =
-                |it: &&&Member| self.node_table.get(it.node).is_some_and(|it| it.weight > 0);
+            let has_room = |it: &&&Member| {
+                self.node_table.get(it.node).is_some_and(|it| it.weight > 0)
+                    && self.has_room(it.node, id, need)
+            };
             let is_well = group.members().all(|it| self.is_working(id, it));
             let blocking = stand_in.filter(has_room).filter(|_| is_well);
             return blocking.inspect(|it| self.begin_remove(id, it.slot)).is_some();
@@ -259,8 +271,14 @@ impl Planner {
             let is_over = storage.len() >= group.shape.storage
                 && logs.len() >= group.shape.logs
                 && storage.len() + logs.len() > group.shape.storage + group.shape.logs;
-            let burden =
-                |it: &&Member| (!self.is_working(id, it), self.burden(id, group, it), it.slot);
+            let burden = |it: &&Member| {
+                (
+                    !self.is_working(id, it),
+                    self.is_full(it.node),
+                    self.burden(id, group, it),
+                    it.slot,
+                )
+            };
             kind.iter().copied().max_by_key(burden).filter(|_| is_over)
         });
         let others_work =
@@ -270,11 +288,17 @@ impl Planner {
 
     pub(super) fn need(&self, is_log: bool, replaces: Option<ReplicaId>) -> Need {
         let copies = if is_log { u32::MAX } else { self.policy.copies_per_node };
-        Need { is_log, replaces, except: None, copies, load_max: u32::MAX }
+        Need { is_log, replaces, except: None, copies, load_max: u32::MAX, is_optional: false }
     }
 
     /// Begins to add a replica. Returns false if no node can take it, and true also if it must wait.
-    fn place(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader, need: Need) -> bool {
+    pub(super) fn place(
+        &mut self,
+        id: GroupId,
+        group: &GroupRecord,
+        leader: &Leader,
+        need: Need,
+    ) -> bool {
         let may_send = self.node_table.get(leader.node).is_some_and(|it| it.sending < need.copies);
         match self.choose(id, group, need) {
             Choice::None => false,
@@ -320,6 +344,7 @@ impl Planner {
             let mut suitable = nodes.iter().take(CANDIDATES_PER_ZONE).filter(|&&(_, node)| {
                 group.member_on(node).is_none()
                     && need.except != Some(node)
+                    && self.has_room(node, id, need)
                     && has(node, &|it| {
                         (need.is_log || it.weight > 0) && it.load_percent <= need.load_max
                     })

@@ -3,6 +3,7 @@
 //! A group is looked at when a report about it arrives, when one of its nodes changes, when a step
 //! is due to be repeated, and by a slow sweep. So the work of a round does not grow with the cluster.
 
+use super::copies::Copies;
 use super::invariant::assert_update;
 use super::node_table::{Health, Held, NodeTable};
 use super::report::{LeaderReport, NodeReport, ReplicaReport};
@@ -74,6 +75,7 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Planner {
     pub(super) policy: Policy,
+    pub(super) copies: Copies,
     /// The stored state, with the changes of the coming update.
     pub(super) state: State,
     pub(super) now: Tick,
@@ -103,6 +105,7 @@ impl Planner {
         let groups = core::mem::take(&mut state.groups);
         let mut planner = Self {
             policy,
+            copies: Copies::Unset,
             overview_revision: state.counters.revision,
             state,
             now,
@@ -152,7 +155,8 @@ impl Planner {
     /// call [`super::Agent::start_afresh`].
     pub fn report(&mut self, now: Tick, report: NodeReport) -> bool {
         self.now = now;
-        let NodeReport { node, incarnation, sequence, load_percent, info, replicas, gone } = report;
+        let NodeReport { node, incarnation, sequence, load_percent, info, replicas, gone, room } =
+            report;
         let watch = self.node_table.watch(node, now);
         (watch.heard, watch.load_percent) = (now, load_percent);
         let previous = watch.session.filter(|it| it.0 == incarnation).map(|it| it.1);
@@ -165,6 +169,7 @@ impl Planner {
         watch.session = Some((incarnation, sequence));
         let was_silent = core::mem::replace(&mut watch.health, Health::Live) != Health::Live;
         let is_afresh = info.is_some();
+        let has_new_room = core::mem::replace(&mut watch.room, room).is_full() != room.is_full();
         if let Some(info) = info {
             let held: Vec<GroupId> = watch.replicas.keys().copied().collect();
             for group in held {
@@ -181,6 +186,8 @@ impl Planner {
                 // A node that has just started is still catching up.
                 self.node_table.watch(node, now).leads_after = self.end_of_rest();
             }
+            self.node_changed(node);
+        } else if has_new_room {
             self.node_changed(node);
         }
         for group in gone {
@@ -302,6 +309,11 @@ impl Planner {
     /// Looks at a group in this round or the next.
     pub(super) fn wake(&mut self, group: GroupId) {
         self.due.insert(group);
+    }
+
+    /// Looks at every group, in as many rounds as that takes.
+    pub(super) fn wake_all(&mut self) {
+        self.due.extend(self.state.groups.keys());
     }
 
     pub(super) fn observed(&mut self, group: GroupId) -> &mut Observed {

@@ -1,5 +1,6 @@
 //! What nodes tell the planner.
 
+use super::disks::Room;
 use super::state::{Extent, NodeInfo};
 use crate::group::{Group, Membership};
 use crate::host::{GroupId, NodeId};
@@ -175,4 +176,8 @@ pub struct NodeReport {
     pub replicas: Vec<ReplicaReport>,
     /// The replicas that were deleted.
     pub gone: Vec<GroupId>,
+    /// The node's free space. It travels beside the report, whose wire form cannot grow.
+    #[doc(hidden)]
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub room: Room,
 }

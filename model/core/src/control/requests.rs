@@ -1,6 +1,7 @@
 //! What operators and other subsystems ask of the control plane. A request that succeeds takes effect
 //! with the next plan's update, so its answer must wait for that.
 
+use super::copies::Copies;
 use super::node_table::Health;
 use super::planner::Planner;
 use super::state::{NodeInfo, NodeRecord, NodeState, Record, Task, Value};
@@ -33,6 +34,8 @@ pub enum Refusal {
     Conflict,
     /// The value is longer than [`VALUE_BYTES_MAX`].
     TooLarge,
+    /// All groups have this number of replicas, so the members of one cannot be chosen.
+    FollowsCopies(u8),
 }
 
 impl fmt::Display for Refusal {
@@ -43,8 +46,13 @@ impl fmt::Display for Refusal {
             Self::AddressInUse(node) => write!(f, "node {} has this peer address", node.0),
             Self::TooFewNodes(group) => write!(
                 f,
-                "too few nodes would be left for the replicas of group {}; add a node first",
+                "too few nodes would be left for the replicas of group {}; add a node first, or lower `copies` with \
+                 `ringleader settings --set copies=N`",
                 group.0
+            ),
+            Self::FollowsCopies(copies) => write!(
+                f,
+                "`copies` was set to {copies}, so the control plane chooses the members; change `copies`, or drain a node"
             ),
             Self::Busy => f.write_str("another change of the group is in progress"),
             Self::NoChange => f.write_str("it is so already"),
@@ -105,6 +113,7 @@ impl Planner {
         let mut groups = self.node_table.get(node).into_iter().flat_map(|it| &it.groups);
         let cramped = groups.find(|&&id| {
             let shape = self.state.groups.get(&id).map(|it| it.shape).unwrap_or_default();
+            let shape = self.wanted_shape(id, shape);
             id != GroupId::CONTROL
                 && (shape.storage > with_room || shape.storage + shape.logs > all)
         });
@@ -126,6 +135,9 @@ impl Planner {
         node: NodeId,
         is_member: bool,
     ) -> Result<(), Refusal> {
+        if let Copies::Exactly(copies) = self.copies {
+            return Err(Refusal::FollowsCopies(copies));
+        }
         let group = self.state.groups.get(&id).filter(|it| it.is_managed()).ok_or(Refusal::Busy)?;
         let member = group.member_on(node).copied();
         if group.task != Task::Idle {

@@ -34,6 +34,8 @@ struct Budget {
     stalls: u8,
     drops: u8,
     recreations: u8,
+    fills: u8,
+    resizes: u8,
 }
 
 /// What the cluster holds at first, on nodes 0 to 2.
@@ -73,6 +75,10 @@ enum Action {
     DropTable,
     /// What was detached is deleted and created again under its name, as an index can be, between two reports.
     Recreate,
+    /// Other data takes all the room that is left on the node's disk.
+    Fill(NodeId),
+    /// The operator sets the number of replicas.
+    SetCopies(u8),
 }
 
 /// Whether the planner evens out the nodes.
@@ -92,6 +98,8 @@ struct Control {
     zones: &'static [&'static str],
     /// The load of each of the first groups, in percent of a node.
     loads: &'static [u32],
+    /// The nodes with small disks, each with the bytes that its disk takes. A replica has [`world::REPLICA_BYTES`].
+    small_disks: &'static [(u64, u64)],
     rebalancing: Rebalancing,
     /// Faults strike only these nodes; the others are like them.
     victims: &'static [u64],
@@ -110,10 +118,13 @@ impl Control {
     }
 
     fn spec(self, name: &'static str, question: &'static str, bounds: &str) -> Builder<Self> {
-        let Budget { revivals, kills, wipes, drains, drops, recreations, .. } = self.budget;
+        let Budget { revivals, kills, wipes, drains, drops, recreations, fills, resizes, .. } =
+            self.budget;
         let rebalances = self.rebalancing != Rebalancing::Off;
-        let moves =
-            kills + wipes + drains > 0 || rebalances && self.loads.iter().all(|it| *it == 0);
+        let leaves_full_disk = fills > 0 && self.zones.len() > 3;
+        let moves = kills + wipes + drains + resizes > 0
+            || leaves_full_disk
+            || rebalances && self.loads.iter().all(|it| *it == 0);
         let claims = [
             ("CONTROL-1", revivals > 0),
             ("CONTROL-3", moves),
@@ -122,6 +133,9 @@ impl Control {
             ("CONTROL-6", self.start != Start::Partition),
             ("CONTROL-7", drops + recreations > 0),
             ("CONTROL-9", rebalances),
+            ("CONTROL-10", leaves_full_disk || !self.small_disks.is_empty()),
+            ("CONTROL-11", fills > 0),
+            ("CONTROL-12", resizes > 0),
         ];
         let rebalancing = match self.rebalancing {
             Rebalancing::Off => "no rebalancing",
@@ -142,6 +156,9 @@ impl Control {
             .trigger("CONTROL-6", |model, world| world.groups.len() > model.loads.len())
             .trigger("CONTROL-7", |_, world| world.has_deleted_a_partition())
             .trigger("CONTROL-9", Self::must_be_balanced)
+            .trigger("CONTROL-10", |_, world| world.seen.placement_beside_small_disk)
+            .trigger("CONTROL-11", |_, world| world.is_at_rest() && world.seen.fill)
+            .trigger("CONTROL-12", |_, world| world.is_at_rest() && world.copies.is_some())
             .disclaim(claims.into_iter().filter(|it| !it.1).map(|it| it.0))
             .leads_to(
                 "CONTROL-8",
@@ -182,6 +199,12 @@ impl Model for Control {
         offer(world.is_stalled, Action::Unstall);
         offer(left.drops > 0, Action::DropTable);
         offer(left.recreations > 0, Action::Recreate);
+        for copies in [1, 2, 3, 5] {
+            offer(
+                left.resizes > 0 && world.copies.unwrap_or(3) != copies,
+                Action::SetCopies(copies),
+            );
+        }
         for node in self.victims.iter().copied().map(NodeId) {
             let runs = world.runs(node);
             offer(runs && left.mutes > 0, Action::RoundWithout(node));
@@ -189,6 +212,7 @@ impl Model for Control {
             offer(runs && left.wipes > 0, Action::Wipe(node));
             offer(runs && left.pauses > 0, Action::Pause(node));
             offer(world.paused == Some(node), Action::Resume(node));
+            offer(runs && left.fills > 0, Action::Fill(node));
             offer(left.drains > 0, Action::Drain(node));
             let group = world.first_group();
             offer(
@@ -217,6 +241,13 @@ impl Model for Control {
             Property::always("CONTROL-7", |_, world: &World| {
                 world.only_dropped_tables_are_deleted()
             }),
+            Property::always("CONTROL-10", |_, world: &World| !world.seen.placement_without_room),
+            Property::always("CONTROL-11", |_, world: &World| {
+                !world.is_at_rest() || world.has_left_full_disks()
+            }),
+            Property::always("CONTROL-12", |_, world: &World| {
+                !world.is_at_rest() || world.copies.is_none() || world.has_its_copies()
+            }),
             Property::always("CONTROL-PROGRESS", |_, world: &World| {
                 world.now < ROUNDS_MAX && (!world.is_at_rest() || world.is_as_desired())
             }),
@@ -241,7 +272,7 @@ impl Model for Control {
 }
 
 pub(crate) fn specs() -> Vec<Spec> {
-    [without_rebalancing(), with_rebalancing()].concat()
+    [without_rebalancing(), with_rebalancing(), with_disks_and_copies()].concat()
 }
 
 fn spec(
@@ -255,7 +286,16 @@ fn spec(
 
 fn model(start: Start, victims: &'static [u64], budget: Budget) -> Control {
     let rebalancing = Rebalancing::Off;
-    Control { start, zones: &[""; 5], loads: &[0], rebalancing, victims, budget, slots: 8 }
+    Control {
+        start,
+        zones: &[""; 5],
+        loads: &[0],
+        small_disks: &[],
+        rebalancing,
+        victims,
+        budget,
+        slots: 8,
+    }
 }
 
 fn with_rebalancing() -> Vec<Spec> {
@@ -294,6 +334,60 @@ fn with_rebalancing() -> Vec<Spec> {
             "5 nodes, 1 split, the child's election stalled, 1 control failover",
             Control { rebalancing: Rebalancing::On, ..model(Start::Split, &[], Budget { stalls: 1, failovers: 1, ..none }) },
         )
+        .build(),
+    ]
+}
+
+fn with_disks_and_copies() -> Vec<Spec> {
+    let none = Budget::default();
+    let fill = Budget { fills: 1, ..none };
+    vec![
+        spec(
+            "control-small-disks",
+            "whether replicas stay away from disks without room, and whether moves end when a disk is just large enough",
+            "6 nodes, of which one is full and one has room for one replica, 2 partitions, 1 node killed",
+            Control {
+                loads: &[0, 0],
+                zones: &[""; 6],
+                small_disks: &[(3, 0), (4, 15)],
+                rebalancing: Rebalancing::Restarting,
+                ..model(Start::Partition, &[0], Budget { kills: 1, ..none })
+            },
+        )
+        .build(),
+        spec(
+            "control-full-disk",
+            "whether replicas leave a disk that fills up, also while it receives one, and do not return",
+            "5 nodes, 2 partitions, 1 disk filled",
+            Control {
+                loads: &[0, 0],
+                rebalancing: Rebalancing::Restarting,
+                ..model(Start::Partition, &[0, 3], fill)
+            },
+        )
+        .build(),
+        spec(
+            "control-full-leader",
+            "whether the leadership leaves a full disk when no replica can",
+            "3 nodes, 1 table detached, 1 disk filled, 1 control failover",
+            Control { zones: &[""; 3], ..model(Start::Home, &[0, 1], Budget { failovers: 1, ..fill }) },
+        )
+        .build(),
+        spec(
+            "control-copies",
+            "whether a home group and a partition follow the number of copies up and down",
+            "5 nodes, 1 table detached, the copies set twice to 1, 2, 3 or 5",
+            // A home group leaves the first slots to the configured nodes.
+            Control { slots: 12, ..model(Start::Home, &[], Budget { resizes: 2, ..none }) },
+        )
+        .build(),
+        spec(
+            "control-copies-drain",
+            "whether the number of copies can change during a drain and a failover",
+            "5 nodes, 1 partition, the copies set once to 1, 2 or 5, 1 node drained, 1 control failover",
+            model(Start::Partition, &[0], Budget { resizes: 1, drains: 1, failovers: 1, ..none }),
+        )
+        .tier(Tier::Standard)
         .build(),
     ]
 }

@@ -1,12 +1,15 @@
 //! The state of the control plane's model, and what each action does to it.
 
+mod disks;
 mod placement;
+
+pub(super) use disks::REPLICA_BYTES;
 
 use super::{Action, Budget, Control, Start};
 use placement::Placement;
 use ringleader_core::control::{
-    Agent, Cut, Extent, GroupRecord, Holding, LeaderReport, NodeInfo, NodeState, Orders, Phase,
-    Planner, Policy, ReplicaReport, State, Step, Task,
+    Agent, Copies, Cut, Extent, GroupRecord, Holding, LeaderReport, NodeInfo, NodeState, Orders,
+    Phase, Planner, Policy, ReplicaReport, State, Step, Task,
 };
 use ringleader_core::group::{Change, Membership};
 use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList, Registry};
@@ -74,6 +77,8 @@ struct Node {
     registry: Registry,
     store: u64,
     zone: &'static str,
+    /// The bytes that its disk takes, unless those are unlimited.
+    capacity: Option<u64>,
     is_dead: bool,
 }
 
@@ -85,6 +90,7 @@ impl Node {
             registry: Registry::recover(id, store, home_groups, []),
             store,
             zone,
+            capacity: None,
             is_dead: false,
         }
     }
@@ -98,6 +104,9 @@ pub(super) struct Seen {
     pub(super) early_reuse: bool,
     pub(super) early_removal: bool,
     pub(super) refusal: bool,
+    pub(super) placement_without_room: bool,
+    pub(super) placement_beside_small_disk: bool,
+    pub(super) fill: bool,
     removal_before_child_leads: bool,
     revision_reused: bool,
     drop: bool,
@@ -121,6 +130,9 @@ pub(super) struct World {
     /// Whether further rounds change nothing.
     pub(super) is_idle: bool,
     wants_fork: bool,
+    /// The number of replicas that the operator has set, and the lowest that it has been.
+    pub(super) copies: Option<u8>,
+    fewest_copies: u8,
     /// Where the first groups were when the clock started.
     origin: Vec<Placement>,
     pub(super) budget: Budget,
@@ -142,6 +154,9 @@ impl World {
         let node =
             |(id, zone)| (NodeId(id), Node::new(NodeId(id), id + 1, zone, policy.home_groups));
         let mut nodes: BTreeMap<_, _> = (0..).zip(model.zones.iter().copied()).map(node).collect();
+        for &(node, capacity) in model.small_disks {
+            nodes.entry(NodeId(node)).and_modify(|it| it.capacity = Some(capacity));
+        }
         let mut planner = Planner::new(stored.clone(), policy, Tick(0));
         let mut groups = BTreeMap::new();
         for ((number, placement), &load) in (0..).zip(&origin).zip(model.loads) {
@@ -179,6 +194,8 @@ impl World {
             is_stalled: false,
             is_idle: false,
             wants_fork: false,
+            copies: None,
+            fewest_copies: 3,
             origin,
             budget: model.budget,
             seen: Seen::default(),
@@ -249,6 +266,16 @@ impl World {
                 let Some(Group { log, .. }) = home else { return false };
                 (log.owned, self.seen.replaced) = (Some(Descriptor::WHOLE), log.last_child);
             }
+            Action::Fill(node) => {
+                (left.fills, self.seen.fill) = (left.fills - 1, true);
+                let used = self.used_bytes(node);
+                self.nodes.entry(node).and_modify(|it| it.capacity = Some(used));
+            }
+            Action::SetCopies(copies) => {
+                left.resizes -= 1;
+                (self.copies, self.fewest_copies) = (Some(copies), self.fewest_copies.min(copies));
+                self.planner.set_copies(Copies::Exactly(copies));
+            }
         }
         true
     }
@@ -283,7 +310,8 @@ impl World {
     /// Replaces the planner by one that knows only the stored state, and returns the old one.
     fn restart_planner(&mut self, policy: Policy) -> Planner {
         self.nodes.values_mut().for_each(|it| it.agent.start_afresh());
-        let planner = Planner::new(self.stored.clone(), policy, Tick(self.now));
+        let mut planner = Planner::new(self.stored.clone(), policy, Tick(self.now));
+        planner.set_copies(self.planner.copies());
         std::mem::replace(&mut self.planner, planner)
     }
 
@@ -302,6 +330,7 @@ impl World {
             }
         }
         let Some(plan) = self.planner.plan(Tick(self.now)) else { return self.groups != before };
+        self.judge_placements(&plan.update);
         if self.stored.apply(&plan.update) {
             for (node, orders) in plan.orders {
                 if delays && self.groups.values().any(|it| it.leader == Some(node)) {
@@ -389,7 +418,8 @@ impl World {
         if change == Change::Remove(slot) {
             group.removed.insert(slot, group.log.index);
             let was_copy = running.contains(slot) && before.storage_voters().contains(slot);
-            self.seen.early_removal |= was_copy && members.voters.size() < 3;
+            self.seen.early_removal |=
+                was_copy && members.voters.size() < self.fewest_copies.into();
             self.seen.removal_before_child_leads |= !children_lead;
         } else if let Some(removal) = group.removed.get(&slot) {
             let mut voters = others.iter().filter(|it| before.voters.contains(it.1));
@@ -406,9 +436,10 @@ impl World {
             let reports: Vec<_> = records
                 .map(|(group, it)| self.replica_report(id, group, it.roster.version))
                 .collect();
-            let load = self.led_by(id).map(|it| it.load).sum();
+            let (load, room) = (self.led_by(id).map(|it| it.load).sum(), self.room(id));
             let Some(Node { agent, registry, .. }) = self.nodes.get_mut(&id) else { continue };
             agent.set_load(load);
+            agent.set_room(room);
             agent.retain(|group| registry.record(group).is_some());
             for report in reports {
                 agent.observe(report);
@@ -439,7 +470,7 @@ impl World {
         leader.last_child = log.last_child;
         leader.defined.extend(log.defines_table.then(|| (TABLE, None, String::new())));
         if let Some(owned) = log.owned.filter(|_| log.defines_table || !id.is_home()) {
-            let mut holding = Holding::new(Extent::new(TABLE, None, owned), 0, 0);
+            let mut holding = Holding::new(Extent::new(TABLE, None, owned), REPLICA_BYTES, 0);
             let cut = if id.is_home() { Cut::Detach } else { Cut::After(Token(7)) };
             let is_first = id == self.first_group()
                 && (log.last_child.is_none() || log.last_child == self.seen.replaced);
@@ -570,7 +601,25 @@ impl World {
         self.is_idle && self.paused.is_none() && !self.is_stalled
     }
 
-    /// Every group has three working storage replicas on active nodes and no other, the map is the truth,
+    /// The number of replicas that every group should have: as many as are set, or three, as far as there are nodes.
+    fn wanted_copies(&self) -> usize {
+        let nodes = self.stored.nodes.values().filter(|it| it.state != NodeState::Removed);
+        nodes.count().min(self.copies.unwrap_or(3).into())
+    }
+
+    /// `CONTROL-12`: every group has the wanted number of voters, and all of them are working storage replicas.
+    pub(super) fn has_its_copies(&self) -> bool {
+        self.groups.keys().all(|&id| self.is_whole(id))
+    }
+
+    fn is_whole(&self, id: GroupId) -> bool {
+        let members = self.groups[&id].log.members;
+        [members.voters, members.storage_voters().and(self.running(id))]
+            .iter()
+            .all(|it| it.iter().count() == self.wanted_copies())
+    }
+
+    /// Every group has its working storage replicas on active nodes and no other, the map is the truth,
     /// the fork has happened, and the partitions of a dropped table are gone.
     pub(super) fn is_as_desired(&self) -> bool {
         let is_in_order = |(&id, group): (&GroupId, &Group)| {
@@ -581,7 +630,7 @@ impl World {
             }
             let members = group.log.members;
             let owned = record.extent.as_ref().map(|it| it.descriptor);
-            (members.voters.size(), members.storage_voters().and(running).size()) == (3, 3)
+            self.is_whole(id)
                 && (id.is_home() || running == members.voters && owned == group.log.owned)
                 && record.task == Task::Idle
         };

@@ -15,7 +15,7 @@ pub(super) struct Placement {
 }
 
 impl World {
-    fn voters(&self, id: GroupId) -> Vec<NodeId> {
+    pub(super) fn voters(&self, id: GroupId) -> Vec<NodeId> {
         let voters = self.groups[&id].log.members.voters;
         let members = self.stored.groups.get(&id).into_iter().flat_map(|it| &it.roster.members);
         let mut nodes: Vec<_> =
@@ -44,7 +44,7 @@ impl World {
         stored.nodes.values_mut().for_each(|node| node.changed = 0);
         let mut world = Self::placed(model, origin, stored);
         for (node, before) in world.nodes.values_mut().zip(self.nodes.values()) {
-            node.is_dead = before.is_dead;
+            (node.is_dead, node.capacity) = (before.is_dead, before.capacity);
         }
         (world.budget, world.seen, world.paused) = (self.budget, self.seen, self.paused);
         world.round(model.policy(), false);
@@ -52,10 +52,16 @@ impl World {
     }
 
     /// `CONTROL-9`: no single move would put a replica into a zone with fewer of its group's, or would relieve an
-    /// overloaded node. Without load, none would even out the numbers of replicas or of leaders either.
+    /// overloaded node. Without load, none would even out the numbers of replicas or of leaders either. Moves to a
+    /// small disk are left out.
     pub(in crate::control) fn is_balanced(&self) -> bool {
         let is_active = |node: &NodeId| self.stored.nodes[node].state == NodeState::Active;
-        let usable = || self.nodes.keys().copied().filter(|it| self.runs(*it) && is_active(it));
+        let usable = || {
+            self.nodes
+                .keys()
+                .copied()
+                .filter(|it| self.runs(*it) && is_active(it) && self.nodes[it].capacity.is_none())
+        };
         let replicas =
             |node| self.groups.keys().filter(|&&id| self.voters(id).contains(&node)).count();
         let load = |node| self.led_by(node).map(|it| it.load).sum::<u32>();

@@ -1,0 +1,51 @@
+//! The disks of the control plane's model, and the properties about them.
+
+use super::World;
+use ringleader_core::control::{Record, Room, Task, Update};
+use ringleader_core::host::{Member, NodeId};
+
+/// The size of a storage replica.
+pub(in crate::control) const REPLICA_BYTES: u64 = 10;
+
+const RESERVE_BYTES: u64 = 1;
+
+impl World {
+    pub(super) fn used_bytes(&self, node: NodeId) -> u64 {
+        let records = self.nodes[&node].registry.records();
+        let storage = records.filter(|(_, it)| it.seat.slot < Member::FIRST_LOG_SLOT);
+        storage.map(|_| REPLICA_BYTES).sum()
+    }
+
+    pub(super) fn room(&self, node: NodeId) -> Room {
+        self.nodes[&node].capacity.map_or_else(Room::default, |capacity| {
+            Room::new(capacity.saturating_sub(self.used_bytes(node)), RESERVE_BYTES)
+        })
+    }
+
+    /// Notes whether an update places a replica, and whether its node lacks the room. Call it before the update is applied.
+    pub(super) fn judge_placements(&mut self, update: &Update) {
+        for record in &update.records {
+            let Record::Group(id, Some(group)) = record else { continue };
+            let Task::Add { slot, .. } = group.task else { continue };
+            let is_new = self.stored.groups.get(id).is_none_or(|it| it.task != group.task);
+            let Some(member) = group.roster.in_slot(slot).filter(|_| is_new) else { continue };
+            let bytes = if group.logs.contains(slot) { 0 } else { REPLICA_BYTES };
+            self.seen.placement_without_room |= self.room(member.node).spare_bytes <= bytes;
+            self.seen.placement_beside_small_disk |=
+                self.nodes.values().any(|it| it.capacity.is_some());
+        }
+    }
+
+    /// `CONTROL-11`: no group could trade a full disk for an unlimited one, and none is led from a full disk.
+    pub(in crate::control) fn has_left_full_disks(&self) -> bool {
+        let is_full = |node: &NodeId| self.room(*node).spare_bytes == 0;
+        self.groups.iter().all(|(&id, group)| {
+            let voters = self.voters(id);
+            let is_spare = |(node, it): (&NodeId, &super::Node)| {
+                it.capacity.is_none() && self.runs(*node) && !voters.contains(node)
+            };
+            !(voters.iter().any(is_full) && self.nodes.iter().any(is_spare))
+                && !group.leader.iter().any(is_full)
+        })
+    }
+}
