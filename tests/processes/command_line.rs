@@ -126,3 +126,15 @@ fn a_node_that_does_not_answer() {
     let (code, said) = ringleader(&["status", "--endpoint", &free], directory.path());
     assert_eq!((code, said), (3, format!("ringleader: no answer from {free}\n")));
 }
+
+#[test]
+fn commands_of_earlier_releases_work_and_stay_out_of_the_help() {
+    let cluster = crate::cluster::Cluster::new(0, "");
+    let (help, serve_help) = (cluster.run("--help").1, cluster.run("serve --help").1);
+    for command in ["members", "flight", "validate", "ring"] {
+        assert!(!help.contains(&format!("\n  {command} ")), "{help}");
+        cluster.expect(&format!("{command} --help"), 0, "Usage");
+    }
+    assert!(!serve_help.contains("--bootstrap"), "{serve_help}");
+    assert_eq!(cluster.run("debug ring --nodes 3"), cluster.run("ring --nodes 3"));
+}

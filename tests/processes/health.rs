@@ -93,17 +93,10 @@ fn the_report_names_the_node_whose_audit_log_fails() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_single_node_is_healthy_again_once_copies_asks_for_no_more() {
-    let cluster = Cluster::new(1, "copies = 3");
-    let node = cluster.start(0, &["--bootstrap"]);
+fn two_nodes_are_healthy_once_copies_asks_for_no_more() {
+    let cluster = Cluster::new(2, "copies = 3");
+    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
     cluster.await_health(0, "short_of_copies");
-    // The planner needs a few reports until it has recorded the higher number.
-    std::thread::sleep(std::time::Duration::from_secs(5));
-    await_command(&cluster, "settings --set copies=1", 0, "");
-    node.stop();
-    let _node = cluster.start(0, &[]);
-    await_command(&cluster, "status --check", 0, "the cluster is healthy");
-    cluster.create_table("orders");
-    await_command(&cluster, "status --check", 0, "the cluster is healthy");
+    await_command(&cluster, "settings --set copies=2", 0, "");
+    await_command(&cluster, "status --check", 0, "the cluster is healthy\nit does not survive");
 }

@@ -10,6 +10,7 @@ mod clocks;
 mod cluster;
 mod command_line;
 mod consistency;
+mod copies;
 mod counting;
 mod damage;
 mod dev;

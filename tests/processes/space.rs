@@ -1,6 +1,6 @@
 //! Deleted data leaves the disk, and a full disk stops only the writes that add data.
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node, eventually, until};
 use crate::damage::store_files;
 use serde_json::{Value, json};
 
@@ -109,46 +109,81 @@ fn a_node_whose_disk_is_full_takes_no_hints() {
     assert_eq!(hints(1), 0);
 }
 
-/// Waits until a node refuses a request because the disk of node 2 is full.
+/// Waits until a node refuses a request because the disk of node 1 is full.
 fn await_refusal(mut request: impl FnMut() -> Result<Value, String>) {
     eventually(|| match request() {
-        Err(error) if error.contains(" 503 ") && error.contains("the disk of node 2 is full") => {
+        Err(error) if error.contains(" 503 ") && error.contains("the disk of node 1 is full") => {
             Ok(())
         }
         other => Err(format!("{other:?}")),
     });
 }
 
-/// Node 2 may lead or follow, and each node is asked, so the refusal takes every path.
+#[test]
+#[ignore = "slow"]
+fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_room() {
+    const RESERVE: u64 = 300_000_000;
+    let settings = format!("{SETTINGS}\ndisk_reserve_bytes = {RESERVE}\nsplit_bytes = 1000000");
+    let mut cluster = Cluster::new(3, &settings);
+    let [small, large] = [(); 2].map(|()| cluster.configure_joining(&settings));
+    let start = |id, bytes, how: &[&str]| {
+        set_capacity(&cluster, id, bytes);
+        cluster.start(id, &[&["--inject-faults", &format!("faults-{id}")], how].concat())
+    };
+    let _founders = [0, 1, 2].map(|id| start(id, 1 << 31, &["--bootstrap"]));
+    fill(&cluster, "large");
+    let join = ["--join", &cluster.peer_address(0)];
+    let _small = start(small, RESERVE, &join);
+    set_capacity(&cluster, 2, RESERVE);
+    cluster.await_health(0, "writes go on, but the disk is full on nodes 2, 64");
+    until(|| cluster.metric(2, "ringleader_is_leader") == 0);
+    for number in 0..ITEMS {
+        cluster.call(number as usize % 3, "PutItem", &put("large", number));
+    }
+    assert_eq!(cluster.route(0, "GET /ringleader/health").unwrap()["survives"], 0);
+
+    let _large = start(large, 1 << 31, &join);
+    eventually(|| {
+        let health = cluster.route(0, "GET /ringleader/health")?;
+        let replicas = |at: usize| &health["nodes"][at]["replicas"];
+        assert_eq!(replicas(small), 0, "{health}");
+        (replicas(2) == 0 && health["survives"] == 1).then_some(()).ok_or(health.to_string())
+    });
+    [2, small].into_iter().for_each(|id| set_capacity(&cluster, id, 1 << 31));
+    cluster.await_health(0, "\"healthy\"");
+}
+
+/// A group of two cannot do without node 1. That node may lead or follow, and each node is asked, so the refusal takes every
+/// path.
 #[test]
 #[ignore = "slow"]
 fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
     const RESERVE: u64 = 30_000_000;
     let settings = format!("{SETTINGS}\ndisk_reserve_bytes = {RESERVE}");
-    let cluster = Cluster::new(3, &settings);
-    let start = |arguments: &[&str]| -> [Node; 3] {
+    let cluster = Cluster::new(2, &settings);
+    let start = |arguments: &[&str]| -> [Node; 2] {
         std::array::from_fn(|id| {
             cluster.start(id, &[&["--inject-faults", &format!("faults-{id}")], arguments].concat())
         })
     };
-    (0..3).for_each(|id| set_capacity(&cluster, id, 1 << 30));
+    (0..2).for_each(|id| set_capacity(&cluster, id, 1 << 30));
     let nodes = start(&["--bootstrap"]);
     fill(&cluster, "large");
     cluster.create_table("small");
-    eventually(|| cluster.route(0, "PUT /kv/carts"));
+    eventually(|| cluster.route_with(0, "PUT /kv/carts", r#"{"n": 2}"#));
     nodes.into_iter().for_each(Node::stop);
 
     // The log stays in its first segment, so only the deleted table can make room.
     let _nodes = start(&[]);
-    let segments = || std::fs::read_dir(cluster.path("data-2/log")).unwrap().flatten();
+    let segments = || std::fs::read_dir(cluster.path("data-1/log")).unwrap().flatten();
     eventually(|| {
         let count =
             segments().filter(|it| it.path().extension().is_some_and(|it| it == "wal")).count();
         (count == 2).then_some(()).ok_or(format!("{count} segments"))
     });
-    set_capacity(&cluster, 2, RESERVE + (32 << 20) + 2_500_000);
+    set_capacity(&cluster, 1, RESERVE + (32 << 20) + 2_500_000);
     let small = json!({"TableName": "small", "Item": key(0)});
-    for id in 0..3 {
+    for id in 0..2 {
         await_refusal(|| cluster.ask(id, "PutItem", &small));
         await_refusal(|| cluster.route(id, "PUT /kv/carts/key"));
         let get = json!({"TableName": "large", "Key": key(9), "ConsistentRead": true});
@@ -156,11 +191,11 @@ fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
         cluster.call(id, "DeleteItem", &json!({"TableName": "large", "Key": key(0)}));
         eventually(|| cluster.route(id, "DELETE /kv/carts/key"));
     }
-    assert_eq!(cluster.metric(2, "ringleader_store_disk_full"), 1);
-    assert!(cluster.metric(2, "ringleader_store_disk_free_bytes") < RESERVE);
+    assert_eq!(cluster.metric(1, "ringleader_store_disk_full"), 1);
+    assert!(cluster.metric(1, "ringleader_store_disk_free_bytes") < RESERVE);
 
     cluster.call(0, "DeleteTable", &json!({"TableName": "large"}));
-    for id in 0..3 {
+    for id in 0..2 {
         cluster.call(id, "PutItem", &small);
         eventually(|| cluster.route(id, "PUT /kv/carts/key"));
     }

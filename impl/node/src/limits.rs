@@ -190,9 +190,6 @@ pub(crate) const SPACE_INTERVAL: RangeInclusive<Duration> =
 /// A node whose disk is full measures it and tells its peers this often.
 pub(crate) const FULL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A follower that has used half of its disk's reserve for this long counts as failed, and stops no writes.
-pub(crate) const EXHAUSTED_MAX: Duration = Duration::from_secs(15);
-
 /// Peers believe a full disk for this long, so that a full node which has stopped blocks no writes.
 pub(crate) const FULL_ANNOUNCED_FOR: Duration = Duration::from_secs(3);
 

@@ -107,12 +107,13 @@ impl<S: ReplicatedState> Local<S> {
         replica.readable_eventually().filter(|_| self.is_member(group, replica))
     }
 
-    /// A member whose disk is full, if the local replica leads the group and the command adds data.
+    /// A member whose full disk stops the group's writes, if the local replica leads the group and the command adds data.
     pub(crate) fn lacks_room(
         &self,
         own: NodeId,
         group: GroupId,
         command: &Command,
+        is_reachable: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
         let members = || {
             let of_host = |host: &Host<S>| {
@@ -122,9 +123,12 @@ impl<S: ReplicatedState> Local<S> {
             };
             self.with_host(of_host).flatten().unwrap_or_default()
         };
-        let full = self.space.first(own, Room::Full, members).filter(|_| S::adds_data(command))?;
+        let full = self
+            .space
+            .first(own, Room::Full, members, &is_reachable)
+            .filter(|_| S::adds_data(command))?;
         if S::may_use_reserve(command) {
-            self.space.first(own, Room::Exhausted, members)
+            self.space.first(own, Room::Exhausted, members, is_reachable)
         } else {
             Some(full)
         }

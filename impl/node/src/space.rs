@@ -1,17 +1,16 @@
 //! Watches the free space of the node's disks, and knows which nodes of the cluster are short of it.
 //!
 //! A follower has to apply whatever its leader commits. So a node whose disk is full announces that to its
-//! peers, and every leader of a group with a replica there refuses the commands that add data.
+//! peers, and a leader refuses the commands that add data unless it has a quorum without the full disks.
 
-use crate::limits::{
-    EXHAUSTED_MAX, FULL_ANNOUNCED_FOR, FULL_INTERVAL, SPACE_INTERVAL, SPACE_SERVICE,
-};
+use crate::limits::{FULL_ANNOUNCED_FOR, FULL_INTERVAL, SPACE_INTERVAL, SPACE_SERVICE};
 use crate::node::Node;
 use crate::system::{Work, blocking};
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
 use ringleader_core::quorum::Quorum;
 use ringleader_replica::ReplicatedState;
+use ringleader_replica::host::Host;
 use ringleader_storage::disk::{DiskSpace, Volume};
 use ringleader_storage::store::Store;
 use ringleader_wire::frame::Incarnation;
@@ -34,6 +33,8 @@ pub struct DiskReport {
     pub reserve_bytes: u64,
     /// Whether it is full. The room that pending flushes and compactions need counts as taken.
     pub is_full: bool,
+    /// How much it can take before it is full. That is 0 exactly if it is full.
+    pub spare_bytes: u64,
 }
 
 /// How short of space a disk is. The numbers are the wire form.
@@ -94,7 +95,6 @@ pub(crate) struct Space {
 #[derive(Clone, Copy, Debug)]
 struct FullDisk {
     room: Room,
-    since: Instant,
     expires: Instant,
 }
 
@@ -102,36 +102,41 @@ impl Space {
     pub(crate) fn set(&self, node: NodeId, room: Room) {
         let (mut full, now) = (self.full.borrow_mut(), Instant::now());
         full.retain(|_, it| it.expires > now);
-        let since = full.remove(&node).filter(|it| it.room == room).map_or(now, |it| it.since);
-        if room != Room::Enough {
-            full.insert(node, FullDisk { room, since, expires: now + FULL_ANNOUNCED_FOR });
+        if room == Room::Enough {
+            full.remove(&node);
+        } else {
+            full.insert(node, FullDisk { room, expires: now + FULL_ANNOUNCED_FOR });
         }
     }
 
-    /// The first of some nodes whose disk is at least so short of space. They are not looked at while no disk
-    /// is full.
+    /// One of the copies of some data whose disk stops writes, by being at least so short of space. The copies are not looked
+    /// at while no disk is full.
     ///
-    /// A node whose disk stays exhausted may be unable to apply the deletions that would free it. It counts as
-    /// failed instead, if it is not `own` and the others are a commit quorum.
+    /// Full disks stop nothing while the other copies that can be reached are a commit quorum, because the data would do without
+    /// those nodes if they were down. But the `own` node must store each write that it takes, so it stops once half of its reserve
+    /// is used.
     pub(crate) fn first<I: IntoIterator<Item = NodeId>>(
         &self,
         own: NodeId,
         least: Room,
-        nodes: impl FnOnce() -> I,
+        copies: impl FnOnce() -> I,
+        is_reachable: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
         let full = self.full.borrow();
         if full.is_empty() {
             return None;
         }
-        let nodes: Vec<_> = nodes().into_iter().collect();
-        let is_stuck = |node: &NodeId| {
-            let disk = full.get(node).filter(|it| *node != own && it.room == Room::Exhausted);
-            disk.is_some_and(|it| it.since.elapsed() >= EXHAUSTED_MAX)
-        };
-        let working = nodes.iter().filter(|node| !is_stuck(node)).count();
-        let can_spare = Quorum::Commit.is_met_by_count(working, nodes.len());
-        let mut counted = nodes.into_iter().filter(|node| !(can_spare && is_stuck(node)));
-        counted.find(|node| full.get(node).is_some_and(|it| it.room >= least))
+        let copies: Vec<_> = copies().into_iter().collect();
+        let room_of = |node: NodeId| full.get(&node).map_or(Room::Enough, |it| it.room);
+        if copies.contains(&own) && room_of(own) == Room::Exhausted {
+            return Some(own);
+        }
+        let working = copies
+            .iter()
+            .filter(|&&it| room_of(it) < least && (it == own || is_reachable(it)))
+            .count();
+        let can_spare = Quorum::Commit.is_met_by_count(working, copies.len());
+        copies.into_iter().find(|&it| !can_spare && room_of(it) >= least)
     }
 }
 
@@ -144,7 +149,7 @@ fn measure(volumes: &[(Volume, u64)]) -> Option<(DiskSpace, u64)> {
 
 impl<S: ReplicatedState + 'static> Node<S> {
     /// Watches the node's disks, each with its reserve in bytes. While one has less free space than that,
-    /// the groups with a replica on this node refuse the commands that
+    /// the groups that have no quorum without this node refuse the commands that
     /// [add data](ReplicatedState::adds_data). The first measurement is made at once.
     pub fn watch_disks(&self, volumes: Vec<(Volume, u64)>) {
         let mut pause = self.take_measurement(measure(&volumes));
@@ -165,12 +170,32 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.local.space.report.get()
     }
 
-    /// The first of some nodes whose disk is known to be full. `nodes` is not called while none is.
+    /// The first of some nodes whose disk is known to be full, unless the others are a majority that can be reached. `nodes`
+    /// is not called while no disk is full.
     pub fn first_full_node<I: IntoIterator<Item = NodeId>>(
         &self,
         nodes: impl FnOnce() -> I,
     ) -> Option<NodeId> {
-        self.0.local.space.first(self.id(), Room::Full, nodes)
+        self.0.local.space.first(self.id(), Room::Full, nodes, |it| self.is_reachable(it))
+    }
+
+    /// Whether the disk of this node is full, or that of a node with which it shares a group. Work that can wait should then
+    /// take no space. The disk of a node that holds nothing does not matter.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shares_a_full_disk(&self) -> bool {
+        let full = self.0.local.space.full.borrow();
+        let has_full_voter = |host: &Host<S>| {
+            host.groups().any(|group| {
+                let voters = host.replica(group).map(|it| it.group().voters()).unwrap_or_default();
+                voters
+                    .iter()
+                    .filter_map(|slot| host.node_of(group, slot))
+                    .any(|it| full.contains_key(&it))
+            })
+        };
+        !full.is_empty()
+            && (full.contains_key(&self.id()) || self.with_host(has_full_voter) == Some(true))
     }
 
     /// Returns the time until the next one, which is shorter the less space is left.
@@ -187,7 +212,8 @@ impl<S: ReplicatedState + 'static> Node<S> {
         let reusable = if space.free_bytes >= reserve_bytes / 2 { stats.reusable_bytes } else { 0 };
         let usable = space.free_bytes.saturating_add(reusable);
         let is_full = reserve_bytes > 0 && (usable < needed || stats.lacks_room);
-        known.report.set(Some(DiskReport { space, reserve_bytes, is_full }));
+        let spare_bytes = if is_full { 0 } else { usable.saturating_sub(needed).max(1) };
+        known.report.set(Some(DiskReport { space, reserve_bytes, is_full, spare_bytes }));
         let room = match (is_full, usable < reserve_bytes / 2) {
             (false, _) => Room::Enough,
             (true, false) => Room::Full,
@@ -195,7 +221,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         };
         known.set(self.id(), room);
         if let Some(store) = self.store() {
-            store.set_short_of_space(!known.full.borrow().is_empty());
+            store.set_short_of_space(self.shares_a_full_disk());
         }
         if is_full || was_full {
             for peer in self.peers() {
@@ -208,7 +234,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
                 free_bytes,
                 reserve_bytes,
                 pending_bytes = promised,
-                "the disk is full: writes that add data are refused"
+                "the disk is full: it gets no replica, and groups that need it refuse writes that add data"
             );
         } else if was_full && !is_full {
             tracing::info!(free_bytes, reserve_bytes, "the disk has room again");
@@ -241,24 +267,24 @@ mod tests {
             };
             space.set(node, room);
             let found = [Room::Full, Room::Exhausted]
-                .map(|it| space.first(NodeId(0), it, || [node]).is_some());
+                .map(|it| space.first(NodeId(0), it, || [node], |_| true).is_some());
             assert_eq!(found, expected);
         }
     }
 
     #[test]
-    fn a_minority_whose_disks_stay_exhausted_stops_no_writes() {
-        let (space, nodes) = (Space::default(), || [0, 1, 2].map(NodeId));
-        let exhaust = |node| {
-            space.set(NodeId(node), Room::Exhausted);
-            assert_eq!(space.first(NodeId(0), Room::Full, nodes), Some(NodeId(node)));
-            space.full.borrow_mut().get_mut(&NodeId(node)).unwrap().since -= EXHAUSTED_MAX;
-            space.set(NodeId(node), Room::Exhausted);
-        };
-        exhaust(2);
-        assert_eq!(space.first(NodeId(0), Room::Full, nodes), None);
-        assert_eq!(space.first(NodeId(2), Room::Full, nodes), Some(NodeId(2)));
-        exhaust(1);
-        assert_eq!(space.first(NodeId(0), Room::Full, nodes), Some(NodeId(1)));
+    fn full_disks_stop_writes_only_if_the_others_are_no_quorum() {
+        let (space, [zero, one, two]) = (Space::default(), [0, 1, 2].map(NodeId));
+        let stops =
+            |own, down| space.first(own, Room::Full, || [zero, one, two], |it| Some(it) != down);
+        space.set(two, Room::Full);
+        assert_eq!(
+            [stops(zero, None), stops(two, None), stops(zero, Some(one))],
+            [None, None, Some(two)]
+        );
+        space.set(two, Room::Exhausted);
+        assert_eq!([stops(zero, None), stops(two, None)], [None, Some(two)]);
+        space.set(one, Room::Full);
+        assert_eq!(stops(zero, None), Some(one));
     }
 }

@@ -74,7 +74,8 @@ enum Command {
     Access(access::Arguments),
     /// Name problems in the design of tables, and compare the cost of the two billing modes.
     Advise(advise::Arguments),
-    /// Add a replica to the cluster, or remove one.
+    /// Add a replica to a cluster with listed members, or remove one.
+    #[command(hide = true)]
     Members(members::Arguments),
     /// Move all replicas off a node, so that it can be switched off.
     Drain(drain::Arguments),
@@ -84,17 +85,31 @@ enum Command {
     Recover(recover::Arguments),
     /// Create, list, verify, copy and restore backups, also those of a lost cluster.
     Backup(backup::Arguments),
-    /// Show how evenly keys are spread, and how many move when a node joins.
+    /// Replay and check recordings, and compare ways to place keys.
+    #[command(subcommand)]
+    Debug(DebugCommand),
+    #[command(hide = true)]
     Ring(ring::Arguments),
-    /// Replay a replica's flight recording.
+    #[command(hide = true)]
     Flight(flight::Command),
-    /// Check the full flight recordings of a cluster against the models' rules.
+    #[command(hide = true)]
     Validate(validate::Arguments),
     /// Print a completion script for a shell.
     Completions {
         /// The shell.
         shell: clap_complete::Shell,
     },
+}
+
+/// The tools of a developer. They also work without `debug`, as in earlier releases.
+#[derive(Debug, Subcommand)]
+enum DebugCommand {
+    /// Replay a replica's flight recording.
+    Flight(flight::Command),
+    /// Check the full flight recordings of a cluster against the models' rules.
+    Validate(validate::Arguments),
+    /// Show how evenly keys are spread, and how many move when a node joins.
+    Ring(ring::Arguments),
 }
 
 /// Runs the subcommand that the arguments name.
@@ -124,12 +139,16 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Repair(arguments) => repair::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Backup(arguments) => return backup::run(&arguments),
-        Command::Ring(arguments) => {
+        Command::Debug(DebugCommand::Ring(arguments)) | Command::Ring(arguments) => {
             ring::run(&arguments);
             Ok(())
         }
-        Command::Flight(arguments) => flight::run(&arguments),
-        Command::Validate(arguments) => return validate::run(&arguments),
+        Command::Debug(DebugCommand::Flight(arguments)) | Command::Flight(arguments) => {
+            flight::run(&arguments)
+        }
+        Command::Debug(DebugCommand::Validate(arguments)) | Command::Validate(arguments) => {
+            return validate::run(&arguments);
+        }
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "ringleader", &mut script);

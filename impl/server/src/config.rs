@@ -165,7 +165,7 @@ pub(crate) struct Config {
     /// How long global indexes lag behind their tables on purpose, to test applications.
     #[serde(default)]
     pub(crate) index_lag_ms: u64,
-    /// Where the node writes a full flight recording, for `ringleader validate`.
+    /// Where the node writes a full flight recording, for `ringleader debug validate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) flight_dir: Option<PathBuf>,
     /// Which generation of admission control throttles requests. All nodes have the same.

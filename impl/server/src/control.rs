@@ -80,13 +80,14 @@ pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn
     let interval = (Duration::from_secs(config.heal_after) / 4).min(REPORT_INTERVAL_MAX);
     let mut policy = Policy::healing_after(Tick(config.heal_after.saturating_mul(1_000_000)));
     policy.home_groups = config.groups;
+    // This counts until the cluster has recorded its settings.
     policy.home_copies = config.copies.unwrap_or(0);
     policy.rebalance = config.rebalance;
     let configured = config.replicas.iter().map(|it| it.id).chain(config.log_replicas.clone());
     policy.configured = configured.map(ReplicaId).collect();
     spawn_until_stopped(node, Box::pin(bootstrap::run(registry.clone())));
     spawn_until_stopped(node, Box::pin(bootstrap::watch(node.clone())));
-    spawn_until_stopped(node, Box::pin(leader::run(registry.clone(), policy)));
+    spawn_until_stopped(node, Box::pin(leader::run(registry.clone(), policy, config.join.len())));
     let counting = counting::Counting::new(node, config);
     let agent = agent::run(registry.clone(), info, splits, counting, interval, advisor);
     spawn_until_stopped(node, Box::pin(agent));

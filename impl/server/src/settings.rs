@@ -11,7 +11,7 @@ pub(crate) use changes::ChangeError;
 pub(crate) use encryption::requires_encryption;
 
 use crate::config::Config;
-use crate::config::agreed::{Agreed, FILE, Values};
+use crate::config::agreed::{Agreed, FILE, KEY, Values};
 use crate::control::Registry;
 use crate::peer_service::PeerService;
 use crate::store;
@@ -26,9 +26,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
-
-/// The name of the value in the control plane.
-const KEY: &str = "cluster/settings";
 
 const INTERVAL: Duration = Duration::from_millis(200);
 
@@ -204,7 +201,7 @@ impl ClusterSettings {
 
     /// Logs how this process differs from its cluster, and returns whether it does.
     fn warn(&self) -> bool {
-        let names = self.agreed.borrow().differences(&self.running).join(", ");
+        let names = self.agreed.borrow().needing_restart(&self.running).join(", ");
         if !names.is_empty() {
             tracing::warn!(
                 names,

@@ -17,7 +17,7 @@ pub(super) fn keep(path: &Path, recording: Recording, key: Option<Key>) {
     let path = path.to_owned();
     tokio::task::spawn_blocking(move || match write(&path, &recording, key.as_ref()) {
         Ok(()) => {
-            tracing::error!(file = %path.display(), "wrote a crash dump: replay it with `ringleader flight`");
+            tracing::error!(file = %path.display(), "wrote a crash dump: replay it with `ringleader debug flight`");
         }
         Err(error) => tracing::error!(%error, "cannot write the crash dump"),
     });

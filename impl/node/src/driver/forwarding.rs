@@ -102,7 +102,10 @@ impl<S: ReplicatedState> Driver<S> {
                 client.stage = Stage::Here;
                 let (group, command) = (client.request.group, client.request.command.clone());
                 if asked.is_write()
-                    && let Some(node) = self.local.lacks_room(self.network.id(), group, &command)
+                    && let Some(node) =
+                        self.local.lacks_room(self.network.id(), group, &command, |it| {
+                            self.network.is_up(it)
+                        })
                 {
                     self.requests.end(number, Outcome::Refused(RefusedBecause::DiskFull(node)));
                     return Ok(());

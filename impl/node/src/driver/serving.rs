@@ -65,7 +65,9 @@ impl<S: ReplicatedState> Driver<S> {
             Some(_)
                 if access == Access::Write
                     && let Some(node) =
-                        self.local.lacks_room(self.network.id(), group, &command) =>
+                        self.local.lacks_room(self.network.id(), group, &command, |it| {
+                            self.network.is_up(it)
+                        }) =>
             {
                 self.services.send(
                     peer.from,

@@ -49,6 +49,7 @@ async fn groups_in_need(registry: &Registry, node: NodeId) -> Option<Groups> {
     let probes =
         concurrently(others.map(|it| probe(registry.node().clone(), it.id)).collect()).await;
     let evidence = Evidence {
+        full: BTreeSet::new(),
         prober: node,
         answered: probes.into_iter().flatten().collect(),
         lagging: BTreeSet::new(),

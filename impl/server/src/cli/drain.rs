@@ -26,7 +26,7 @@ const REASON_INTERVAL: Duration = Duration::from_secs(3);
 
 Each replica is copied to another node before it is removed. The drain goes on if this command ends;
 run it again to wait. A node takes this request only from its own machine, and with `credentials` only
-if it is signed, as for `ringleader members`.
+if it is signed.
 
 Exit codes: 0 the node is empty, 2 refused or bad arguments, 3 not done yet, or no answer.")]
 pub(crate) struct Arguments {

@@ -1,4 +1,4 @@
-//! `ringleader flight`: replays the inputs that a replica's state machine recorded, in another process.
+//! `ringleader debug flight`: replays the inputs that a replica's state machine recorded, in another process.
 
 use crate::exit::Failure;
 use crate::system::MasterKeys;
@@ -18,9 +18,9 @@ use std::path::{Path, PathBuf};
 directory when a replica halts on a broken invariant, and serves the current one on request.
 
 Examples:
-  curl -s http://127.0.0.1:8000/ringleader/flight | ringleader flight
+  curl -s http://127.0.0.1:8000/ringleader/flight | ringleader debug flight
   curl -s 'http://127.0.0.1:8000/ringleader/flight?group=1' > one.flight
-  ringleader flight one.flight --last 20 --state
+  ringleader debug flight one.flight --last 20 --state
 
 The inputs are replayed on the protocol's own code. Times are microseconds since the node's start.
 Exit codes: 0 the replay ended in the recorded state, 2 the file cannot be read, 4 the replay diverged."

@@ -1,4 +1,4 @@
-//! `ringleader ring`: compares ways to place keys on nodes. It needs no cluster.
+//! `ringleader debug ring`: compares ways to place keys on nodes. It needs no cluster.
 
 use clap::value_parser;
 use ringleader_dynamo::balance::{Scheme, measure};

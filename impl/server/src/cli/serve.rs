@@ -29,9 +29,8 @@ use tokio::task::LocalSet;
 /// Run one node of a cluster.
 #[derive(Debug, Default, clap::Args)]
 #[command(after_help = "Examples:
-  ringleader serve --config node-0.toml --bootstrap   # the first start of a node
-  ringleader serve --config node-0.toml               # every later one
-  ringleader serve --config node-0.toml --api-address 127.0.0.1:9000
+  ringleader serve --config node.toml   # an empty node joins its cluster, or waits for `ringleader init`
+  ringleader serve --config node.toml --api-address 127.0.0.1:9000
   ringleader serve --join db0:8000 --data-dir data --api-address db3:8000 --peer-address db3:7000 --zone b
 
 `ringleader config` takes the same settings and prints those in effect.
@@ -42,8 +41,8 @@ pub(crate) struct Arguments {
     /// The node's configuration, in TOML. A node that joins needs none.
     #[arg(long, value_name = "FILE", required_unless_present_any = ["join", "data_dir"])]
     config: Option<PathBuf>,
-    /// Create the node's store, at its first start only. A node that lost its store needs `repair`.
-    #[arg(long)]
+    /// Create the store of a listed member, at its first start only. A node that lost its store needs `repair`.
+    #[arg(long, hide = true)]
     bootstrap: bool,
     /// Stop when standard input ends, that is, when the parent process is gone.
     #[arg(long)]

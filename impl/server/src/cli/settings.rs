@@ -21,11 +21,12 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'=').remove(b'_').remove(b'
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader settings
+  ringleader settings --set copies=5
   ringleader settings --set kv_tombstone_grace=86400 --set admission=global
   ringleader settings --set signatures=false --credentials keys
 
-Nodes and routers use a new value from their next start. A node takes a change only from its own
-machine, and with `credentials` only if it is signed.
+A new `copies` takes effect at once. Nodes and routers use the other values from their next start.
+A node takes a change only from its own machine, and with `credentials` only if it is signed.
 
 Exit codes: 0 done, 2 refused or bad arguments, 3 no answer.")]
 pub(crate) struct Arguments {

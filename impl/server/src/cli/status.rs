@@ -107,7 +107,12 @@ fn health_lines(health: &io::Result<Value>) -> Vec<String> {
     };
     let problem = |it: &Value| format!("  {}: {}", text(&it["severity"]), text(&it["message"]));
     let verdict = format!("the cluster is {}", text(&health["status"]));
-    [verdict].into_iter().chain(all(&health["problems"]).map(problem)).collect()
+    let survives = health["survives"].as_u64().map(|losses| match losses {
+        0 => "it does not survive the loss of a node".to_owned(),
+        1 => "it survives the loss of any one node".to_owned(),
+        _ => format!("it survives the loss of any {losses} nodes"),
+    });
+    [verdict].into_iter().chain(survives).chain(all(&health["problems"]).map(problem)).collect()
 }
 
 fn document(answers: &[(&str, io::Result<Value>)], cluster: Option<io::Result<Value>>) -> Value {

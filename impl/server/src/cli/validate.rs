@@ -1,4 +1,4 @@
-//! `ringleader validate`: joins the full flight recordings of a cluster's nodes, and holds them against what the
+//! `ringleader debug validate`: joins the full flight recordings of a cluster's nodes, and holds them against what the
 //! models assume and what they prove.
 //!
 //! No check compares the clocks of two nodes. A node's own events are in order, and the checks across nodes hold in
@@ -37,8 +37,8 @@ nodes, and pass the recordings of all of them.
 
 Examples:
   ringleader serve --config node-0.toml --flight-dir flights
-  ringleader validate flights
-  ringleader validate --json from-db0 from-db1 from-db2
+  ringleader debug validate flights
+  ringleader debug validate --json from-db0 from-db1 from-db2
 
 Exit codes: 0 every check holds, 1 one is violated, 2 a file cannot be read, 3 void: the recordings are
 incomplete, or nothing was committed."

@@ -2,6 +2,7 @@
 
 use super::Config;
 use crate::system::files;
+use ringleader_core::control::Copies;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -10,10 +11,15 @@ use toml::{Table, Value};
 
 pub(crate) const FILE: &str = "settings.json";
 
+/// The name of the value in the control plane.
+pub(crate) const KEY: &str = "cluster/settings";
+
 pub(crate) const GRACE: &str = "kv_tombstone_grace";
 
-const NAMES: [&str; 6] =
-    ["admission", "copies", "index_lag_ms", "kv_abandon_after", GRACE, "region"];
+/// The one of these settings that takes effect without a restart.
+const COPIES: &str = "copies";
+
+const NAMES: [&str; 6] = ["admission", COPIES, "index_lag_ms", "kv_abandon_after", GRACE, "region"];
 
 /// Every entry of this table belongs to the cluster too, except `node_units`.
 const ADMISSION: &str = "admission_settings";
@@ -38,6 +44,10 @@ pub(crate) struct Agreed {
     /// The id of the cluster's master key, from when the first node has a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) master_key: Option<String>,
+    /// Whether groups with more replicas than `copies` shrink. Earlier releases accepted a lower `copies` without removing
+    /// anything, so only a change by this release sets it, and an upgrade alone never costs a replica.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) copies_are_exact: bool,
 }
 
 fn admission_entry(name: &str) -> Option<&str> {
@@ -107,6 +117,21 @@ impl Agreed {
         NAMES.into_iter().chain(entries).filter(differs).map(str::to_owned).collect()
     }
 
+    /// The settings for which a process that has started with `own` must restart.
+    pub(crate) fn needing_restart(&self, own: &Values) -> Vec<String> {
+        self.differences(own).into_iter().filter(|it| it != COPIES).collect()
+    }
+
+    /// The number of replicas that the planner gives every group.
+    pub(crate) fn copies(&self) -> Copies {
+        let count = self.values.get(COPIES).and_then(Value::as_integer);
+        match count.and_then(|it| u8::try_from(it).ok()) {
+            Some(count) if self.copies_are_exact => Copies::Exactly(count),
+            Some(count) => Copies::AtLeast(count),
+            None => Copies::Unset,
+        }
+    }
+
     /// Makes a change of the form `NAME=VALUE`. A string needs no quotes.
     pub(crate) fn set(&mut self, change: &str) -> Result<(), String> {
         let (name, text) =
@@ -122,6 +147,7 @@ impl Agreed {
         } else if NAMES.contains(&name) || self.values.contains_key(name) {
             let value = serde_json::from_str(text).unwrap_or_else(|_| text.into());
             self.values.insert(name.to_owned(), value);
+            self.copies_are_exact |= name == COPIES;
         } else {
             let names = NAMES.join(", ");
             return Err(format!(
@@ -178,5 +204,21 @@ impl Config {
             );
         }
         if differences.is_empty() { Ok(self) } else { agreed.apply(&self) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_copies_are_exact_only_if_the_file_says_so() {
+        let read = |text| serde_json::from_str::<Agreed>(text).unwrap();
+        let mut earlier = read(r#"{"generation":2,"signatures":null,"values":{"copies":1}}"#);
+        assert_eq!(earlier.copies(), Copies::AtLeast(1));
+        earlier.set("copies=2").unwrap();
+        let exact =
+            r#"{"generation":2,"signatures":null,"values":{"copies":2},"copies_are_exact":true}"#;
+        assert_eq!((earlier.to_json().as_str(), read(exact).copies()), (exact, Copies::Exactly(2)));
     }
 }

@@ -20,8 +20,8 @@ fn is_blank(value: &Option<String>) -> bool {
     next_help_heading = "Settings (flags override the environment, which overrides the file)"
 )]
 pub(crate) struct Flags {
-    /// This node's replica id.
-    #[arg(long, value_name = "N", env = "RINGLEADER_ID")]
+    /// The id of a listed member.
+    #[arg(long, value_name = "N", env = "RINGLEADER_ID", hide = true)]
     id: Option<u8>,
     /// The directory of its log and tables.
     #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_DATA_DIR")]
@@ -142,7 +142,7 @@ pub(crate) struct Flags {
     /// Delay global indexes on purpose, to test an application.
     #[arg(long, value_name = "MS", env = "RINGLEADER_INDEX_LAG_MS")]
     index_lag_ms: Option<u64>,
-    /// Write a full flight recording to this directory, for `ringleader validate`.
+    /// Write a full flight recording to this directory, for `ringleader debug validate`.
     #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_FLIGHT_DIR")]
     flight_dir: Option<PathBuf>,
     /// Throttle requests that exceed the capacity of their tables.
@@ -151,7 +151,7 @@ pub(crate) struct Flags {
     /// Over how many replication groups the tables are spread.
     #[arg(long, value_name = "N", env = "RINGLEADER_GROUPS")]
     groups: Option<u32>,
-    /// Grow the home groups to this many replicas as nodes join; 3 after `init`.
+    /// How many copies of the data a new cluster keeps; 3 by default. `ringleader settings` changes it later.
     #[arg(long, value_name = "N", env = "RINGLEADER_COPIES")]
     copies: Option<u8>,
     /// Join the cluster, and find it again, through these API or peer addresses or DNS names.

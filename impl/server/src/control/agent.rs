@@ -8,7 +8,7 @@ use crate::clock::unix_ms;
 use crate::peer_service::PeerService;
 use crate::system::Random;
 use crate::system::task::spawn;
-use ringleader_core::control::{Agent, Holding, NodeInfo, Orders, ReplicaReport, Step};
+use ringleader_core::control::{Agent, Holding, NodeInfo, Orders, ReplicaReport, Room, Step};
 use ringleader_core::host::{Birth, GroupId};
 use ringleader_core::ids::{LogIndex, Term};
 use ringleader_core::load::SplitPolicy;
@@ -245,8 +245,14 @@ impl Observer {
             self.shared.agent.borrow_mut().decline_leaders();
         }
         let report = self.shared.agent.borrow_mut().report();
-        let request = Request::Report { report, known: self.registry.revision() };
-        let answer = self.registry.ask(&request, REPORT_TIMEOUT).await;
+        let request =
+            Request::ReportWithRoom { report, known: self.registry.revision(), room: self.room() };
+        let mut answer = self.registry.ask(&request, REPORT_TIMEOUT).await;
+        if let (Some(Response::Unknown), Request::ReportWithRoom { report, known, .. }) =
+            (&answer, request)
+        {
+            answer = self.registry.ask(&Request::Report { report, known }, REPORT_TIMEOUT).await;
+        }
         let mut is_accepted = false;
         if let Some(Response::Reported { is_in_sequence, changes }) = answer {
             self.registry.learn(changes);
@@ -255,6 +261,13 @@ impl Observer {
         if !is_accepted {
             self.shared.agent.borrow_mut().start_afresh();
         }
+    }
+
+    fn room(&self) -> Room {
+        self.shared
+            .node
+            .disk_report()
+            .map_or_else(Room::default, |disk| Room::new(disk.spare_bytes, disk.reserve_bytes))
     }
 
     /// Observes the groups that are known to have changed, and with `scans` all that may have.

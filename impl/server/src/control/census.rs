@@ -17,6 +17,9 @@ pub(crate) struct Evidence {
     pub(crate) answered: BTreeMap<NodeId, u64>,
     /// Their replicas that lack committed entries, or that their leaders cannot reach.
     pub(crate) lagging: BTreeSet<(NodeId, GroupId)>,
+    /// The nodes whose disks are full. The set travels beside the other fields, whose wire form cannot grow.
+    #[serde(skip)]
+    pub(crate) full: BTreeSet<NodeId>,
 }
 
 /// The size of a set of groups, and the names of its first ones.
@@ -75,6 +78,15 @@ pub(crate) struct NodeCensus {
     pub(crate) obstacles: BTreeMap<Obstacle, Groups>,
 }
 
+/// What the groups can still take.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Outlook {
+    /// How many further nodes every group can lose, and still take writes.
+    pub(crate) survives: usize,
+    /// The groups that refuse writes, because too few of their members have room.
+    pub(crate) without_room: Groups,
+}
+
 /// The order of the fields, here and in the types above, is the wire form.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Census {
@@ -86,14 +98,23 @@ pub(crate) struct Census {
     /// Which of the home groups and the control group are available.
     pub(crate) available: BTreeSet<GroupId>,
     pub(crate) nodes: BTreeMap<NodeId, NodeCensus>,
+    /// `None` from a leader of an earlier release. It travels beside the other fields.
+    #[serde(skip)]
+    pub(crate) outlook: Option<Outlook>,
 }
 
 impl Census {
-    /// Counts the planner's groups. `copies` is the setting of that name, or 0 without one.
-    pub(super) fn of_planner(planner: &Planner, copies: u8, evidence: &Evidence) -> Self {
-        // A group's record keeps the highest number that `copies` has ever had.
-        let most = if copies == 0 { usize::MAX } else { copies.into() };
+    /// Counts the planner's groups, on a node with so many seeds.
+    pub(super) fn of_planner(planner: &Planner, seeds: usize, evidence: &Evidence) -> Self {
         let (state, mut census) = (planner.state(), Self::default());
+        // A node that is alone cannot keep more than one copy, and is healthy so. But a founder's other seeds are about to join.
+        let present = state.nodes.values().filter(|it| it.state != NodeState::Removed).count();
+        let awaits_seeds = seeds > 1 && state.nodes.len() <= 1;
+        let most = match planner.copies().count() {
+            _ if awaits_seeds => usize::MAX,
+            Some(copies) if present > 1 => copies,
+            Some(_) | None => 0,
+        };
         for group in planner.census() {
             let extent = state.groups.get(&group.id).and_then(|it| it.extent.as_ref());
             let table = extent.and_then(|it| state.tables.get(&it.table));
@@ -137,6 +158,7 @@ impl Census {
         if group.delays(evidence.prober, records.get(&evidence.prober).is_none_or(takes_storage)) {
             self.awaited.add(id, table);
         }
+        self.look_ahead(group.clone(), table, &evidence.full);
         for member in &group.members {
             let node = self.nodes.entry(member.node).or_default();
             node.replicas += 1;
@@ -147,6 +169,21 @@ impl Census {
                 let obstacle = obstacle(&group, member.node, records, evidence);
                 node.obstacles.entry(obstacle).or_default().add(id, table);
             }
+        }
+    }
+
+    /// Adds a group to the outlook. A member on a full disk helps no write.
+    fn look_ahead(&mut self, mut group: GroupHealth, table: Option<&str>, full: &BTreeSet<NodeId>) {
+        let first = || Outlook { survives: usize::MAX, ..Outlook::default() };
+        let outlook = self.outlook.get_or_insert_with(first);
+        let is_available = group.is_available();
+        for member in &mut group.members {
+            member.works &= !full.contains(&member.node);
+        }
+        outlook.survives =
+            outlook.survives.min(if is_available { group.tolerated_losses() } else { 0 });
+        if is_available && !group.can_commit() {
+            outlook.without_room.add(group.id, table);
         }
     }
 }

@@ -8,10 +8,11 @@ use super::Registry;
 use super::census::{Census, Evidence};
 use super::history::{HISTORY, Recorded};
 use super::messages::{Request, Response, decode, encode};
+use crate::config::agreed::{self, Agreed};
 use crate::peer_service::PeerService;
 use crate::system::Random;
 use ringleader_core::control::{
-    GroupRecord, NodeState, Overview, Planner, Policy, Record, Refusal, Task, Update,
+    GroupRecord, NodeReport, NodeState, Overview, Planner, Policy, Record, Refusal, Task, Update,
 };
 use ringleader_core::history::{Era, History};
 use ringleader_core::host::GroupId;
@@ -38,7 +39,10 @@ struct PlannerState {
     node: Node,
     term: Term,
     home_groups: u32,
-    copies: u8,
+    /// How many seeds this node's configuration has.
+    seeds: usize,
+    /// The version of the cluster's settings that the planner follows.
+    settings: Cell<u64>,
     started: Instant,
     planner: RefCell<Planner>,
     /// The committed part of what nodes cache.
@@ -56,7 +60,7 @@ struct PlannerState {
 }
 
 /// Answers requests, and runs a planner whenever this node leads the control group.
-pub(super) async fn run(registry: Registry, policy: Policy) {
+pub(super) async fn run(registry: Registry, policy: Policy, seeds: usize) {
     let node = registry.node().clone();
     let current: Rc<RefCell<Option<Rc<PlannerState>>>> = Rc::default();
     let (serving, server) = (Rc::clone(&current), node.clone());
@@ -81,7 +85,8 @@ pub(super) async fn run(registry: Registry, policy: Policy) {
                 node: node.clone(),
                 term,
                 home_groups: policy.home_groups,
-                copies: policy.home_copies,
+                seeds,
+                settings: Cell::new(0),
                 started: Instant::now(),
                 overview: RefCell::new(planner.overview(0).unwrap_or_default()),
                 history: begin_run(&mut planner, !registry.has_heard()),
@@ -92,6 +97,7 @@ pub(super) async fn run(registry: Registry, policy: Policy) {
                 progress: Notify::new(),
                 work: Notify::new(),
             });
+            state.follow_settings();
             current.replace(Some(Rc::clone(&state)));
             state.plan_until_deposed().await;
             state.has_ended.set(true);
@@ -156,6 +162,17 @@ impl PlannerState {
         matches!(self.node.read(GroupId::CONTROL, &[], read).await, Outcome::Done(_))
             && leading_term(&self.node) == Some(self.term)
             && !self.has_ended.get()
+    }
+
+    /// Gives the planner the `copies` in its own state. The first step for a new value is then committed with that value, or later.
+    fn follow_settings(&self) {
+        let mut planner = self.planner.borrow_mut();
+        let Some(value) = planner.state().values.get(agreed::KEY) else { return };
+        if self.settings.replace(value.version) != value.version {
+            let agreed =
+                value.bytes.as_deref().and_then(|it| serde_json::from_slice::<Agreed>(it).ok());
+            planner.set_copies(agreed.unwrap_or_default().copies());
+        }
     }
 
     /// Plans until the term ends or an update fails.
@@ -223,6 +240,7 @@ impl PlannerState {
         answer: impl FnOnce(T) -> Response,
     ) -> Response {
         let result = change(&mut self.planner.borrow_mut());
+        self.follow_settings();
         let revision = self.planner.borrow().pending_revision();
         self.work.notify_one();
         // A refusal waits too: it may rest on an update that is not committed.
@@ -255,14 +273,10 @@ impl PlannerState {
         }
         let changes = |known| self.overview.borrow().since(known);
         match request {
-            Request::Report { report, known } => {
-                // Orders and the overview must reach a node that has only just joined.
-                if let Some(info) = report.info.as_ref().filter(|_| report.node != self.node.id()) {
-                    self.node.set_address(report.node, info.peer_address.clone());
-                }
-                let is_in_sequence = self.planner.borrow_mut().report(self.now(), report);
-                self.work.notify_one();
-                Response::Reported { is_in_sequence, changes: changes(known) }
+            Request::Report { report, known } => self.take_report(report, known),
+            Request::ReportWithRoom { mut report, known, room } => {
+                report.room = room;
+                self.take_report(report, known)
             }
             Request::Refresh { known } if self.is_confirmed().await => {
                 Response::Changes(changes(known))
@@ -293,7 +307,18 @@ impl PlannerState {
             Request::Routes { table, from } => self.routes(table, &from),
             Request::Nodes => Response::Nodes(self.planner.borrow().nodes().collect()),
             Request::Partitions { from } => self.partitions(from),
-            Request::Census(evidence) => self.census(&evidence).await,
+            Request::Census(evidence) => {
+                self.census(&evidence).await.map_or(Response::NotLeader(None), Response::Census)
+            }
+            Request::Outlook(evidence, full) => {
+                match self.census(&Evidence { full, ..evidence }).await {
+                    Some(mut census) => {
+                        let outlook = census.outlook.take().unwrap_or_default();
+                        Response::Outlook(census, outlook)
+                    }
+                    None => Response::NotLeader(None),
+                }
+            }
             Request::Vouch(_) => {
                 let advance = |planner: &mut Planner| {
                     planner.advance();
@@ -308,22 +333,27 @@ impl PlannerState {
         }
     }
 
-    /// A new planner first waits for reports, or it would take every group for leaderless.
-    async fn census(&self, evidence: &Evidence) -> Response {
+    fn take_report(&self, report: NodeReport, known: u64) -> Response {
+        // Orders and the overview must reach a node that has only just joined.
+        if let Some(info) = report.info.as_ref().filter(|_| report.node != self.node.id()) {
+            self.node.set_address(report.node, info.peer_address.clone());
+        }
+        let is_in_sequence = self.planner.borrow_mut().report(self.now(), report);
+        self.work.notify_one();
+        Response::Reported { is_in_sequence, changes: self.overview.borrow().since(known) }
+    }
+
+    /// Counts the groups, unless this planner has ended. A new planner first waits for reports, or it would take every group
+    /// for leaderless.
+    async fn census(&self, evidence: &Evidence) -> Option<Box<Census>> {
         let has_reported = |&node| self.planner.borrow().census_of_node(node).1;
         while self.started.elapsed() < super::REPORT_INTERVAL_MAX * 2
             && !evidence.answered.keys().all(has_reported)
         {
             sleep(POLL_INTERVAL).await;
         }
-        if self.has_ended.get() {
-            return Response::NotLeader(None);
-        }
-        Response::Census(Box::new(Census::of_planner(
-            &self.planner.borrow(),
-            self.copies,
-            evidence,
-        )))
+        let count = || Box::new(Census::of_planner(&self.planner.borrow(), self.seeds, evidence));
+        (!self.has_ended.get()).then(count)
     }
 
     fn routes(&self, table: u128, (first, from): &(Option<String>, Token)) -> Response {

@@ -2,10 +2,10 @@
 //!
 //! The order of variants and fields is the wire form.
 
-use super::census::{Census, Evidence};
+use super::census::{Census, Evidence, Outlook};
 use bytes::Bytes;
 use ringleader_core::control::{
-    NodeInfo, NodeReport, NodeView, Overview, PartitionView, Refusal, Route,
+    NodeInfo, NodeReport, NodeView, Overview, PartitionView, Refusal, Room, Route,
 };
 use ringleader_core::history::{Era, Mark};
 use ringleader_core::host::{GroupId, NodeId};
@@ -14,6 +14,7 @@ use ringleader_wire::codec;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// A request to the leader. `known` is the revision of the sender's cached overview.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,6 +61,15 @@ pub(crate) enum Request {
     Vouch(Option<Mark>),
     /// Says that something has gone back in this era.
     EndEra(Era),
+    /// A report with the node's free space. A leader of an earlier release answers [`Response::Unknown`] to this and the
+    /// following requests, and is then sent the plain form.
+    ReportWithRoom {
+        report: NodeReport,
+        known: u64,
+        room: Room,
+    },
+    /// Asks for the census and its outlook. The set holds the nodes whose disks are full.
+    Outlook(Evidence, BTreeSet<NodeId>),
 }
 
 /// The leader's answer.
@@ -96,6 +106,7 @@ pub(crate) enum Response {
     },
     Census(Box<Census>),
     Vouched(Mark),
+    Outlook(Box<Census>, Outlook),
 }
 
 /// The wire form. One that would be too long is empty, which no receiver understands.

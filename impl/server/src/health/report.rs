@@ -151,14 +151,25 @@ impl Survey {
         let drains = self.records.keys().filter_map(|&id| {
             Some(format!("node {id} is draining: {}", self.drain_obstacles(id).first()?))
         });
+        // A leader of an earlier release refuses writes for any full disk.
+        let refusals = match &census.outlook {
+            Some(outlook) => outlook.without_room.after("in"),
+            None => Some("in their groups".to_owned()),
+        };
+        let refusing = about("writes are refused for a full disk on", &full)
+            .zip(refusals.as_ref())
+            .map(|(nodes, groups)| format!("{nodes}, {groups}"));
+        let outvoted =
+            about("writes go on, but the disk is full on", &full).filter(|_| refusals.is_none());
         let found = [
             ("no_leader", Unavailable, leaderless),
             ("control_plane_down", Unavailable, control),
             ("ring_no_quorum", Unavailable, quorum),
-            ("disk_full", Unavailable, about("writes are refused for a full disk on", &full)),
+            ("disk_full", Unavailable, refusing),
             ("clocks_disagree", Unavailable, self.noticed(Condition::ClocksDisagree)),
             ("nodes_dead", Degraded, about("data is still assigned to the dead", &dead)),
             ("nodes_silent", Degraded, about("there is no answer from", &silent)),
+            ("disk_full", Degraded, outvoted),
             ("disk_stalled", Degraded, about("the disk is slow or has stalled on", &stalled)),
             ("link_broken", Degraded, self.broken_link()),
             ("short_of_copies", Degraded, census.short.after("copies are missing or behind for")),
@@ -217,6 +228,7 @@ impl Survey {
         json!({
             "version": 1,
             "status": status,
+            "survives": self.survives(),
             "problems": problems,
             "control_plane": self.control_plane,
             "nodes": nodes.collect::<Value>(),
@@ -276,6 +288,10 @@ impl Monitor {
             ("{health=\"dead\"}", count("dead")),
         ];
         gauge("cluster_nodes", "Nodes, without the empty ones that are dead or removed.", &nodes);
+        if let Some(losses) = survey.survives() {
+            let help = "How many further nodes the cluster can lose and still serve every request.";
+            gauge("cluster_survives", help, &[("", losses as u64)]);
+        }
         let low = survey.nodes_with(&|it| it.disk.is_some_and(Disk::is_low)).len();
         let is_up = survey.control_plane != ControlPlane::Down;
         let differences = survey.findings.iter().filter(|it| !it.is_mended).count();

@@ -82,6 +82,18 @@ impl RingHealth {
         })
     }
 
+    /// How many further nodes the ring can lose before some keys lack a default quorum. It assumes that the nodes which are
+    /// down own the same keys.
+    pub(super) fn tolerated_losses(&self) -> usize {
+        let Layout { ring, tables, .. } = &*self.layout;
+        let down = ring.members().iter().filter(|it| !self.serves(ring, it.node)).count();
+        let of_table = |it: &Table| {
+            let owners = usize::from(it.n).min(ring.members().len());
+            owners.saturating_sub(down + usize::from(it.r.max(it.w)))
+        };
+        tables.iter().map(of_table).min().unwrap_or(usize::MAX)
+    }
+
     /// Why the ring cannot do without a node now.
     pub(super) fn reason_to_keep(&self, node: NodeId, hint_bytes: u64) -> Option<String> {
         if !self.nodes.contains(&node) {

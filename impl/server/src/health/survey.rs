@@ -73,6 +73,10 @@ impl Monitor {
         if confirm {
             timeout(wait, self.registry.refresh()).await.ok()?.then_some(())?;
         }
+        let request = Request::Outlook(evidence.clone(), evidence.full.clone());
+        if let Response::Outlook(census, outlook) = self.registry.ask(&request, wait).await? {
+            return Some(Census { outlook: Some(outlook), ..*census });
+        }
         let answer = self.registry.ask(&Request::Census(evidence.clone()), wait).await?;
         if let Response::Census(census) = answer {
             return Some(*census);
@@ -103,6 +107,11 @@ impl Survey {
                 .map(|(&id, probe)| (id, probe.store))
                 .collect(),
             lagging: lagging.filter(|it| probes.contains_key(&it.0)).collect(),
+            full: probes
+                .iter()
+                .filter(|it| it.1.disk.is_some_and(|it| it.full))
+                .map(|it| *it.0)
+                .collect(),
         };
         let (control_plane, census) = if node.cluster().identity().level < FeatureLevel::THIRD {
             (ControlPlane::Absent, fallback::census(monitor, &evidence, None).await)
@@ -135,6 +144,15 @@ impl Survey {
                 Vec::new()
             },
         }
+    }
+
+    /// How many further nodes the cluster can lose, whichever they are, and still serve every request. `None` if the control
+    /// leader runs an earlier release.
+    pub(super) fn survives(&self) -> Option<usize> {
+        let groups = self.census.outlook.as_ref()?.survives.min(self.ring.tolerated_losses());
+        // Two nodes that do not reach each other are no majority without a third.
+        let is_known = self.control_plane != ControlPlane::Down && self.broken_links().is_empty();
+        Some(if is_known { groups } else { 0 })
     }
 
     /// The pairs of nodes that reach each other only through a third.

@@ -67,6 +67,10 @@ impl Kv {
             // The configuration may name nodes that have never run.
             let exists = info.store != 0 || known.contains(&id) || self.node.is_reachable(id);
             if record.state == NodeState::Active && info.weight > 0 && exists {
+                // A node whose disk is full gets no keys until it has room.
+                if !known.contains(&id) && self.node.first_full_node(|| [id]).is_some() {
+                    continue;
+                }
                 // A node without a zone fails independently of all others.
                 let zone =
                     if info.zone.is_empty() { format!("#{}", id.0) } else { info.zone.clone() };

@@ -12,10 +12,8 @@ impl Service {
     pub(crate) fn backlog_room(&self) -> u64 {
         let node = &self.node;
         let Some(disk) = node.disk_report() else { return u64::MAX };
-        let is_any_full =
-            node.first_full_node(|| node.peers().into_iter().chain([node.id()])).is_some();
-        let free_bytes =
-            if is_any_full { 0 } else { disk.space.free_bytes.saturating_sub(disk.reserve_bytes) };
+        let spare_bytes = disk.space.free_bytes.saturating_sub(disk.reserve_bytes);
+        let free_bytes = if node.shares_a_full_disk() { 0 } else { spare_bytes };
         (free_bytes / 2).max(ROOM_BYTES_MIN)
     }
 

@@ -46,6 +46,7 @@ fn first(reports: &BTreeMap<NodeId, Report>, is_everyone: bool) -> Option<Agreed
         encryption: false,
         encrypted: all_have_keys.then_some(true),
         master_key: master_key::most_held(reports),
+        copies_are_exact: false,
     })
 }
 
@@ -195,7 +196,7 @@ impl ClusterSettings {
                 "encrypted": report.map(|it| !it.master_keys.is_empty()),
                 "master_keys": report.map(|it| &it.master_keys),
                 "generation": report.map(|it| it.stored_generation),
-                "needs_restart_for": report.and_then(|it| it.running.as_ref()).map(|it| agreed.differences(it)),
+                "needs_restart_for": report.and_then(|it| it.running.as_ref()).map(|it| agreed.needing_restart(it)),
             })
         };
         json!({

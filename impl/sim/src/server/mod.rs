@@ -79,6 +79,7 @@ mod record;
 #[cfg(test)]
 mod recovery_cases;
 mod regions;
+mod resizing;
 #[cfg(test)]
 mod ring_cases;
 #[cfg(test)]

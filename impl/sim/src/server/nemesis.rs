@@ -3,10 +3,12 @@
 
 use super::machine::{Ending, HOUR_MS, Machine, Order, Role, Sequel};
 use super::mishaps::{CUT_OFF_MS, Rates};
-use super::plan::{CLOCK_SETTLING_MS, Fault, Impairment, PlannedFault, REGION_MACHINES, Theme};
+use super::plan::{
+    CLOCK_SETTLING_MS, FOUNDERS, Fault, Impairment, PlannedFault, REGION_MACHINES, Theme,
+};
 use super::supervisor::{self, RESERVE_BYTES};
 use super::world::{Lasting, World, sleep_ms};
-use super::{identity, operator};
+use super::{identity, operator, resizing};
 use crate::random::Random;
 use ringleader_storage::disk::{self, Volume};
 use std::rc::Rc;
@@ -181,7 +183,17 @@ impl Strike {
                 supervisor::start(&world, Role::Joiner);
                 self.note();
             }
-            Fault::Join => {}
+            Fault::SmallDisk if world.machine_count() < JOINING_MACHINES_MAX => {
+                self.note();
+                resizing::join_with_small_disk(&world, duration_ms).await;
+            }
+            Fault::Join | Fault::SmallDisk => {}
+            Fault::MoreCopies | Fault::FewerCopies => {
+                let counts = if self.fault == Fault::MoreCopies { [4, 5] } else { [1, 2] };
+                resizing::set_copies(&world, self.random.pick(&counts)).await;
+                self.last().await;
+                resizing::set_copies(&world, FOUNDERS).await;
+            }
             Fault::OfRegion(_) | Fault::OldDisks | Fault::LostNodes => {
                 unreachable!("it does not strike a single machine")
             }

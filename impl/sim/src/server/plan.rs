@@ -16,7 +16,7 @@ pub(super) use themes::{CLOCK_SETTLING_MS, DISASTER_TAIL_MS, LARGEST_PADDING_BYT
 
 use super::encryption::Keys;
 use crate::random::Random;
-use faults::{plan_faults, plan_mishaps, plan_old_disk, plan_single_fault};
+use faults::{plan_faults, plan_mishaps, plan_old_disk, plan_resizing, plan_single_fault};
 use ringleader_node::system::Limit;
 use std::collections::BTreeMap;
 
@@ -257,6 +257,10 @@ impl Plan {
         if is_ordinary {
             plan.add_users(end_ms);
             plan.add_scratch_tables(end_ms);
+        }
+        if !is_scripted && !theme.rewinds() {
+            let resizing = plan_resizing(&plan.setup, &plan.faults, end_ms);
+            plan.faults.extend(resizing);
         }
         plan.operations.sort_by_key(|it| it.at_ms);
         plan.faults.sort_by_key(|it| it.at_ms);

@@ -14,6 +14,7 @@ const OTHERS: &[&str] = &[
     "answer: unavailable",
     "answer: unknown outcome",
     "answer: unprocessed write",
+    "check: a full disk gets no replica",
     "check: a list of keys",
     "check: a list of streams",
     "check: a list of tables",

@@ -1,4 +1,4 @@
-//! `GET /ringleader/flight`: the flight recording of this node's replica, for `ringleader flight` to replay.
+//! `GET /ringleader/flight`: the flight recording of this node's replica, for `ringleader debug flight` to replay.
 //! `?group=1` names another group than group 0. The recording holds what clients wrote.
 
 use super::query::Query;

@@ -41,6 +41,12 @@ pub(in crate::server) enum Fault {
     Join,
     Drain,
     RollingRestart,
+    /// A node joins whose disk is smaller than its reserve. The operator enlarges the disk later.
+    SmallDisk,
+    /// The operator raises `copies`, and later sets it back.
+    MoreCopies,
+    /// The operator lowers `copies`, and later sets it back.
+    FewerCopies,
     /// A machine loses power, and returns only when all other faults have ended and the cluster serves without it.
     Absence,
     /// A machine restarts from an old copy of its disk, or a founder from an empty one with `--bootstrap`.
@@ -116,9 +122,12 @@ impl Fault {
     ];
 
     /// Those that a run has at most one of.
-    const SINGLE: [(Self, &'static str); 13] = [
+    const SINGLE: [(Self, &'static str); 16] = [
         (Self::SteadyMishaps, "fault: steady mishaps of inner calls"),
         (Self::RollingRestart, "fault: rolling restart"),
+        (Self::SmallDisk, "fault: new node with a small disk"),
+        (Self::MoreCopies, "fault: more copies"),
+        (Self::FewerCopies, "fault: fewer copies"),
         (Self::Absence, "fault: long absence"),
         (Self::OldDisk, "fault: old disk"),
         (Self::Lasting(Impairment::HungDisk), "fault: lasting hung disk"),
@@ -305,6 +314,34 @@ pub(super) fn plan_single_fault(
     };
     let duration_ms = random.pick(&[50, 200, 200]);
     Some(PlannedFault { at_ms, trigger, fault, duration_ms, seed: random.draw() })
+}
+
+/// A node with a small disk and a change of `copies`, each for some seeds.
+pub(super) fn plan_resizing(
+    setup: &Setup,
+    others: &[PlannedFault],
+    end_ms: u64,
+) -> Vec<PlannedFault> {
+    let random = &mut Random::fork(setup.seed, 9);
+    // With fewer than three copies, the manual promises nothing about a machine that loses its data or stays away.
+    let needs_three = |it: &PlannedFault| {
+        it.fault.may_lose_data() || matches!(it.fault, Fault::Absence | Fault::Lasting(_))
+    };
+    // A cluster forgets its log replica with the second copy, and may have no node for a third storage replica.
+    let may_lower = !setup.has_log_replica && !others.iter().any(needs_three);
+    let copies =
+        if may_lower && random.below(3) > 0 { Fault::FewerCopies } else { Fault::MoreCopies };
+    let plan = |fault| {
+        let planned = PlannedFault {
+            at_ms: random.between(FIRST_OPERATION_MS, end_ms.max(FIRST_OPERATION_MS)),
+            trigger: None,
+            fault,
+            duration_ms: random.pick(&[300, 2_000, 5_000]),
+            seed: random.draw(),
+        };
+        (random.below(6) == 0).then_some(planned)
+    };
+    [Fault::SmallDisk, copies].into_iter().filter_map(plan).collect()
 }
 
 /// An old disk, for some seeds. No cluster can detect it while the peers that know better are away, so the other

@@ -1,0 +1,66 @@
+//! What an operator does to the size of a cluster's groups and disks, and the check that no replica goes to a full disk.
+
+use super::connection::Connections;
+use super::machine::Role;
+use super::settle::each_replica;
+use super::supervisor::{self, RESERVE_BYTES};
+use super::world::{World, sleep_ms};
+use crate::random::Random;
+use std::rc::Rc;
+
+/// A node measures its disk less often than this.
+const LOOK_INTERVAL_MS: u64 = 10;
+
+/// How often the operator tries a change. The other faults of a run end long before.
+const ATTEMPTS_MAX: usize = 600;
+
+/// Sets `copies`, through any node that takes the change.
+pub(super) async fn set_copies(world: &Rc<World>, copies: usize) {
+    let mut connections = Connections::new(world, "operator".to_owned());
+    let (mut random, path) =
+        (Random::fork(world.setup.seed, 10), format!("/ringleader/settings?copies={copies}"));
+    let mut last_reply = String::new();
+    for _ in 0..ATTEMPTS_MAX {
+        let nodes = world.nodes();
+        match connections
+            .http(nodes[random.index(nodes.len())].number, ("POST", &path), &[], b"")
+            .await
+        {
+            Some(reply) if reply.status == 200 => return,
+            Some(reply) => last_reply = reply.body.to_string(),
+            None => {}
+        }
+        sleep_ms(200).await;
+    }
+    world.record.fail("LIVENESS", format!("copies cannot be set to {copies}: {last_reply}"));
+}
+
+/// Starts a node whose disk is full from the start, and enlarges the disk after a while. Until then the node must get no replica
+/// (`CONTROL-10`).
+pub(super) async fn join_with_small_disk(world: &Rc<World>, duration_ms: u64) {
+    let machine = world.add_machine(Role::Joiner);
+    let disk = machine.disk.borrow().clone();
+    disk.set_capacity(Some(RESERVE_BYTES * 3 / 4));
+    machine.fillers.update(|it| it + 1);
+    supervisor::supervise(world, Rc::clone(&machine));
+    let mut has_been_full = false;
+    for _ in 0..duration_ms / LOOK_INTERVAL_MS {
+        sleep_ms(LOOK_INTERVAL_MS).await;
+        let Some(report) = machine.node().and_then(|it| it.disk_report()) else { continue };
+        // The end of another fault has enlarged the disk.
+        if !report.is_full {
+            break;
+        }
+        has_been_full = true;
+        if let Some(group) = each_replica(&machine, |group, _| group).first() {
+            let detail = format!(
+                "machine {} has a full disk, and gets a replica of group {group}",
+                machine.number
+            );
+            world.record.fail("CONTROL-10", detail);
+        }
+    }
+    world.record.add("check: a full disk gets no replica", has_been_full.into());
+    machine.fillers.update(|it| it - 1);
+    disk.set_capacity(None);
+}

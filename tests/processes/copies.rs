@@ -1,0 +1,152 @@
+//! A cluster grows and shrinks by its number of copies, under load and without restarts.
+
+use crate::cluster::{Cluster, Node, eventually, until};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+/// The table splits a few times, and a busy machine causes no election.
+const SETTINGS: &str = "split_bytes = 20000\nelection_timeout_ms = 1000\njoin_timeout = 0";
+
+/// Starts the first node, and has `init` found a cluster on it.
+fn found(cluster: &Cluster) -> Node {
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            cluster.expect(&format!("init --join {}", cluster.peer_address(0)), 0, "founded")
+        });
+        cluster.start(0, &["--join", &cluster.peer_address(0)])
+    })
+}
+
+/// Waits until a node calls the cluster healthy, and able to lose so many nodes.
+fn await_survives(cluster: &Cluster, at: usize, losses: u64) {
+    eventually(|| {
+        let health = cluster.route(at, "GET /ringleader/health")?;
+        let is_so = health["status"] == "healthy" && health["survives"] == losses;
+        is_so.then_some(()).ok_or(health.to_string())
+    });
+}
+
+/// Waits until every partition has so many replicas.
+fn await_copies(cluster: &Cluster, at: usize, copies: usize) {
+    eventually(|| {
+        let list = cluster.route(at, "GET /ringleader/partitions")?;
+        let has_them = |it: &Value| it["replicas"].as_array().unwrap().len() == copies;
+        list["partitions"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(has_them)
+            .then_some(())
+            .ok_or(list.to_string())
+    });
+}
+
+/// Repeats an operator's command until it succeeds.
+fn operate(cluster: &Cluster, at: usize, line: &str) {
+    eventually(|| match cluster.run(&format!("{line} --endpoint {}", cluster.endpoint(at))) {
+        (0, _) => Ok(()),
+        (_, said) => Err(said),
+    });
+}
+
+fn stored_keys(cluster: &Cluster, at: usize) -> BTreeSet<u64> {
+    let (mut keys, mut scan) =
+        (BTreeSet::new(), json!({"TableName": "songs", "ConsistentRead": true}));
+    loop {
+        let page = cluster.call(at, "Scan", &scan);
+        let key = |item: &Value| item["id"]["S"].as_str().unwrap().parse::<u64>().unwrap();
+        keys.extend(page["Items"].as_array().unwrap().iter().map(key));
+        let Some(last) = page.get("LastEvaluatedKey") else { return keys };
+        scan["ExclusiveStartKey"] = last.clone();
+    }
+}
+
+/// Ends the writer, also when the test fails.
+struct Ending<'a>(&'a AtomicBool);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, SeqCst);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn one_node_grows_to_five_survives_two_losses_shrinks_to_one_and_is_replaced() {
+    let mut cluster = Cluster::new(0, "");
+    (0..6).for_each(|_| _ = cluster.configure_joining(SETTINGS));
+    let (cluster, acknowledged, has_ended) =
+        (&cluster, Mutex::new(BTreeSet::new()), AtomicBool::new(false));
+    let join = |place, seed| Some(cluster.start(place, &["--join", &cluster.peer_address(seed)]));
+    let mut nodes = vec![Some(found(cluster))];
+    cluster.create_table("songs");
+    let await_writes = |more| {
+        let count = acknowledged.lock().unwrap().len() + more;
+        until(|| acknowledged.lock().unwrap().len() >= count);
+    };
+    std::thread::scope(|scope| {
+        let _ending = Ending(&has_ended);
+        scope.spawn(|| {
+            for (key, at) in (0_u64..).zip((0..6).cycle()).take_while(|_| !has_ended.load(SeqCst)) {
+                let item = json!({"id": {"S": key.to_string()}, "text": {"S": "x".repeat(if key < 600 { 600 } else { 1 })}});
+                if cluster.ask(at, "PutItem", &json!({"TableName": "songs", "Item": item})).is_ok() {
+                    acknowledged.lock().unwrap().insert(key);
+                    std::thread::sleep(Duration::from_millis(20));
+                }
+            }
+        });
+        until(|| cluster.text(0, "GET /ringleader/partitions").matches("epoch").count() > 2);
+        await_survives(cluster, 0, 0);
+
+        operate(cluster, 0, "settings --set copies=5");
+        nodes.extend((1..5).map(|place| join(place, 0)));
+        await_survives(cluster, 0, 2);
+        cluster.expect(
+            &format!("status --endpoint {}", cluster.endpoint(1)),
+            0,
+            "the loss of any 2 nodes",
+        );
+        let (_, settings) = cluster.run(&format!("settings --endpoint {}", cluster.endpoint(1)));
+        assert!(settings.contains("copies = 5") && !settings.contains("restart"), "{settings}");
+        for (lost, survivor) in [([0, 1], 2), ([2, 3], 4), ([4, 0], 1)] {
+            lost.into_iter().for_each(|it| nodes[it] = None);
+            await_writes(30);
+            let expected = acknowledged.lock().unwrap().clone();
+            assert!(stored_keys(cluster, survivor).is_superset(&expected));
+            assert_eq!(cluster.route(survivor, "GET /ringleader/health").unwrap()["survives"], 0);
+            lost.into_iter().for_each(|it| nodes[it] = join(it, survivor));
+            await_survives(cluster, survivor, 2);
+        }
+
+        cluster.expect(&format!("drain --endpoint {}", cluster.endpoint(0)), 2, "lower `copies`");
+        operate(cluster, 0, "settings --set copies=1");
+        await_copies(cluster, 4, 1);
+        for (place, node) in nodes.iter_mut().enumerate().take(4) {
+            operate(cluster, place, "drain --timeout 50");
+            node.take().unwrap().stop();
+        }
+        await_survives(cluster, 4, 0);
+
+        nodes.push(join(5, 4));
+        operate(cluster, 4, "drain --timeout 50");
+        nodes[4] = None;
+        await_survives(cluster, 5, 0);
+        await_writes(30);
+    });
+    assert!(stored_keys(cluster, 5).is_superset(&acknowledged.lock().unwrap()));
+}
+
+#[test]
+fn a_lower_number_from_an_earlier_release_removes_no_replica() {
+    let cluster = Cluster::new(3, "copies = 1");
+    let _nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    cluster.create_table("songs");
+    until(|| cluster.text(0, "GET /ringleader/settings").contains("\"copies\":1"));
+    std::thread::sleep(Duration::from_secs(2));
+    await_survives(&cluster, 0, 1);
+    operate(&cluster, 0, "settings --set copies=1");
+    await_copies(&cluster, 0, 1);
+}
