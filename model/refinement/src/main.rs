@@ -10,6 +10,7 @@ mod raft;
 mod refinement;
 mod report;
 mod search;
+mod split;
 mod transaction;
 
 use anyhow::Result;
@@ -215,6 +216,7 @@ impl Arguments {
                 // A file comes after the files that it imports.
                 ("raft", &raft::PROTOCOL),
                 ("transaction", &transaction::PROTOCOL),
+                ("split", &split::PROTOCOL),
             ];
             return Ok(ours
                 .map(|(name, protocol)| (name.to_owned(), Protocol::clone(protocol)))

@@ -2,7 +2,7 @@
 
 use crate::raft::{self, edges, quorums, walks};
 use crate::report::{Finding, Row, Verdict};
-use crate::transaction;
+use crate::{split, transaction};
 use clap::ValueEnum;
 use ringleader_engine::cli::output::grouped;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,6 +14,8 @@ pub(crate) enum Part {
     RaftQuorums,
     TransactionWalks,
     TransactionEdges,
+    SplitWalks,
+    SplitEdges,
     RaftWalks,
     RaftEdges,
 }
@@ -21,7 +23,7 @@ pub(crate) enum Part {
 /// How much is checked.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Bounds {
-    /// Check every edge of the models that have at most so many states.
+    /// Check every edge of the models that have at most so many states, or a quarter as many for splits.
     #[arg(long, value_name = "N", default_value_t = 40_000)]
     pub(crate) states: usize,
     /// The number of random walks of each protocol.
@@ -59,6 +61,20 @@ impl Part {
                 let scope = of_models(models.len());
                 (check_all(&models, threads, transaction::check_edges), scope)
             }
+            Self::SplitWalks => (
+                check_all(&seeds, threads, |seed| split::check_walk(*seed)),
+                format!("{walks} random walks with up to {} splits", split::SPLITS_MAX),
+            ),
+            Self::SplitEdges => {
+                // A step of these models is often a whole cascade of packets.
+                let models = split::models(states / 4);
+                let scope = format!(
+                    "every edge of {} models with up to {} states",
+                    models.len(),
+                    grouped(states / 4)
+                );
+                (check_all(&models, threads, split::check_edges), scope)
+            }
             Self::RaftWalks => (
                 check_all(&seeds, threads, |seed| walks::check(*seed)),
                 format!("{walks} random walks with {} replicas", walks::REPLICAS),
@@ -75,6 +91,9 @@ impl Part {
             Self::RaftQuorums => {}
             Self::TransactionWalks | Self::TransactionEdges => {
                 finding.require(transaction::PROTOCOL.actions());
+            }
+            Self::SplitWalks | Self::SplitEdges => {
+                finding.require(split::PROTOCOL.actions().chain(split::SITUATIONS));
             }
             Self::RaftWalks | Self::RaftEdges => {
                 finding.require(raft::PROTOCOL.actions().chain(raft::SITUATIONS));

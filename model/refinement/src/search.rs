@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::Hash;
 
 /// How many of the steps before a violation are shown.
-const SHOWN_MAX: usize = 30;
+pub(crate) const SHOWN_MAX: usize = 30;
 
 /// Real code in an environment, together with the abstract state that it maps to.
 pub(crate) trait Subject {

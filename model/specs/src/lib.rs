@@ -22,7 +22,9 @@ mod global;
 mod history;
 mod member_changes;
 mod member_table;
-mod partition;
+// For the check that splits refine their proved protocol. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod partition;
 // For the checker's catalog. It is no part of the stable interface.
 #[doc(hidden)]
 pub mod pins;

@@ -98,6 +98,13 @@ fn a_check_that_takes_too_few_steps_is_void() {
     assert!(prove(&["--only", "raft-edges", "--states", "200"], 3).contains("reconfigure"));
 }
 
+#[test]
+fn splits_refine_their_proof() {
+    assert!(prove(&["--only", "split-walks", "--walks", "30"], 0).contains("up to 8 splits"));
+    let said = prove(&["--only", "split-edges", "--states", "2400"], 3);
+    assert!(said.contains("a read under a lease"), "{said}");
+}
+
 /// The recordings are those of real clusters: one unchanged, and two with a mutant of the server's driver.
 #[test]
 fn recordings_of_real_clusters_are_judged() {

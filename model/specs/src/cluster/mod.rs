@@ -147,6 +147,14 @@ pub(crate) struct Bounded<C> {
 }
 
 impl<C: Cluster> Bounded<C> {
+    pub(crate) fn new(cluster: C, bound: Bound) -> Self {
+        let (deviations, allows_only_faults) = match bound {
+            Bound::Deviations(count) => (count, false),
+            Bound::Faults(count) => (count, true),
+        };
+        Self { cluster, deviations, allows_only_faults }
+    }
+
     /// The catalog entry for a cluster of `nodes` columns, whose replicas are [`Raft`]s. `bounds` describes it.
     pub(crate) fn spec(
         title: (&'static str, &'static str),
@@ -165,11 +173,7 @@ impl<C: Cluster> Bounded<C> {
         cluster: C,
         bound: Bound,
     ) -> Builder<Self> {
-        let (deviations, allows_only_faults) = match bound {
-            Bound::Deviations(count) => (count, false),
-            Bound::Faults(count) => (count, true),
-        };
-        Spec::new(name, question, Self { cluster, deviations, allows_only_faults })
+        Spec::new(name, question, Self::new(cluster, bound))
             .bounds(format!("{bounds}, {bound}"))
             .nodes(nodes, |action| match action {
                 Action::Happen(_, node, _) => (*node, None),

@@ -44,7 +44,7 @@ impl<P: Ord> Network<P> {
         self.queue.front()
     }
 
-    pub(super) fn take(&mut self) -> Option<Letter<P>> {
+    pub(crate) fn take(&mut self) -> Option<Letter<P>> {
         self.queue.pop_front()
     }
 

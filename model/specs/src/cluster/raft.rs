@@ -25,7 +25,7 @@ pub(crate) fn config(id: u8) -> Config {
     }
 }
 
-/// A replica and its log on disk. Its clock stands still, except for [`Raft::forget_leader`].
+/// A replica and its log on disk. Its clock stands still, except for [`Raft::wait`].
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Raft<C> {
     pub(crate) group: Group<C>,
@@ -48,7 +48,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Raft<C> {
 
     /// Lets the pre-vote window expire.
     pub(crate) fn forget_leader(&mut self) {
-        self.group.rebase(Tick(1), IoNumber::NONE);
+        self.wait(Tick(1));
+    }
+
+    /// Lets time pass.
+    pub(crate) fn wait(&mut self, span: Tick) {
+        self.group.rebase(span, IoNumber::NONE);
     }
 
     /// Takes a step and syncs its writes. Returns the other effects, without those on timers.

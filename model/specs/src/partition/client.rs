@@ -10,9 +10,12 @@ use ringleader_core::keyspace::Owners;
 use ringleader_core::keyspace::range::Token;
 use std::collections::BTreeSet;
 
+/// What a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Operation {
+pub enum Operation {
+    /// Writes the item of a token.
     Put(u128, Value),
+    /// Reads that item, strongly.
     Get(u128),
 }
 

@@ -10,33 +10,46 @@ use ringleader_core::keyspace::{Descriptor, Epoch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) type Value = u8;
+/// The value of an item. No two writes of a run have the same one.
+pub type Value = u8;
 
+/// What an entry of a partition's log holds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Command {
+pub enum Command {
+    /// Writes an item.
     Put(Token, Value),
+    /// Splits the partition after a token, if it is still in this epoch.
     Split(Epoch, Token, Arc<Birth>),
     /// The only part of a snapshot.
     Snapshot(Arc<Content>),
 }
 
+/// The state of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Content {
+pub struct Content {
     /// `None` in a replica that was created empty.
-    pub(super) descriptor: Option<Descriptor>,
-    pub(super) items: BTreeMap<Token, Value>,
+    pub descriptor: Option<Descriptor>,
+    /// The items that it has.
+    pub items: BTreeMap<Token, Value>,
     /// The right halves that it has given away, oldest first.
     pub(super) children: Vec<(Descriptor, GroupId)>,
 }
 
-pub(super) enum Applied {
+/// What an entry has done.
+#[derive(Clone, Debug)]
+pub enum Applied {
+    /// It has written an item.
     Written(Token, Value),
+    /// It has split the partition. This is the right half.
     Forked(Arc<Birth>, Content),
+    /// It has had no effect.
     Refused,
 }
 
 impl Content {
-    pub(super) fn owns(&self, token: Token) -> bool {
+    /// Whether the replica serves the item of this token.
+    #[must_use]
+    pub fn owns(&self, token: Token) -> bool {
         self.descriptor.is_some_and(|descriptor| descriptor.owns(token))
     }
 

@@ -55,16 +55,20 @@ fn settled_leader(state: &World, group: GroupId) -> Option<(u8, &Group<Command>)
     leader(state, group).filter(|(_, raft)| raft.commit() == raft.log().last())
 }
 
+/// Whether a step has had its effect. A change of a peer list ends as it is taken, and so never here.
+pub(super) fn has_ended(state: &World, step: Step) -> bool {
+    match step {
+        Step::Split(_, _, child) => leader(state, child).is_some(),
+        Step::Change(group, change) => settled_leader(state, group)
+            .is_some_and(|(_, raft)| change.applied_to(raft.members()).is_none()),
+        Step::List(..) | Step::Unlist(..) => false,
+    }
+}
+
 /// Drops the steps that have ended.
 pub(super) fn observe(state: &mut World) {
     for plan in 0..state.nodes.control.plans.len() {
-        let has_ended = match state.nodes.control.plans[plan].first() {
-            Some(&Step::Split(_, _, child)) => leader(state, child).is_some(),
-            Some(&Step::Change(group, change)) => settled_leader(state, group)
-                .is_some_and(|(_, raft)| change.applied_to(raft.members()).is_none()),
-            Some(Step::List(..) | Step::Unlist(..)) | None => false,
-        };
-        if has_ended {
+        if state.nodes.control.plans[plan].first().is_some_and(|step| has_ended(state, *step)) {
             let steps = &mut state.nodes.control.plans[plan];
             *steps = &steps[1..];
         }
@@ -94,6 +98,15 @@ pub(super) fn is_due(state: &World, step: Step) -> bool {
 
 /// Takes the first step of a plan.
 pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
+    order(state, step);
+    if matches!(step, Step::List(..) | Step::Unlist(..)) {
+        let steps = &mut state.nodes.control.plans[plan];
+        *steps = &steps[1..];
+    }
+}
+
+/// Sends the orders of a step that is due.
+pub(super) fn order(state: &mut World, step: Step) {
     let group = step.group();
     let (to, raft) = leader(state, group).expect("the step is due");
     let (term, members) = (raft.term(), raft.members());
@@ -123,8 +136,6 @@ pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
         Step::Unlist(_, slot) => roster.members.retain(|member| member.slot != slot),
     }
     state.nodes.control.rosters.insert(group, roster);
-    let steps = &mut state.nodes.control.plans[plan];
-    *steps = &steps[1..];
     for node in state.nodes.ids() {
         if lacks_peer_list(state, node, group) {
             send_peer_list(state, node, group);

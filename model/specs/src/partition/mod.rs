@@ -4,10 +4,20 @@
 mod client;
 mod content;
 mod control;
+mod journal;
 mod node;
+mod observed;
 mod properties;
 mod triggers;
+mod walk;
 mod world;
+
+pub use client::Operation;
+pub use content::{Applied, Command, Content, Value};
+pub use journal::{Fact, Holder, Kept};
+pub use node::{Store, View};
+pub use observed::{Edge, Observed, Run};
+pub use walk::{Move, Walk};
 
 use crate::Tier::{Quick, Standard};
 use crate::cluster::Bound::{self, Deviations, Faults};
@@ -16,6 +26,7 @@ use crate::spec::Builder;
 use crate::{Spec, Tier};
 use client::Operation::{Get, Put};
 use control::Step::{self, List, Split, Unlist};
+use node::Options;
 use properties::{SKIPS_THE_SPLIT, TRIMS_PAST_THE_ABSENT};
 use ringleader_core::group::Change::{Add, AddLog, Remove};
 use ringleader_core::host::{GroupId, Member};
@@ -33,6 +44,7 @@ const SPLIT_AND_REMOVAL: &[&[Step]] =
 /// One split on three nodes, and nothing else.
 const PLAIN: Partitions = Partitions {
     nodes: 3,
+    options: Options::Small,
     has_log_replica: false,
     has_absent_node: false,
     begins_split: false,
@@ -69,6 +81,15 @@ const FAMILIES: &[Family] = &[
         names: &[("split-deposed", Faults(1), Standard)],
         question: "whether a deposed parent answers for keys that its child has changed",
         model: Partitions { faults: &[Depose], clients: &[&[Put(20, 1)], &[Get(20)]], ..PLAIN },
+    },
+    Family {
+        names: &[("split-lease", Deviations(0), Quick)],
+        question: "whether a read under a lease sees a write that races with a split",
+        model: Partitions {
+            options: Options::Server,
+            clients: &[&[Put(20, 1)], &[Get(20)]],
+            ..PLAIN
+        },
     },
     Family {
         names: &[("split-log-replica", Deviations(1), Quick)],
@@ -210,6 +231,8 @@ fn describe(model: &Partitions) -> String {
     let operations: usize = model.clients.iter().map(|script| script.len()).sum();
     let parts = [
         Some(format!("{} nodes", model.nodes)),
+        (model.options == Options::Server)
+            .then(|| "the server's options, no idle heartbeats".to_owned()),
         model.has_log_replica.then(|| "1 with a log replica".to_owned()),
         model.has_absent_node.then(|| "1 absent at first".to_owned()),
         Some(format!("control steps: {steps}, client operations: {operations}")),

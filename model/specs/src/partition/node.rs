@@ -6,20 +6,50 @@
 
 use super::content::{Applied, Command, Content};
 use crate::cluster::{self, Raft, Shared};
-use ringleader_core::group::{Ask, Group, Membership, Message, Payload, Told};
+use ringleader_core::group::{Ask, Config, Group, Membership, Message, Payload, Told};
 use ringleader_core::host::{Birth, GroupId, NodeId, PeerId, PeerList, Record, Registry};
-use ringleader_core::ids::{LogIndex, ReplicaId, RequestId};
+use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Input};
+use ringleader_core::quorum::ReplicaSet;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// A state, and the last entry in it.
-pub(super) type View = (LogIndex, Arc<Content>);
+pub type View = (LogIndex, Arc<Content>);
 
+/// The options of every replica's Raft.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Options {
+    /// Those of [`cluster::config`]. Each read takes a round.
+    Small,
+    /// The server's: [`Config::new`] unchanged, which adds leases and check-quorum.
+    Server,
+}
+
+impl Options {
+    fn config(self) -> Config {
+        match self {
+            Self::Small => cluster::config(0),
+            Self::Server => Config::new(ReplicaId(0), ReplicaSet::first(3)),
+        }
+    }
+
+    /// The time after which every pre-vote window, lease and promise has ended.
+    pub(super) fn silence(self) -> Tick {
+        match self {
+            Self::Small => Tick(1),
+            Self::Server => self.config().election_timeout,
+        }
+    }
+}
+
+/// What a node keeps, in memory or on its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Store {
-    pub(super) registry: Registry,
-    pub(super) views: BTreeMap<GroupId, View>,
+pub struct Store {
+    /// Its replicas and tombstones.
+    pub registry: Registry,
+    /// The state of each replica.
+    pub views: BTreeMap<GroupId, View>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -34,6 +64,7 @@ pub(super) struct Node {
     pub(super) live: Shared<Store>,
     pub(super) durable: Shared<Store>,
     pub(super) replicas: BTreeMap<GroupId, Shared<Replica>>,
+    options: Options,
 }
 
 /// The addresses of a Raft message, and the version of its sender's peer list.
@@ -50,20 +81,26 @@ pub(super) enum Output {
     Send(NodeId, Envelope, Message<Command>),
     Started(GroupId, PeerId),
     Removed(GroupId),
-    /// The state after an entry, what the entry did, and the configuration in effect.
-    Applied(GroupId, View, Option<(Applied, Membership)>),
+    /// The registry has a new, empty replica with this serial number.
+    Created(GroupId, u64),
+    Flushed,
+    Restarted,
+    /// The state after an entry, the entry's command, what it did, and the configuration in effect.
+    Applied(GroupId, View, Option<Command>, (Applied, Membership)),
+    /// The state of a snapshot has replaced that of the replica.
+    Installed(GroupId, View),
     /// A client's request is answered from this state; `false` if it is a write that was refused.
     Answered(GroupId, RequestId, Arc<Content>, bool),
     /// A request has ended without an answer of the state, and whether it may have taken effect.
     Failed(GroupId, RequestId, bool),
-    Halted,
+    Halted(GroupId),
 }
 
 impl Node {
-    pub(super) fn new(id: u8, store: u64) -> Self {
+    pub(super) fn new(id: u8, store: u64, options: Options) -> Self {
         let registry = Registry::recover(NodeId(id.into()), store, 0, []);
         let live = Shared::from(Store { registry, views: BTreeMap::new() });
-        Self { durable: live.clone(), live, replicas: BTreeMap::new() }
+        Self { durable: live.clone(), live, replicas: BTreeMap::new(), options }
     }
 
     pub(super) fn raft(&self, group: GroupId) -> Option<&Group<Command>> {
@@ -75,15 +112,17 @@ impl Node {
         self.live.registry.records().any(|(group, _)| !self.replicas.contains_key(&group))
     }
 
-    pub(super) fn restart(&mut self) {
+    pub(super) fn restart(&mut self, out: &mut Vec<Output>) {
+        out.push(Output::Restarted);
         self.live = self.durable.clone();
         for (group, replica) in &mut self.replicas {
-            let config = replica.record.config(&cluster::config(0));
+            let config = replica.record.config(&self.options.config());
             replica.raft = replica.raft.restarted(&config, self.durable.views[group].0);
         }
     }
 
     pub(super) fn flush(&mut self, out: &mut Vec<Output>) {
+        out.push(Output::Flushed);
         let before = std::mem::replace(&mut self.durable, self.live.clone());
         for (group, record) in self.durable.registry.clone().records() {
             let applied = self.durable.views[&group].0;
@@ -93,7 +132,7 @@ impl Node {
                     self.step(group, Input::Told(Told::Checkpointed(applied)), out);
                 }
             } else {
-                let config = record.config(&cluster::config(0));
+                let config = record.config(&self.options.config());
                 let raft = Raft::recover(&config, record.first_log(), applied);
                 self.replicas.insert(group, Replica { raft, record: record.clone().into() }.into());
                 out.push(Output::Started(group, record.seat));
@@ -126,6 +165,8 @@ impl Node {
         }
         if assigned.creates {
             self.live.views.insert(group, View::default());
+            let record = self.live.registry.record(group);
+            out.extend(record.map(|it| Output::Created(group, it.seat.serial)));
         }
         if assigned.changes {
             self.flush(out);
@@ -151,7 +192,7 @@ impl Node {
                         out.push(Output::Failed(group, id, is_unknown));
                         None
                     }
-                    Effect::Halt { .. } => return out.push(Output::Halted),
+                    Effect::Halt { .. } => return out.push(Output::Halted(group)),
                     Effect::Ask(Ask::AnswerFrom { id, index }) => {
                         answers.insert(index, id);
                         None
@@ -170,7 +211,7 @@ impl Node {
                         };
                         let view = (mark.end.index, content);
                         self.live.views.insert(group, view.clone());
-                        out.push(Output::Applied(group, view, None));
+                        out.push(Output::Installed(group, view));
                         is_installed = true;
                         Some(Told::Installed(mark.end.index))
                     }
@@ -248,12 +289,12 @@ impl Node {
         for index in (applied.0 + 1..=upto.0).map(LogIndex) {
             let Raft { group: raft, disk } = &self.replicas[&group].raft;
             let members = disk.log.members_at(index).map_or(raft.first_members(), |it| it.1);
-            let effect = match disk.log.payload(index) {
-                Some(Payload::Command(command)) => {
-                    Arc::make_mut(&mut content).apply(command, members)
-                }
-                Some(Payload::NoOp | Payload::Members(_)) | None => Applied::Refused,
+            let command = match disk.log.payload(index) {
+                Some(Payload::Command(command)) => Some(command.clone()),
+                Some(Payload::NoOp | Payload::Members(_)) | None => None,
             };
+            let apply = |command| Arc::make_mut(&mut content).apply(command, members);
+            let effect = command.as_ref().map_or(Applied::Refused, apply);
             if let Applied::Forked(birth, child) = &effect {
                 self.fork(birth, child.clone());
             }
@@ -261,7 +302,8 @@ impl Node {
             out.push(Output::Applied(
                 group,
                 (index, Arc::clone(&content)),
-                Some((effect, members)),
+                command,
+                (effect, members),
             ));
             let answer =
                 |id: &RequestId| Output::Answered(group, *id, Arc::clone(&content), is_written);

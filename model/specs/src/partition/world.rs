@@ -3,12 +3,13 @@
 use super::client::{Client, Operation};
 use super::content::{Command, Content};
 use super::control::{self, Control, Step};
-use super::node::{Envelope, Node, Output};
+use super::journal::{Fact, Journal};
+use super::node::{Envelope, Node, Options, Output};
 use super::properties::{self, History, Witness};
 use crate::cluster::{Bounded, Cluster, Kind, Letter, Shared, State, World};
 use ringleader_core::group::{Change, Group, Membership, Message, Request, Timer, Told};
 use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
-use ringleader_core::ids::{ReplicaId, RequestId, Term};
+use ringleader_core::ids::{ReplicaId, RequestId, Term, Tick};
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::keyspace::{Descriptor, Owners};
 use ringleader_core::machine::Input;
@@ -24,7 +25,7 @@ pub(super) const STORE: u64 = 1;
 /// No replica campaigns beyond this term.
 pub(super) const TERM_MAX: Term = Term(6);
 /// The control plane ignores the answers to its requests.
-const UNHEARD: RequestId = RequestId(u64::MAX - 1);
+pub(super) const UNHEARD: RequestId = RequestId(u64::MAX - 1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -41,6 +42,7 @@ pub(super) enum Fault {
 #[derive(Clone, Copy)]
 pub(super) struct Partitions {
     pub(super) nodes: u8,
+    pub(super) options: Options,
     /// Whether node 1 holds a log replica of the first partition.
     pub(super) has_log_replica: bool,
     /// Whether node 2 is isolated at the start. Leaders may then give up on it.
@@ -61,6 +63,7 @@ pub(super) struct Nodes {
     pub(super) control: Shared<Control>,
     pub(super) clients: Shared<Vec<Client>>,
     pub(super) history: Shared<History>,
+    pub(super) journal: Journal,
 }
 
 impl Nodes {
@@ -75,6 +78,11 @@ impl Nodes {
 
 pub(super) fn column(node: NodeId) -> u8 {
     u8::try_from(node.0).expect("a few nodes")
+}
+
+/// The name of a column in a sentence.
+pub(super) fn name_of(column: u8) -> String {
+    if column == CONTROL { "the control plane".to_owned() } else { format!("node {column}") }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -120,21 +128,31 @@ fn favourite(state: &State<Partitions>, group: GroupId) -> Option<u8> {
     candidates.max_by_key(|(_, raft)| raft.log().end()).map(|(id, _)| id)
 }
 
+/// Whether a connected replica has yet to hear that a leader's last entry is committed.
+fn has_news(state: &State<Partitions>, group: GroupId, leader: &Group<Command>) -> bool {
+    let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
+    let mut replicas = connected.filter_map(|id| state.nodes.all[usize::from(id)].raft(group));
+    replicas.any(|raft| raft.commit() < leader.log().last())
+}
+
 impl Partitions {
     /// Changes a node, and carries out its outputs.
     fn on_node(state: &mut State<Self>, id: u8, change: impl FnOnce(&mut Node, &mut Vec<Output>)) {
         let mut outputs = Vec::new();
         change(&mut state.nodes.all[usize::from(id)], &mut outputs);
+        let only_sends = outputs.iter().all(|it| matches!(it, Output::Send(..)));
         for output in outputs {
+            state.nodes.note_output(id, &output);
             match output {
                 Output::Send(to, envelope, message) => {
                     state.network.send(id, column(to), Packet::Raft(message, envelope));
                 }
                 Output::Started(group, seat) => properties::on_started(state, group, seat),
                 Output::Removed(group) => Self::fail_requests(state, |it| it == (id, group)),
-                Output::Applied(group, view, effect) => {
-                    properties::on_applied(state, group, view, effect);
+                Output::Applied(group, view, _, effect) => {
+                    properties::on_applied(state, group, view, Some(effect));
                 }
+                Output::Installed(group, view) => properties::on_applied(state, group, view, None),
                 Output::Answered(group, request, content, is_written) => {
                     let Some(client) = Self::asker(state, (id, group), request) else { continue };
                     let token = client.script[0].token();
@@ -149,8 +167,12 @@ impl Partitions {
                         client.on_failure(is_unknown);
                     }
                 }
-                Output::Halted => state.require("COMMIT-3", false),
+                Output::Halted(_) => state.require("COMMIT-3", false),
+                Output::Created(..) | Output::Flushed | Output::Restarted => {}
             }
+        }
+        if !only_sends {
+            state.nodes.note_store(id);
         }
         control::observe(state);
     }
@@ -178,8 +200,26 @@ impl Partitions {
         waiting.for_each(|client| client.on_failure(true));
     }
 
-    fn step(state: &mut State<Self>, id: u8, group: GroupId, input: Input<Group<Command>>) {
+    pub(super) fn step(
+        state: &mut State<Self>,
+        id: u8,
+        group: GroupId,
+        input: Input<Group<Command>>,
+    ) {
         Self::on_node(state, id, |node, out| node.step(group, input, out));
+    }
+
+    /// A client's request reaches a replica.
+    pub(super) fn ask(
+        state: &mut State<Self>,
+        (id, group): (u8, GroupId),
+        request: RequestId,
+        operation: Operation,
+    ) {
+        let raft = state.nodes.all[usize::from(id)].raft(group);
+        let has_lease = raft.is_some_and(|it| it.holds_lease(Tick(0)));
+        state.nodes.note(id, Fact::Asked { group, request, operation, has_lease });
+        Self::step(state, id, group, Input::Request { id: request, request: operation.request() });
     }
 
     fn replica_events(&self, state: &State<Self>, id: u8, group: GroupId) -> Vec<(Kind, Event)> {
@@ -195,7 +235,10 @@ impl Partitions {
             }
             return events;
         }
-        events.extend(is_connected.then_some((Kind::Fair, Event::Timer(group, Timer::Heartbeat))));
+        // With leases each heartbeat begins a round, so heartbeats without news would make the model infinite.
+        let may_beat =
+            is_connected && (self.options == Options::Small || has_news(state, group, raft));
+        events.extend(may_beat.then_some((Kind::Fair, Event::Timer(group, Timer::Heartbeat))));
         let current = state.nodes.clients.iter().enumerate().find(|it| !it.1.script.is_empty());
         if let Some((number, client)) = current.filter(|it| it.1.target() == Some(group))
             && (is_connected || !client.has_timed_out)
@@ -255,14 +298,9 @@ impl Partitions {
             Self::step(state, to, group, Input::Receive { from: sender.slot, message });
         }
     }
-}
 
-impl Cluster for Partitions {
-    type Nodes = Nodes;
-    type Packet = Packet;
-    type Event = Event;
-
-    fn start(&self) -> State<Self> {
+    /// The first state. The journal gets the facts of the script that leads there.
+    pub(super) fn start_with(&self, journal: Journal) -> State<Self> {
         let member = |node: u8| {
             let is_log = self.has_log_replica && node == 1;
             let slot = if is_log { Member::FIRST_LOG_SLOT } else { ReplicaId(node) };
@@ -279,11 +317,12 @@ impl Cluster for Partitions {
             possible: BTreeSet::new(),
         };
         let mut state = World::new(Nodes {
-            all: (0..self.nodes).map(|id| Node::new(id, STORE).into()).collect(),
+            all: (0..self.nodes).map(|id| Node::new(id, STORE, self.options).into()).collect(),
             wiped: None,
             control: Control::default().into(),
             clients: self.clients.iter().map(client).collect::<Vec<_>>().into(),
             history: History::new(&content).into(),
+            journal,
         });
         state.nodes.control.rosters.insert(ROOT, roster.clone());
         let birth = Birth::new(ROOT, roster, Membership::default());
@@ -310,6 +349,16 @@ impl Cluster for Partitions {
         }
         state
     }
+}
+
+impl Cluster for Partitions {
+    type Nodes = Nodes;
+    type Packet = Packet;
+    type Event = Event;
+
+    fn start(&self) -> State<Self> {
+        self.start_with(Journal::default())
+    }
 
     fn events(&self, state: &State<Self>) -> Vec<(Kind, u8, Event)> {
         let mut events = Vec::new();
@@ -335,7 +384,7 @@ impl Cluster for Partitions {
                 if timer == Timer::Election {
                     let nodes = state.nodes.all.iter_mut();
                     for replica in nodes.filter_map(|node| node.replicas.get_mut(&group)) {
-                        replica.raft.forget_leader();
+                        replica.raft.wait(self.options.silence());
                         replica.raft.group.reset_polls();
                     }
                 }
@@ -347,12 +396,12 @@ impl Cluster for Partitions {
             }
             Event::Fault(Fault::Isolate | Fault::Depose) => state.network.isolated = Some(id),
             Event::Fault(Fault::Restart) => {
-                Self::on_node(state, id, |node, _| node.restart());
+                Self::on_node(state, id, Node::restart);
                 Self::fail_requests(state, |at| at.0 == id);
             }
             Event::Fault(Fault::Wipe) => {
                 state.nodes.wiped = Some(id);
-                Self::on_node(state, id, |node, _| *node = Node::new(id, STORE + 1));
+                Self::on_node(state, id, |node, _| *node = Node::new(id, STORE + 1, self.options));
                 Self::fail_requests(state, |at| at.0 == id);
             }
             Event::Reconnect => state.network.isolated = None,
@@ -362,8 +411,8 @@ impl Cluster for Partitions {
                 let group = client.owners.at(operation.token()).1;
                 client.waits_for = Some((id, group));
                 client.possible.insert(value);
-                let (request, operation) = (Self::request_id(number, client), operation.request());
-                Self::step(state, id, group, Input::Request { id: request, request: operation });
+                let request = Self::request_id(number, client);
+                Self::ask(state, (id, group), request, operation);
             }
             Event::ClientTimeout(number) => {
                 state.nodes.clients[number].on_failure(true);

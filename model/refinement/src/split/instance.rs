@@ -1,0 +1,138 @@
+//! The sorts and the constants of `split.proof` for one run, and how nodes, groups and tokens are numbered in them.
+
+use super::PROTOCOL;
+use anyhow::{Context, Result};
+use ringleader_core::host::{Birth, GroupId, Member};
+use ringleader_core::keyspace::range::Token;
+use ringleader_core::keyspace::{Descriptor, Epoch};
+use ringleader_proof::Structure;
+use ringleader_specs::partition::{Holder, Walk};
+
+/// The most nodes in a model or a walk.
+const HOSTS: u64 = 4;
+/// An abstract node is one store of a real node. A real node loses its disk at most once.
+pub(super) const NODES: usize = 8;
+/// The abstract keys. They include both sides of every cut in the models.
+pub(super) const TOKENS: [u128; 12] = Walk::TOKENS;
+
+pub(super) fn node((id, store): Holder) -> u64 {
+    (store - 1) * HOSTS + id.0
+}
+
+pub(super) fn group(id: GroupId) -> u64 {
+    id.0 - GroupId::FIRST_PARTITION.0
+}
+
+pub(super) fn group_id(group: u64) -> GroupId {
+    GroupId(GroupId::FIRST_PARTITION.0 + group)
+}
+
+/// The last key that is not after a token.
+pub(super) fn key(token: u128) -> u64 {
+    TOKENS.iter().skip(1).filter(|it| **it <= token).count() as u64
+}
+
+pub(super) fn index(element: u64) -> usize {
+    usize::try_from(element).expect("a run is short")
+}
+
+/// For each node, the serial number of its storage replica among these members, or 0.
+pub(super) fn seats(members: &[Member]) -> [u64; NODES] {
+    let mut seats = [0; NODES];
+    for member in members.iter().filter(|it| !it.is_log_replica()) {
+        seats[index(node((member.node, member.store)))] = member.serial;
+    }
+    seats
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Order {
+    parent: u64,
+    child: u64,
+    cut: u64,
+    epoch: u64,
+    pub(super) seats: [u64; NODES],
+}
+
+impl Order {
+    pub(super) fn new(parent: GroupId, (epoch, cut): (Epoch, Token), birth: &Birth) -> Self {
+        let seats = seats(&birth.roster.members);
+        Self {
+            parent: group(parent),
+            child: group(birth.group),
+            cut: key(cut.0),
+            epoch: epoch.0,
+            seats,
+        }
+    }
+}
+
+/// The orders become known as the run commits them. No action reads a constant of an order before that.
+#[derive(Clone)]
+pub(super) struct Instance {
+    first_serials: [u64; NODES],
+    orders: Vec<Order>,
+}
+
+impl Instance {
+    pub(super) fn new(first_serials: [u64; NODES]) -> Self {
+        // A sort is never empty, so there is one order that nobody gives: for a group that is never born.
+        let unused =
+            Order { parent: 0, child: Walk::SPLITS_MAX + 1, cut: 0, epoch: 0, seats: [0; NODES] };
+        Self { first_serials, orders: vec![unused] }
+    }
+
+    pub(super) fn find(&self, order: &Order) -> Option<u64> {
+        self.orders.iter().position(|it| it == order).map(|it| it as u64)
+    }
+
+    /// Returns the element of a new order. Fails if the axioms exclude that order.
+    pub(super) fn add(&mut self, order: Order) -> Result<u64> {
+        self.orders.push(order);
+        PROTOCOL.check_axioms(self).context("the control plane breaks its rules")?;
+        Ok(self.orders.len() as u64 - 1)
+    }
+
+    /// The groups that may exist so far.
+    pub(super) fn groups(&self) -> u64 {
+        self.orders[1..].iter().map(|it| it.child).max().unwrap_or(0) + 1
+    }
+}
+
+impl Structure for Instance {
+    fn size(&self, sort: &str) -> u64 {
+        match sort {
+            "node" => NODES as u64,
+            "group" => self.groups(),
+            "key" => TOKENS.len() as u64,
+            "order" => self.orders.len() as u64,
+            // No action or axiom quantifies over the other sorts.
+            _ => u64::MAX,
+        }
+    }
+
+    fn constant(&self, name: &str, arguments: &[u64]) -> u64 {
+        let order = || &self.orders[index(arguments[0])];
+        match name {
+            "first" | "first_image" => 0,
+            "first_epoch" => Descriptor::WHOLE.epoch.0,
+            "first_serial" => self.first_serials[index(arguments[0])],
+            "parent" => order().parent,
+            "child" => order().child,
+            "cut" => order().cut,
+            "old_epoch" => order().epoch,
+            "new_epoch" => order().epoch + 1,
+            "seat" => order().seats[index(arguments[1])],
+            _ => panic!("the abstract split has no constant `{name}`"),
+        }
+    }
+
+    fn describe(&self, sort: &str, value: u64) -> String {
+        match sort {
+            "node" if value >= HOSTS => format!("{} with a new disk", value - HOSTS),
+            "group" => group_id(value).to_string(),
+            "key" => TOKENS[index(value)].to_string(),
+            _ => value.to_string(),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! What the nodes do within one step of a model, in order. The check of the refinement reads this journal, because a
+//! step may be a whole cascade of packets.
+
+use super::client::Operation;
+use super::content::{Applied, Command, Content};
+use super::node::{Envelope, Output, Store, View};
+use super::world::{Nodes, STORE};
+use crate::cluster::Shared;
+use ringleader_core::group::Message;
+use ringleader_core::host::{GroupId, Member, NodeId};
+use ringleader_core::ids::RequestId;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+/// A node, and the id of the store that it has. A node that loses its disk gets another store.
+pub type Holder = (NodeId, u64);
+
+/// One thing that has happened on a node.
+#[derive(Clone, Debug)]
+pub enum Fact {
+    /// A replica has applied an entry.
+    Applied {
+        /// Its group.
+        group: GroupId,
+        /// Its state after the entry.
+        view: View,
+        /// The entry's command, unless it is a no-op or a configuration.
+        command: Option<Command>,
+        /// What the entry has done.
+        effect: Applied,
+        /// The voters at that entry.
+        voters: Vec<Member>,
+    },
+    /// A replica has sent its durable state as a snapshot.
+    SentSnapshot(GroupId),
+    /// A replica has installed a snapshot.
+    Installed(GroupId, View),
+    /// The node has created an empty replica with this serial number.
+    Created(GroupId, u64),
+    /// The node has removed a replica.
+    Removed(GroupId),
+    /// The node has made its store durable.
+    Flushed,
+    /// The node has crashed and restarted.
+    Restarted,
+    /// A replica has halted.
+    Halted(GroupId),
+    /// A client's request has reached a replica.
+    Asked {
+        /// Its group.
+        group: GroupId,
+        /// The id that the answer will have.
+        request: RequestId,
+        /// What the client asks for.
+        operation: Operation,
+        /// Whether the replica holds a lease.
+        has_lease: bool,
+    },
+    /// A replica has answered a request from this state. The flag is false for a write that it refuses.
+    Answered(GroupId, RequestId, Arc<Content>, bool),
+    /// The node has done all that follows from one input, and has this store in memory.
+    Rests(Kept),
+}
+
+/// A node's store at one moment.
+#[derive(Clone, Debug)]
+pub struct Kept(Shared<Store>);
+
+impl AsRef<Store> for Kept {
+    fn as_ref(&self) -> &Store {
+        &self.0
+    }
+}
+
+/// The facts since they were last taken. By default it keeps none, so that model checking does not pay for it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Journal(Option<Vec<(Holder, Fact)>>);
+
+impl Journal {
+    pub(super) const KEPT: Self = Self(Some(Vec::new()));
+
+    pub(super) fn take(&mut self) -> Vec<(Holder, Fact)> {
+        self.0.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+}
+
+/// A journal is no part of a model's state.
+impl Hash for Journal {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Nodes {
+    pub(super) fn note(&mut self, id: u8, fact: Fact) {
+        let holder = (NodeId(id.into()), STORE + u64::from(self.wiped == Some(id)));
+        if let Some(facts) = &mut self.journal.0 {
+            facts.push((holder, fact));
+        }
+    }
+
+    pub(super) fn note_store(&mut self, id: u8) {
+        if self.journal.0.is_some() {
+            self.note(id, Fact::Rests(Kept(self.all[usize::from(id)].live.clone())));
+        }
+    }
+
+    pub(super) fn note_output(&mut self, id: u8, output: &Output) {
+        if let Some(fact) = self.journal.0.as_ref().and_then(|_| self.fact_of(output)) {
+            self.note(id, fact);
+        }
+    }
+
+    fn fact_of(&self, output: &Output) -> Option<Fact> {
+        Some(match *output {
+            Output::Applied(group, ref view, ref command, (ref effect, members)) => {
+                let listed = self.control.rosters[&group].members.iter().copied();
+                let voters = listed.filter(|it| members.voters.contains(it.slot)).collect();
+                let (view, command, effect) = (view.clone(), command.clone(), effect.clone());
+                Fact::Applied { group, view, command, effect, voters }
+            }
+            // The snapshot for a log replica has no content.
+            Output::Send(_, Envelope(group, ..), Message::SnapshotPart { ref content, .. })
+                if !content.is_empty() =>
+            {
+                Fact::SentSnapshot(group)
+            }
+            Output::Installed(group, ref view) => Fact::Installed(group, view.clone()),
+            Output::Created(group, serial) => Fact::Created(group, serial),
+            Output::Removed(group) => Fact::Removed(group),
+            Output::Flushed => Fact::Flushed,
+            Output::Restarted => Fact::Restarted,
+            Output::Halted(group) => Fact::Halted(group),
+            Output::Answered(group, request, ref content, is_written) => {
+                Fact::Answered(group, request, Arc::clone(content), is_written)
+            }
+            Output::Send(..) | Output::Started(..) | Output::Failed(..) => return None,
+        })
+    }
+}

@@ -1,0 +1,84 @@
+//! The models of partitions, for a caller that takes their steps itself and reads what each step has done.
+
+use super::FAMILIES;
+use super::journal::{Fact, Holder, Journal};
+use super::world::{Event, Packet, Partitions};
+use crate::cluster::{Action, Bounded, State};
+use crate::pins;
+use ringleader_engine::search::fingerprint::{Fingerprint, Width, of_value};
+use stateright::Model;
+
+/// One model of the catalog.
+pub struct Observed {
+    /// Its name.
+    pub name: &'static str,
+    /// Its pinned number of states.
+    pub states: usize,
+    scenario: Partitions,
+    model: Bounded<Partitions>,
+}
+
+/// A state of a model.
+#[derive(Clone)]
+pub struct Run(State<Partitions>);
+
+/// A step of a model.
+pub struct Edge(Action<Event, Packet>);
+
+impl Observed {
+    /// The models in which the control plane splits a group, or changes its members.
+    pub fn all() -> impl Iterator<Item = Self> {
+        FAMILIES.iter().filter(|family| !family.model.plans.is_empty()).flat_map(|family| {
+            family.names.iter().map(|&(name, bound, _)| Self {
+                name,
+                states: pins::of(name),
+                scenario: family.model,
+                model: Bounded::new(family.model, bound),
+            })
+        })
+    }
+
+    /// The first state, and the facts of the script that leads there.
+    #[must_use]
+    pub fn start(&self) -> (Run, Vec<(Holder, Fact)>) {
+        Run::with_facts(self.scenario.start_with(Journal::KEPT))
+    }
+
+    /// The steps that are possible in a state.
+    #[must_use]
+    pub fn edges(&self, run: &Run) -> Vec<Edge> {
+        let mut actions = Vec::new();
+        self.model.actions(&run.0, &mut actions);
+        actions.into_iter().map(Edge).collect()
+    }
+
+    /// The state after a step, and the facts of that step.
+    #[must_use]
+    pub fn take(&self, run: &Run, edge: &Edge) -> Option<(Run, Vec<(Holder, Fact)>)> {
+        self.model.next_state(&run.0, edge.0.clone()).map(Run::with_facts)
+    }
+
+    /// A step in words.
+    #[must_use]
+    pub fn describe(&self, edge: &Edge) -> String {
+        let node = match &edge.0 {
+            Action::Happen(_, node, _) => *node,
+            Action::Lose(letter) | Action::Delay(letter) => letter.from,
+            Action::Deliver(letter) | Action::DeliverLate(letter) => letter.to,
+        };
+        format!("{}: {}", super::world::name_of(node), self.model.format_action(&edge.0))
+    }
+}
+
+impl Run {
+    fn with_facts(mut state: State<Partitions>) -> (Self, Vec<(Holder, Fact)>) {
+        let facts = state.nodes.journal.take();
+        (Self(state), facts)
+    }
+
+    /// Tells this state from the model's others.
+    #[must_use]
+    pub fn fingerprint(&self) -> Fingerprint {
+        of_value(&self.0, Width::Wide)
+    }
+}
