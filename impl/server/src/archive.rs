@@ -3,6 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `bucket`, `object_store`, `pages` | the interface to a folder or an S3 bucket, and its real implementation |
+//! | `s3_http` | what that implementation changes in the requests to S3, and in the answers |
 //! | `classify` | what the errors of that implementation mean |
 //! | `catalog` | the entries that reveal a lost backup or series |
 //! | `expiry` | finding the last rounds of a series, and deleting files |
@@ -31,6 +32,7 @@ pub(crate) mod manifest;
 mod marker;
 mod object_store;
 mod pages;
+mod s3_http;
 pub(crate) mod selection;
 pub(crate) mod snapshot;
 

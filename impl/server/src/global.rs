@@ -35,7 +35,7 @@ mod signature;
 mod switch;
 
 pub(crate) use clients::{Asker, Forwarded, Host, Petition, Purpose};
-pub(crate) use link::{ROUTE, SIGNATURE};
+pub(crate) use link::{REFUSAL, ROUTE, SIGNATURE};
 pub(crate) use switch::{SWITCH_DELAY_MAX, Switch};
 
 use crate::admission::Admission;

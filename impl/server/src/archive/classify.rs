@@ -1,7 +1,7 @@
 //! Sorts the errors of `object_store` by what a caller should do about them.
 //!
-//! The library has variants for only a few statuses, and only on some paths: a listing and a bulk deletion report every
-//! failure as generic. Its texts always hold the status and S3's error code, so those decide.
+//! The library has variants for only a few statuses, and only on some paths: a listing reports every failure as
+//! generic. Its texts always hold the status and S3's error code, so those decide.
 
 use super::bucket::{COLD, Error};
 use std::io::ErrorKind;
@@ -25,10 +25,9 @@ const NO_BUCKET: [&str; 5] = [
     "status code: 404",
 ];
 
-/// What says that the request is not allowed. The second is a key's result in a bulk deletion.
-const REFUSED: [&str; 6] = [
+/// What says that the request is not allowed.
+const REFUSED: [&str; 5] = [
     "<Code>AccessDenied<",
-    "(code: AccessDenied)",
     "<Code>KMS.",
     "status code: 400",
     "status code: 401",
@@ -39,11 +38,26 @@ const REFUSED: [&str; 6] = [
 const BAD_RANGE: [&str; 3] =
     ["<Code>InvalidRange<", "status code: 416", "Wanted range starting at"];
 
-/// An error with its innermost cause, such as a refused connection.
+/// What the library says before it quotes an answer that it cannot parse.
+const UNPARSED: [&str; 2] = ["invalid list response", "Invalid AssumeRoleWithWebIdentity response"];
+
+/// An error with its innermost cause, such as a refused connection. Pages that need no signature show the text, so it
+/// quotes no answer and no password.
 pub(super) fn explained(error: &dyn std::error::Error) -> String {
     let (text, cause) = (error.to_string(), successors(error.source(), |it| it.source()).last());
     let cause = cause.map(ToString::to_string).filter(|it| !text.contains(it));
-    cause.map_or(text.clone(), |cause| format!("{text}: {cause}"))
+    let mut text = cause.map_or(text.clone(), |cause| format!("{text}: {cause}"));
+    if let Some(end) = UNPARSED.iter().find_map(|it| Some(text.find(it)? + it.len())) {
+        text.truncate(end);
+    }
+    text.split(' ').map(without_user).collect::<Vec<_>>().join(" ")
+}
+
+/// Removes the user and the password from a word that is a URL.
+fn without_user(word: &str) -> String {
+    let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
+    let authority = rest.split('/').next().unwrap_or_default();
+    format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
 }
 
 /// Whether a status 404 is about the bucket, and not about an object.

@@ -4,6 +4,7 @@ use super::bucket::Pages;
 use super::bucket::{Bucket, Error, Objects, Reply};
 use super::classify::{self, explained};
 use super::pages::Listing;
+use super::s3_http::{Connector, filled, unfilled};
 use crate::config::archive::{Location, S3};
 use crate::system::{Work, blocking};
 use bytes::Bytes;
@@ -97,10 +98,12 @@ fn open_s3(bucket: &str, s3: &S3) -> Result<AmazonS3, String> {
     if let Some(region) = &s3.region {
         builder = builder.with_region(region);
     }
-    build(builder)
+    let bundle = std::env::var_os("AWS_CA_BUNDLE").filter(|it| !it.is_empty());
+    let connector = bundle.map(|it| Connector::trusting(it.as_ref())).transpose()?;
+    build(builder, &connector.unwrap_or_default())
 }
 
-fn build(builder: AmazonS3Builder) -> Result<AmazonS3, String> {
+fn build(builder: AmazonS3Builder, connector: &Connector) -> Result<AmazonS3, String> {
     // Only the first call installs it.
     #[expect(deprecated, reason = "the other provider needs a second cryptography library")]
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
@@ -110,7 +113,11 @@ fn build(builder: AmazonS3Builder) -> Result<AmazonS3, String> {
         retry_timeout: Duration::from_secs(5),
         ..RetryConfig::default()
     };
-    builder.with_retry(retry).build().map_err(|it| explained(&it))
+    // Objects are deleted one at a time, and some stores have no request for many.
+    let builder = builder.with_disable_bulk_delete(true).with_http_connector(connector.clone());
+    let bucket = builder.with_retry(retry).build().map_err(|it| explained(&it))?;
+    connector.sign_as(&bucket);
+    Ok(bucket)
 }
 
 fn failure(message: String) -> object_store::Error {
@@ -128,7 +135,7 @@ async fn list_s3(
     wanted: &str,
 ) -> object_store::Result<Vec<(String, u64, String)>> {
     let root = if root.as_ref().is_empty() { String::new() } else { format!("{root}/") };
-    let (prefix, mut all, mut page_token) = (format!("{root}{wanted}"), Vec::new(), None);
+    let (prefix, mut all, mut page_token) = (root.clone() + &filled(wanted), Vec::new(), None);
     loop {
         let options = PaginatedListOptions { page_token, ..PaginatedListOptions::default() };
         let page = client
@@ -139,7 +146,7 @@ async fn list_s3(
             page.result.objects.iter().filter(|it| it.location.as_ref().starts_with(&prefix));
         all.extend(objects.map(|it| {
             (
-                it.location.as_ref()[root.len()..].to_owned(),
+                unfilled(&it.location.as_ref()[root.len()..]),
                 it.size,
                 it.e_tag.clone().unwrap_or_default(),
             )
@@ -186,7 +193,9 @@ impl Real {
         (name, limit): (&str, Duration),
         work: impl FnOnce(Store, Path) -> F + Send + 'static,
     ) -> Reply<T> {
-        let (backend, path) = (self.backend.clone(), Path::parse(name));
+        let backend = self.backend.clone();
+        let is_s3 = matches!(backend, Backend::S3(..));
+        let path = if is_s3 { Path::parse(filled(name)) } else { Path::parse(name) };
         let shown = format!("{}/{name}", self.location.trim_end_matches('/'));
         let work: BoxFuture<'static, _> =
             Box::pin(async move { work(backend.store()?, path?).await });

@@ -20,6 +20,9 @@ const ENDED_MAX: usize = 256;
 /// How long the table's task waits for a deletion before it goes on with its rounds.
 const BRIEF: Duration = Duration::from_millis(500);
 
+/// How the error of a deletion begins. The table's writes may be archived all the same.
+pub(super) const UNDELETED: &str = "old files cannot be deleted from the archive";
+
 /// A series, and the round below which its files go.
 type Expired = (SeriesId, u64);
 
@@ -45,7 +48,8 @@ impl Coordinator {
         };
         task.deletion.replace(deletion);
         let Some(ended) = ended else { return Ok(false) };
-        let (series, below) = ended.map_err(|it| Error::Passing(it.to_string()))??;
+        let ended = ended.map_err(|it| Error::Passing(it.to_string()))?;
+        let (series, below) = ended.map_err(|it| Error::Passing(format!("{UNDELETED}: {it}")))?;
         self.update_table(id, &|_, changes, table| {
             let table = changes.table(table);
             if below == u64::MAX {

@@ -2,6 +2,7 @@
 
 use super::Backups;
 use super::coordinator::Coordinator;
+use super::expiry::UNDELETED;
 use super::records::{Archived, Job, Stage};
 use crate::archive::time_text;
 use crate::clock::{expiry_ms, unix_ms};
@@ -112,7 +113,8 @@ impl Backups {
         let coordinator = self.coordinator.borrow().upgrade()?;
         coordinator.ledger.documents().tables.values().find_map(|table| {
             let cause = coordinator.task(table.id)?.lasting_error()?;
-            Some(format!("table {} is not archived: {cause}", table.name))
+            let state = if cause.starts_with(UNDELETED) { "" } else { " is not archived" };
+            Some(format!("table {}{state}: {cause}", table.name))
         })
     }
 

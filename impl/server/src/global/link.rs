@@ -30,6 +30,9 @@ use tokio_rustls::rustls::pki_types::ServerName;
 pub(crate) const ROUTE: &str = "/ringleader/replication";
 pub(crate) const SIGNATURE: &str = "x-ringleader-signature";
 
+/// Marks a refusal whose body a node has written. Any other body may come from a proxy, and repeat secrets.
+pub(crate) const REFUSAL: &str = "x-ringleader-refusal";
+
 /// Batches of records in memory for one region. The other connections stay free for views and rounds.
 const BATCHES_MAX: usize = 20;
 
@@ -100,6 +103,9 @@ impl Connection {
         let request = request.body(Full::new(body))?;
         let (head, body) = self.sender.send(request, BYTES_MAX + 32).await?.into_parts();
         if head.status != 200 {
+            if !head.headers.contains_key(REFUSAL) {
+                return Err(head.status.to_string().into());
+            }
             let text = String::from_utf8_lossy(&body[..body.len().min(200)])
                 .replace(char::is_control, " ");
             return Err(format!("{}: {}", head.status, text.trim()).into());

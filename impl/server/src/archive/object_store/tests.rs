@@ -1,6 +1,6 @@
 //! The real client against a server that gives S3's documented errors.
 
-use super::open;
+use super::{Connector, open};
 use crate::archive::import::{Format, Listing};
 use crate::archive::{Error, Objects};
 use crate::config::archive::{Location, S3};
@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc;
 
-/// A bucket whose server answers each request line by `answer`, and the request lines that it has got.
+/// A bucket whose server answers each request line by `answer`, and the heads of the requests that it has got.
 fn bucket(
     answer: impl Fn(&str) -> (u16, String) + Send + 'static,
 ) -> (Objects, mpsc::Receiver<String>) {
@@ -30,7 +30,7 @@ fn bucket(
                 .map_or(0, |it| it.parse().unwrap());
             reader.read_exact(&mut vec![0; length]).unwrap();
             let (status, body) = answer(&head[0]);
-            let _ = sender.send(head[0].clone());
+            let _ = sender.send(head.join("\n"));
             write!(
                 stream,
                 "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
@@ -43,9 +43,11 @@ fn bucket(
         .with_bucket_name("vault")
         .with_access_key_id("dummy")
         .with_secret_access_key("dummy")
+        .with_token("session-token")
         .with_allow_http(true)
         .with_endpoint(endpoint);
-    let backend = super::Backend::S3(super::build(client).unwrap(), "root".into());
+    let backend =
+        super::Backend::S3(super::build(client, &Connector::default()).unwrap(), "root".into());
     (
         std::rc::Rc::new(super::Real {
             location: "s3://vault/root".to_owned(),
@@ -103,9 +105,69 @@ async fn each_error_of_s3_gets_its_class_on_each_kind_of_request() {
 }
 
 #[tokio::test]
-async fn a_deletion_that_is_denied_for_one_key_is_refused() {
-    let denied = "<DeleteResult><Error><Key>root/a</Key><Code>AccessDenied</Code><Message>no</Message></Error></DeleteResult>";
-    assert_eq!(class(bucket(|_| (200, denied.to_owned())).0.delete("a").await), "refused");
+async fn an_error_keeps_nothing_of_the_answer_but_its_code() {
+    let echo = "<Error><Code>InvalidToken</Code><Message>SECRET</Message><Token-0>SECRET</Token-0></Error>";
+    for (status, body, kept) in [
+        (400, echo, "InvalidToken"),
+        (403, "<html>SECRET</html>", "403"),
+        (403, "<Error><Code>the SECRET</Code></Error>", "403"),
+        (200, "<ListBucketResult><Contents></SECRET>", "invalid list response"),
+    ] {
+        let (objects, _) = bucket(move |_| (status, body.to_owned()));
+        let mut errors = vec![objects.list("a/").await.unwrap_err()];
+        if status != 200 {
+            errors.push(objects.get("a", None).await.unwrap_err());
+            errors.push(objects.put("a", "x".into()).await.unwrap_err());
+            errors.push(objects.delete("a").await.unwrap_err());
+        }
+        for text in errors.iter().map(Error::to_string) {
+            assert!(text.contains(kept) && !text.contains("SECRET"), "{text}");
+        }
+    }
+    let error = std::io::Error::other("GET https://ann:SECRET@store/a@b failed");
+    assert_eq!(super::explained(&error), "GET https://store/a@b failed");
+}
+
+#[tokio::test]
+async fn an_upload_has_a_signed_checksum_and_a_deletion_names_one_object() {
+    let (objects, requests) = bucket(|_| (403, String::new()));
+    assert_eq!(class(objects.put("a", "x".into()).await), "refused");
+    let upload = requests.recv().unwrap();
+    for part in [
+        "content-md5: ndTkYSaMgDT1yFZOFVxnpg==",
+        "SignedHeaders=content-md5;",
+        "x-amz-content-sha256: 2d711642b726b044",
+        "x-amz-security-token: session-token",
+    ] {
+        assert!(upload.contains(part), "{upload}");
+    }
+    assert_eq!(class(objects.delete("a").await), "refused");
+    assert!(requests.recv().unwrap().starts_with("DELETE /vault/root/a "));
+}
+
+#[tokio::test]
+async fn a_key_with_empty_parts_is_listed_and_read() {
+    let (objects, requests) = bucket(|line| {
+        let entry = "<Contents><Key>root/in//a///b</Key><Size>7</Size><LastModified>2024-01-01T00:00:00Z</LastModified></Contents>";
+        if line.contains("list-type") {
+            (200, format!("<ListBucketResult>{entry}</ListBucketResult>"))
+        } else {
+            (403, String::new())
+        }
+    });
+    assert_eq!(objects.list("in//").await.unwrap(), [("in//a///b".to_owned(), 7)]);
+    assert!(requests.recv().unwrap().contains("prefix=root%2Fin%2F%2F "));
+    assert_eq!(class(objects.get("in//a///b", None).await), "refused");
+    assert!(requests.recv().unwrap().starts_with("GET /vault/root/in//a///b "));
+}
+
+#[test]
+fn a_bundle_of_authorities_must_hold_one() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    assert!(Connector::trusting(file.path()).unwrap_err().contains("no certificate"));
+    let made = rcgen::generate_simple_self_signed(["store".to_owned()]).unwrap();
+    std::fs::write(&file, made.cert.pem()).unwrap();
+    Connector::trusting(file.path()).unwrap();
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use super::{Answer, Input, invalid, merged, pick};
 use crate::archive::import::{Format, check_header};
 use crate::backup::coordinator::Coordinator;
 use crate::backup::records::{Job, Kind, Progress, Source, Stage};
+use crate::config::archive::Location;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::KeySchema;
 use ringleader_item::options::Origin;
@@ -65,10 +66,11 @@ impl Coordinator {
         input.text("ClientToken").and(input.text("InputCompressionType"))?;
         let table = self.new_table(parameters.json, Origin::default())?;
         let format = format_of(input, &table.description.definition.key_schema)?;
-        let (bucket, prefix) = (
-            source.text("S3Bucket")?.unwrap_or_default().to_owned(),
-            source.prefix("S3KeyPrefix")?,
-        );
+        let bucket = source.text("S3Bucket")?.unwrap_or_default().to_owned();
+        let location = self.backups.buckets.iter().find_map(|it| it.find(&bucket));
+        let is_s3 = matches!(location, Some(Location::S3 { .. }));
+        let prefix =
+            if is_s3 { source.s3_prefix("S3KeyPrefix") } else { source.prefix("S3KeyPrefix") }?;
         self.backups.bucket(&bucket).map_err(invalid)?;
         let job = Job {
             request: pick(input.json, &REPEATED),

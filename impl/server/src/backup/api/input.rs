@@ -71,6 +71,15 @@ impl<'i> Input<'i> {
         Ok(prefix.to_owned())
     }
 
+    /// The same for objects that are read from S3, whose keys may have empty parts.
+    pub(super) fn s3_prefix(self, name: &str) -> Result<String, ApiError> {
+        let prefix = self.text(name)?.unwrap_or_default();
+        let parts: Vec<_> = prefix.split('/').filter(|it| !it.is_empty()).collect();
+        check_prefix(&parts.join("/"))
+            .map_err(|rule| invalid(format!("Invalid {name}: {rule}")))?;
+        Ok(prefix.to_owned())
+    }
+
     /// Refuses members that promise what this server does not do.
     pub(super) fn refuse(self, names: &[&str]) -> Result<(), ApiError> {
         let given = names.iter().find(|name| self.json.get(**name).is_some());

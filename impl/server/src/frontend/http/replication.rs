@@ -6,8 +6,9 @@ use crate::access::Caller;
 use crate::frontend::connections::Activity;
 use crate::frontend::response::{HttpResponse, line, plain};
 use crate::frontend::state::Server;
-use crate::global::SIGNATURE;
+use crate::global::{REFUSAL, SIGNATURE};
 use hyper::body::Incoming;
+use hyper::header::HeaderValue;
 use hyper::{Request, StatusCode};
 
 impl Server {
@@ -31,14 +32,16 @@ impl Server {
             Err(error) => {
                 let _ = in_time(body::discard(body)).await;
                 caller.refused(&error, "Replicate", None);
-                line((
+                let mut refusal = line((
                     if error.status() < 500 {
                         StatusCode::FORBIDDEN
                     } else {
                         StatusCode::SERVICE_UNAVAILABLE
                     },
                     error.message(),
-                ))
+                ));
+                refusal.headers_mut().insert(REFUSAL, HeaderValue::from_static("1"));
+                refusal
             }
         }
     }
