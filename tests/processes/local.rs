@@ -3,8 +3,10 @@
 use crate::dev::TABLE;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 struct Local {
     process: Child,
@@ -72,6 +74,18 @@ impl Local {
     }
 }
 
+/// With so few file descriptors, only six databases run at one time.
+fn with_few_descriptors(directory: &Path) -> Local {
+    let line =
+        "ulimit -n 600; exec \"$0\" local -inMemory -port 0 -host 127.0.0.1 --stop-with-stdin";
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", line, env!("CARGO_BIN_EXE_ringleader")])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
+    Local::of(shell.current_dir(directory))
+}
+
 const ANN: (&str, &str) = ("../ann", "us-east-1");
 
 #[test]
@@ -106,7 +120,7 @@ fn a_shared_database_in_memory_serves_all_and_leaves_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let local = Local::start(
         directory.path(),
-        "local -inMemory -sharedDb -cors shop.example -disableTelemetry",
+        "local -inMemory true -sharedDb -cors shop.example -disableTelemetry",
     );
     let created = local.call(ANN, "CreateTable", TABLE);
     assert!(created.contains("access-control-allow-origin"), "{created}");
@@ -136,12 +150,17 @@ fn a_shared_database_in_memory_serves_all_and_leaves_nothing() {
 #[ignore = "slow"]
 fn a_database_that_was_stopped_to_make_room_keeps_its_data() {
     let directory = tempfile::tempdir().unwrap();
-    let local = Local::start(directory.path(), "local -inMemory");
+    let local = with_few_descriptors(directory.path());
     local.call(ANN, "CreateTable", TABLE);
-    assert!((0..17).all(|it| !local.has_table((&format!("key{it}"), ANN.1))));
-    let children =
-        std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", local.process.id()));
-    assert!(children.is_err() || children.is_ok_and(|it| it.split_whitespace().count() == 16));
+    assert!((0..8).all(|it| !local.has_table((&format!("key{it}"), ANN.1))));
+    if let Ok(threads) = std::fs::read_dir(format!("/proc/{}/task", local.process.id())) {
+        let read = |thread: &Path, name| std::fs::read_to_string(thread.join(name));
+        let threads: Vec<PathBuf> = threads.map(|it| it.unwrap().path()).collect();
+        assert!(threads.iter().all(|it| read(it, "children").unwrap_or_default().is_empty()));
+        let files = std::fs::read_dir(format!("/proc/{}/fd", local.process.id())).unwrap();
+        let files = files.filter_map(|it| it.ok()?.path().read_link().ok());
+        assert_eq!(files.filter(|it| it.ends_with("log/lock")).count(), 6, "the running ones");
+    }
     assert!(local.has_table(ANN));
     local.stop();
 }
@@ -172,17 +191,8 @@ fn a_restart_after_a_kill_serves_no_older_data() {
     for round in 0..3 {
         let item = format!(r#"{{"id":{{"S":"round {round}"}}}}"#);
         local.call(ANN, "PutItem", &format!(r#"{{"TableName":"songs","Item":{item}}}"#));
-        let own = local.process.id();
-        let children = std::fs::read_to_string(format!("/proc/{own}/task/{own}/children")).unwrap();
-        assert!(
-            Command::new("kill")
-                .arg("-9")
-                .args(children.split_whitespace())
-                .status()
-                .unwrap()
-                .success()
-        );
-        local.stop();
+        local.process.kill().unwrap();
+        local.process.wait().unwrap();
         local = start();
         let found = local.call(ANN, "GetItem", &format!(r#"{{"TableName":"songs","Key":{item}}}"#));
         assert!(found.contains(&format!("round {round}")), "{found}");
@@ -195,16 +205,66 @@ fn a_restart_after_a_kill_serves_no_older_data() {
 #[test]
 fn idle_connections_make_room_for_a_new_one() {
     let directory = tempfile::tempdir().unwrap();
-    let line =
-        "ulimit -n 600; exec \"$0\" local -inMemory -port 0 -host 127.0.0.1 --stop-with-stdin";
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-c", line, env!("CARGO_BIN_EXE_ringleader")])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped());
-    let local = Local::of(shell.current_dir(&directory));
+    let local = with_few_descriptors(directory.path());
     let idle: Vec<_> = (0..300).map(|_| TcpStream::connect(&local.address).unwrap()).collect();
     assert!(!local.has_table(ANN));
     drop(idle);
+    local.stop();
+}
+
+#[test]
+fn what_only_dynamodb_local_accepts_gets_a_warning_unless_strict() {
+    let directory = tempfile::tempdir().unwrap();
+    let units = r#""ProvisionedThroughput":{"ReadCapacityUnits":1,"WriteCapacityUnits":1},"#;
+    let table = |name: &str, spare: &str, [of_table, of_index]: [&str; 2]| {
+        let key = r#""KeySchema":[{"AttributeName":"id","KeyType":"HASH"}]"#;
+        format!(
+            r#"{{"TableName":"{name}","BillingMode":"PAY_PER_REQUEST",{of_table}{key},
+            "AttributeDefinitions":[{spare}{{"AttributeName":"id","AttributeType":"S"}}],
+            "GlobalSecondaryIndexes":[{{"IndexName":"all",{of_index}{key},"Projection":{{"ProjectionType":"ALL"}}}}]}}"#
+        )
+    };
+    let cases = [
+        (table("one", r#"{"AttributeName":"a","AttributeType":"S"},"#, ["", ""]), "are not used"),
+        (table("two", "", [units, ""]), "specified when BillingMode"),
+        (table("three", "", ["", units]), "specified for index: all"),
+    ];
+    let mut local = Local::of(command(directory.path(), "local -inMemory").stderr(Stdio::piped()));
+    let strict = Local::start(directory.path(), "local -inMemory -strict");
+    for (table, fault) in &cases {
+        let created = local.call(ANN, "CreateTable", table);
+        assert!(created.starts_with("HTTP/1.1 200 ") && !created.contains("CREATING"), "{created}");
+        assert!(strict.call(ANN, "CreateTable", table).contains(fault), "{fault}");
+    }
+    let stream = r#"{"TableName":"one","StreamSpecification":{"StreamEnabled":true,"StreamViewType":"KEYS_ONLY"}}"#;
+    for (operation, body) in [("UpdateTable", stream), ("DeleteTable", r#"{"TableName":"one"}"#)] {
+        let answer = local.call(ANN, operation, body);
+        assert!(answer.contains(r#""TableStatus":"ACTIVE""#), "{answer}");
+    }
+    assert!(strict.call(ANN, "CreateTable", TABLE).contains(r#""TableStatus":"CREATING""#));
+    let log = local.process.stderr.take().unwrap();
+    local.stop();
+    strict.stop();
+    let log = std::io::read_to_string(log).unwrap();
+    assert!(cases.iter().all(|it| log.contains(it.1)), "{log}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_item_expires_after_its_delay_although_no_request_comes() {
+    let directory = tempfile::tempdir().unwrap();
+    let local = Local::start(directory.path(), "local -inMemory -ttlDelay 5");
+    local.call(ANN, "CreateTable", TABLE);
+    let expiry = r#"{"TableName":"songs","TimeToLiveSpecification":{"Enabled":true,"AttributeName":"until"}}"#;
+    local.call(ANN, "UpdateTimeToLive", expiry);
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let item =
+        format!(r#"{{"TableName":"songs","Item":{{"id":{{"S":"a"}},"until":{{"N":"{now}"}}}}}}"#);
+    local.call(ANN, "PutItem", &item);
+    for (seconds, count) in [(1, 1), (6, 0)] {
+        sleep(Duration::from_secs(seconds));
+        let found = local.call(ANN, "Scan", r#"{"TableName":"songs"}"#);
+        assert!(found.contains(&format!(r#""Count":{count}"#)), "{found}");
+    }
     local.stop();
 }

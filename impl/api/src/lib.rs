@@ -13,6 +13,7 @@
 //! | `output` | JSON as it is written: texts, lists, objects and items |
 //! | `place` | the region and the account in resource names |
 //! | [`error`] | every error answer, with type, status and text |
+//! | `leniency` | where `DynamoDB` Local answers otherwise than the service |
 //! | `json` | the JSON tree of a request, borrowed from its bytes |
 //! | `fields` | typed access to a request's members |
 //! | `shape` | the constraints of every operation's input, as data |
@@ -48,6 +49,8 @@ mod fields;
 pub mod header;
 pub mod insights;
 mod json;
+#[doc(hidden)]
+pub mod leniency;
 #[doc(hidden)]
 pub mod lines;
 pub mod native;

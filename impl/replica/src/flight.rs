@@ -14,12 +14,22 @@ use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_wire::Command;
 use ringleader_wire::recording::{Recording, Replicated, Stretch};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Inputs of one half. Two take some 2 MB of small messages.
 const INPUTS_MAX: usize = 4_096;
 
 /// Bytes of commands that the inputs of one half keep in memory.
 const BYTES_MAX: usize = 1 << 20;
+
+/// Both bounds are divided by this.
+static DIVISOR: AtomicUsize = AtomicUsize::new(1);
+
+/// Shortens all recordings of this process to a few dozen inputs, for a process that runs many nodes.
+#[doc(hidden)]
+pub fn keep_recordings_short() {
+    DIVISOR.store(128, Relaxed);
+}
 
 /// Whether a replica checks its own recording. Builds with debug assertions do by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,8 +87,9 @@ impl Flight {
 
     /// Records an input before the machine gets it.
     pub(crate) fn before(&mut self, machine: &Replicated, now: Tick, input: &Input<Replicated>) {
-        if self.newer.stretch.inputs.len() >= INPUTS_MAX || self.newer.bytes >= BYTES_MAX {
-            let next = Half::new(machine.clone(), self.newer.stretch.inputs.len());
+        let (inputs, divisor) = (self.newer.stretch.inputs.len(), DIVISOR.load(Relaxed));
+        if inputs * divisor >= INPUTS_MAX || self.newer.bytes * divisor >= BYTES_MAX {
+            let next = Half::new(machine.clone(), inputs);
             self.older = Some(std::mem::replace(&mut self.newer, next));
         }
         self.newer.bytes += bytes_of(input);

@@ -199,6 +199,16 @@ impl Backups {
         Ok((config.archive_location()?.map(|it| Archive::open(&it, &s3)).transpose()?, buckets))
     }
 
+    /// Whether this node archives a table or runs a job, or cannot tell yet.
+    pub(crate) fn has_work(&self) -> bool {
+        self.coordinator.borrow().upgrade().is_none_or(|it| {
+            let documents = it.ledger.documents();
+            let is_archived = |table| table::wants_rounds(&documents, table);
+            documents.tables.values().any(|it| it.guard.is_some() || is_archived(it))
+                || !it.jobs.borrow().is_empty()
+        })
+    }
+
     /// Whether every node knows the commands of backups.
     fn is_supported(&self) -> bool {
         self.service.node.cluster().identity().level >= FeatureLevel::FOURTH

@@ -9,7 +9,6 @@ mod compare;
 mod saved;
 
 pub(crate) use compare::start;
-pub(crate) use saved::FILE;
 
 use crate::faults::wall_offset_ms;
 use crate::system::{self, since_boot_ms};
@@ -91,6 +90,8 @@ struct Findings {
     /// When most of the nodes that answered last went by this node's time, on the monotonic clock.
     confirmed_ms: Cell<Option<i64>>,
     is_disputed: Cell<bool>,
+    /// Whether the node believes its machine's clock, and so has no [`Clock`] and makes no comparisons.
+    follows_machine: Cell<bool>,
     /// The peers that lacked the service when they were last asked.
     earlier_peers: RefCell<BTreeSet<NodeId>>,
 }
@@ -162,6 +163,9 @@ pub(crate) fn unfollowed_ms() -> Option<u64> {
 
 /// Whether nothing casts doubt on the time, so that a stored time which lies far ahead of it must be wrong.
 pub(crate) fn is_settled() -> bool {
+    if findings(|it| it.follows_machine.get()) {
+        return true;
+    }
     is_checked()
         && is_confirmed()
         && clock().is_some_and(|it| it.pending_step_ms().is_none() && it.doubted_gap().is_none())

@@ -88,7 +88,12 @@ pub(crate) fn start(
     let global = Global::start(config, &service, &settings, admission.clone())?;
     check::start(&service, &global, &backups);
     let woken = Rc::clone(&global);
-    spawn(maintenance::run(service.router.clone(), schedule, move |group| woken.wake(group)));
+    spawn(maintenance::run(
+        service.router.clone(),
+        schedule,
+        config.ttl_delay_ms(),
+        move |group| woken.wake(group),
+    ));
     Ok((
         Backend {
             health: Monitor::start(&service, &kv),
@@ -127,7 +132,7 @@ fn start_service(
     node: Node<NodeState>,
     faults: Option<Arc<Injected>>,
 ) -> (Rc<Service>, Option<Rc<Admission>>) {
-    clock::start(&node, &config.data_dir);
+    clock::start(&node, &config.data_dir, config.machine_clock);
     let registry = control::registry(&node, config);
     let index_lag = Duration::from_millis(config.index_lag_ms);
     let router = Router::new(node.clone(), config.groups, index_lag);

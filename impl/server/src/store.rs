@@ -34,6 +34,7 @@ mod repair;
 pub(crate) mod reserved_id;
 pub(crate) mod runs;
 mod space;
+mod sparse;
 
 pub(crate) use repair::Renewal;
 
@@ -49,6 +50,7 @@ use ringleader_storage::store::{self as shared, ENCRYPTED_FILE, FORMAT_VERSION};
 use ringleader_storage::wal::{self, OpenError, Recovered, Wal};
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use space::Space;
+use sparse::SparseDisk;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -104,12 +106,12 @@ impl Store {
         let master = encryption::master_keys(config)?;
         let key = directory.read_key(master.as_ref())?;
         if start == Start::First {
-            directory.make(&expected, master.as_ref(), key.clone())?;
+            directory.make(config, master.as_ref(), key.clone())?;
         }
         let identity = directory.check_identity(&expected, key.as_ref())?;
         let key = master.map(|master| conversion::run(config, &master)).transpose()?;
         let engine = Engine::of(config)?;
-        let (wal, recovered) = directory.open_log(config.id, faults, key.as_ref())?;
+        let (wal, recovered) = directory.open_log(config, faults, key.as_ref())?;
         if let Some(cut) = &recovered.cut {
             tracing::info!(at = cut.at.0, found = %cut.found, "cut a torn write from the log");
         }
@@ -239,14 +241,20 @@ impl Directory<'_> {
         files().open_disk(&self.log()).map_err(|it| self.failed("open log:", it))
     }
 
+    fn disk_to_write(&self, config: &Config) -> Result<Arc<dyn Disk>, Failure> {
+        let disk = self.disk()?;
+        Ok(if config.has_sparse_log { Arc::new(SparseDisk(disk)) } else { disk })
+    }
+
     fn open_log(
         &self,
-        owner: u8,
+        config: &Config,
         faults: Option<&Injected>,
         key: Option<&Key>,
     ) -> Result<(Wal, Recovered), Failure> {
-        let disk = with_faults(self.disk()?, faults).map_err(|it| self.failed("open:", it))?;
-        Wal::open(&with_key(disk, key), wal_options(owner)).map_err(|it| self.log_failure(&it))
+        let disk = self.disk_to_write(config)?;
+        let disk = with_faults(disk, faults).map_err(|it| self.failed("open:", it))?;
+        Wal::open(&with_key(disk, key), wal_options(config.id)).map_err(|it| self.log_failure(&it))
     }
 
     fn log_failure(&self, error: &OpenError) -> Failure {
@@ -268,10 +276,11 @@ impl Directory<'_> {
     /// Makes a store, or goes on with one whose making was interrupted.
     fn make(
         &self,
-        identity: &Marker,
+        config: &Config,
         master: Option<&MasterKeys>,
         mut key: Option<Key>,
     ) -> Result<(), Failure> {
+        let identity = &Marker::of(config);
         if files().exists(&self.identity()) {
             return Err(Failure::Configuration(format!(
                 "{} holds a store already: start without --bootstrap, which is for the first start",
@@ -282,7 +291,7 @@ impl Directory<'_> {
         // The log of an interrupted start without a key is converted like any other.
         let needs_key = key.is_none() && !files().exists(&self.log());
         self.create().map_err(|it| self.failed("create", it))?;
-        let disk = self.disk()?;
+        let disk = self.disk_to_write(config)?;
         if let Some(master) = master {
             let stored = if needs_key {
                 new_secret().and_then(|it| self.write_key(master, &it)).map(|it| key = Some(it))

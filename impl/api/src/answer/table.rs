@@ -18,7 +18,7 @@ pub(super) fn encode(
     place: &Place,
     now_unix_ms: u64,
 ) -> Vec<u8> {
-    let mut out = String::new();
+    let (mut out, table) = (String::new(), &*crate::leniency::shown(table));
     let arn = place.table(&table.description().definition.name);
     push_object(&mut out, |members| {
         push_object(members.next(member), |members| push_table(members, table, &arn, now_unix_ms));

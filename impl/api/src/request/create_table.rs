@@ -8,6 +8,7 @@ use super::table_parts::{
 };
 use crate::ApiError;
 use crate::fields::Fields;
+use crate::leniency::refuse_unless_local;
 use ringleader_item::limits::{GLOBAL_INDEXES_MAX, INCLUDED_ATTRIBUTES_MAX, LOCAL_INDEXES_MAX};
 use ringleader_item::options::Security;
 use ringleader_item::{
@@ -129,7 +130,7 @@ fn check_all_used(
     }
     used.sort_unstable();
     used.dedup();
-    Err(ApiError::invalid(format!(
+    refuse_unless_local(ApiError::invalid(format!(
         "Some AttributeDefinitions are not used. AttributeDefinitions: [{}], keys used: [{}]",
         definitions.names(),
         used.join(", ")

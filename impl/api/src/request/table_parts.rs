@@ -5,6 +5,7 @@ use super::parameters::index_name;
 use crate::ApiError;
 use crate::fields::Fields;
 use crate::json::Json;
+use crate::leniency::refuse_unless_local;
 use ringleader_item::limits::KEY_ATTRIBUTES_MAX;
 use ringleader_item::{
     BillingMode, Capacity, GlobalIndex, IndexName, IndexOptions, IndexProjection, KeyAttribute,
@@ -390,20 +391,24 @@ impl IndexText {
         let name = self.name()?;
         let (key_schema, mut options) = self.key()?.composite(definitions, false)?;
         let projection = self.projection()?;
-        let throughput = self.throughput.as_ref().map(ThroughputText::check).transpose()?;
+        let mut throughput = self.throughput.as_ref().map(ThroughputText::check).transpose()?;
         match (billing, throughput) {
-            (Some(BillingMode::PayPerRequest), Some(_)) => Err(ApiError::invalid(format!(
-                "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified for index: \
-                 {name} when BillingMode is PAY_PER_REQUEST"
-            ))),
-            (Some(BillingMode::Provisioned { .. }), None) => Err(ApiError::invalid(format!(
-                "ReadCapacityUnits and WriteCapacityUnits must both be specified for index: {name}"
-            ))),
-            _ => {
-                options.capacity = initial_capacity(self.capacity.check_initial()?, throughput)?;
-                Ok((GlobalIndex { name, key_schema, projection, throughput }, options))
+            (Some(BillingMode::PayPerRequest), Some(_)) => {
+                refuse_unless_local(ApiError::invalid(format!(
+                    "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified for index: \
+                     {name} when BillingMode is PAY_PER_REQUEST"
+                )))?;
+                throughput = None;
             }
+            (Some(BillingMode::Provisioned { .. }), None) => {
+                return Err(ApiError::invalid(format!(
+                    "ReadCapacityUnits and WriteCapacityUnits must both be specified for index: {name}"
+                )));
+            }
+            _ => {}
         }
+        options.capacity = initial_capacity(self.capacity.check_initial()?, throughput)?;
+        Ok((GlobalIndex { name, key_schema, projection, throughput }, options))
     }
 }
 
@@ -477,10 +482,13 @@ pub(super) fn billing_mode(
 ) -> Result<BillingMode, ApiError> {
     match (mode, throughput) {
         (Some("PAY_PER_REQUEST"), None) => Ok(BillingMode::PayPerRequest),
-        (Some("PAY_PER_REQUEST"), Some(_)) => Err(ApiError::invalid(
-            "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is \
-             PAY_PER_REQUEST",
-        )),
+        (Some("PAY_PER_REQUEST"), Some(_)) => {
+            refuse_unless_local(ApiError::invalid(
+                "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is \
+                 PAY_PER_REQUEST",
+            ))?;
+            Ok(BillingMode::PayPerRequest)
+        }
         (_, Some(throughput)) => {
             let Throughput { read_units, write_units } = throughput.check()?;
             Ok(BillingMode::Provisioned { read_units, write_units })

@@ -136,8 +136,9 @@ class Node:
 class Cluster:
     """A new, empty cluster on free ports. Use it in a `with` statement, or call `stop`.
 
-    `index_lag` delays global indexes by so many seconds. With `throttling`, a table refuses requests beyond its
-    capacity. `arguments` are further flags of `ringleader dev`.
+    `index_lag` delays global indexes by so many seconds, and `ttl_delay` the removal of expired items. With `throttling`,
+    a table refuses requests beyond its capacity. `port` is that of the first node, and the others have the next ones.
+    `arguments` are further flags of `ringleader dev`.
     """
 
     def __init__(
@@ -145,19 +146,23 @@ class Cluster:
         nodes: int = 1,
         *,
         index_lag: float = 0.0,
+        ttl_delay: int = 0,
         throttling: bool = False,
+        port: int = 0,
         region: str = "us-east-1",
         arguments: Sequence[str] = (),
     ) -> None:
         flags = [f"--nodes={nodes}", f"--index-lag-ms={round(index_lag * 1000)}", *arguments]
         if not any(it.startswith("--region") for it in arguments):
             flags.append(f"--region={region}")
+        if ttl_delay:
+            flags.append(f"--ttl-delay={ttl_delay}")
         if throttling:
             # Saved capacity would let the first five minutes' worth of requests pass.
             flags += ["--admission=global", "--admission-setting=burst_seconds=1"]
             flags.append("--admission-setting=limit_changes=false")
         self._is_throttling = throttling
-        dev, line = _start(["dev", "--in-memory", "--port=0", "--json", "--stand-in", *flags])
+        dev, line = _start(["dev", "--in-memory", f"--port={port}", "--json", "--stand-in", *flags])
         self._processes = [dev]
         self.nodes = [
             Node(it["endpoint"], it["region"], Path(it["config"]), Path(it["log"]), it["process"])

@@ -5,14 +5,31 @@ from typing import Any
 
 import pytest
 
-from ringleader.cluster import Cluster
+from ringleader.cluster import Cluster, RingleaderError
+
+#: The port of the first server of this test run.
+_PORT = pytest.StashKey[int]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
-        "ringleader(nodes, index_lag, throttling, region, arguments): configures the fixtures of Ringleader",
+        "ringleader(nodes, index_lag, ttl_delay, throttling, region, arguments): configures the fixtures of Ringleader",
     )
+
+
+def _start(config: pytest.Config, options: dict[str, Any]) -> Cluster:
+    """Starts a cluster on the port of the earlier ones, so that a client which the application has cached still works."""
+    if _PORT in config.stash and "port" not in options:
+        try:
+            return Cluster(**options, port=config.stash[_PORT])
+        except RingleaderError as error:
+            # The test has both fixtures, or another program has taken the port.
+            if "already in use" not in str(error):
+                raise
+    cluster = Cluster(**options)
+    config.stash.setdefault(_PORT, int(cluster.endpoint.rpartition(":")[2]))
+    return cluster
 
 
 def _serve(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, **options: Any) -> Iterator[Cluster]:
@@ -20,7 +37,7 @@ def _serve(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, **op
         if marker.args:
             raise TypeError("the marker `ringleader` takes only keyword arguments")
         options |= marker.kwargs
-    with Cluster(**options) as cluster:
+    with _start(request.config, options) as cluster:
         node = cluster.nodes[0]
         # Code under test that makes its own client then finds the server, and never a real account.
         for name in ["AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN"]:

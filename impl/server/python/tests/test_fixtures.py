@@ -1,5 +1,6 @@
 """The fixtures as an application's tests use them. They need the installed wheel, and boto3."""
 
+import functools
 import time
 from pathlib import Path
 
@@ -41,6 +42,22 @@ def test_each_test_gets_an_empty_server_through_the_environment(ringleader, turn
     create(client, SSESpecification={"Enabled": True, "KMSMasterKeyId": "alias/mine"})
     client.put_item(TableName="songs", Item=ITEM)
     assert read(client) == ITEM
+
+
+@functools.cache
+def cached_client():
+    return boto3.client("dynamodb")
+
+
+@pytest.mark.parametrize("turn", range(2))
+def test_a_client_that_is_cached_between_tests_finds_each_server(ringleader, turn):
+    assert cached_client().list_tables()["TableNames"] == []
+    create(cached_client())
+
+
+def test_a_test_may_have_both_fixtures(ringleader, ringleader_cluster):
+    create(connect(ringleader))
+    assert connect(ringleader_cluster).list_tables()["TableNames"] == []
 
 
 def test_a_killed_node_is_down_until_it_restarts(ringleader_cluster):

@@ -1,5 +1,6 @@
 //! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
 
+mod alone;
 mod cluster;
 mod encryption;
 mod files;
@@ -8,7 +9,7 @@ mod ports;
 mod regions;
 mod report;
 
-pub(super) use cluster::Cluster;
+pub(super) use alone::Alone;
 pub(super) use memory::Memory;
 
 use super::serve::stop_request;
@@ -17,6 +18,7 @@ use crate::config::archive::{Location, NamedBucket, S3};
 use crate::config::{ErrorWording, placement};
 use crate::exit::Failure;
 use crate::system::Random;
+use cluster::Cluster;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -100,6 +102,9 @@ pub(crate) struct Arguments {
     /// Delay global indexes on purpose, to test an application.
     #[arg(long, value_name = "MS", default_value_t = 0)]
     index_lag_ms: u64,
+    /// Keep an expired item for this long on purpose, to test an application.
+    #[arg(long, value_name = "SECONDS")]
+    ttl_delay: Option<u64>,
     /// Throttle requests that exceed the capacity of their tables.
     #[arg(long, value_name = "MODE", default_value = "off")]
     admission: AdmissionMode,
@@ -150,19 +155,6 @@ async fn dev(arguments: &Arguments) -> Result<(), Failure> {
         report.event("killed", "a node did not stop, and was killed");
     }
     Ok(())
-}
-
-impl Arguments {
-    /// The arguments of one database of `ringleader local`.
-    pub(super) fn of_stand_in(data: PathBuf, allowed_origins: Vec<String>) -> Self {
-        #[derive(clap::Parser)]
-        struct Line {
-            #[command(flatten)]
-            arguments: Arguments,
-        }
-        let line = ["dev", "--single", "--port=0", "--region=ddblocal", "--stand-in"];
-        Self { data, allowed_origins, ..<Line as clap::Parser>::parse_from(line).arguments }
-    }
 }
 
 fn in_data(data: &Path, action: &str, error: impl std::fmt::Display + 'static) -> Failure {

@@ -1,19 +1,25 @@
 //! `ringleader local`: a stand-in for `DynamoDB` Local, with its command line and its defaults.
 //!
-//! Without `-sharedDb`, each pair of access key and region has a database of its own. So this process only passes
-//! requests on, and each database is a cluster of one node.
+//! Without `-sharedDb`, each pair of access key and region has a database of its own. Each database is a cluster of
+//! one node within this process, and the main thread passes the requests on.
 
+mod database;
 mod databases;
 mod proxy;
 
 use super::serve::{run_to_end, stop_request};
 use crate::exit::Failure;
 use crate::system::process::{self, print};
+use database::Settings;
 use databases::Databases;
+use ringleader_api::ApiError;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::{Mutex, PoisonError};
 use tokio::net::TcpListener;
 
 #[derive(Debug, clap::Args)]
@@ -47,6 +53,12 @@ pub(crate) struct Arguments {
     /// The web origins or domains whose pages may send requests.
     #[arg(long, value_name = "ORIGIN,...", default_value = "*", value_delimiter = ',')]
     cors: Vec<String>,
+    /// Refuse what AWS refuses, and show the table states that AWS shows.
+    #[arg(long)]
+    strict: bool,
+    /// Keep an expired item for this long, as AWS may for days.
+    #[arg(long = "ttlDelay", value_name = "SECONDS")]
+    ttl_delay: Option<u64>,
     /// Has no effect, because the databases need no such step.
     #[arg(long = "optimizeDbBeforeStartup", requires = "db_path")]
     optimize_db_before_startup: bool,
@@ -59,7 +71,24 @@ pub(crate) struct Arguments {
     /// Stop when standard input ends, that is, when the parent process is gone.
     #[arg(long)]
     stop_with_stdin: bool,
+    /// Words that belong to no flag, as in `-inMemory true`. `DynamoDB` Local ignores them.
+    #[arg(hide = true)]
+    ignored: Vec<String>,
 }
+
+/// Databases that run at one time, unless more have a request in progress.
+const RUNNING_MAX: usize = 64;
+
+/// The file descriptors of a running database, and those of a client's connection, which is passed on to a database.
+const DESCRIPTORS_PER_DATABASE: usize = 24;
+const DESCRIPTORS_PER_CONNECTION: usize = 3;
+
+/// The different warnings about requests that are logged.
+const WARNINGS_MAX: usize = 1_000;
+
+/// The settings with which the allocator returns memory at once, and takes no huge pages. Otherwise each thread of each
+/// database would hold on to megabytes.
+const ALLOCATOR: [(&str, &str); 2] = [("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")];
 
 /// The options of Java, other than those that begin with `-D` or `-X`, and whether a value follows each.
 const JAVA: [(&str, bool); 5] =
@@ -99,21 +128,59 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 .to_owned(),
 ));
     }
+    configure_allocator();
+    for word in arguments.ignored.iter().filter(|it| *it != "true") {
+        tracing::warn!(
+            "{word:?} is ignored, as in DynamoDB Local: a flag without a value is always on"
+        );
+    }
     process::create_private_files();
+    ringleader_api::security::take_any_key();
+    ringleader_replica::flight::keep_recordings_short();
+    if !arguments.strict {
+        ringleader_api::leniency::answer_like_local(warn_once);
+    }
     run_to_end(local(arguments))
+}
+
+/// Starts this program again within the same process, because the allocator reads its settings before `main`.
+fn configure_allocator() {
+    let unset: Vec<_> =
+        ALLOCATOR.into_iter().filter(|it| std::env::var_os(it.0).is_none()).collect();
+    if let (false, Ok(program)) = (unset.is_empty(), std::env::current_exe()) {
+        let mut line = std::env::args_os();
+        let name = line.next().unwrap_or_default();
+        let error = std::process::Command::new(program).arg0(name).args(line).envs(unset).exec();
+        tracing::debug!(%error, "the allocator keeps its default settings");
+    }
+}
+
+/// Says that AWS would have refused a request. A test suite repeats its requests, so each text is logged once.
+fn warn_once(error: &ApiError) {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let (mut logged, message) =
+        (LOGGED.lock().unwrap_or_else(PoisonError::into_inner), error.message());
+    if logged.len() < WARNINGS_MAX && logged.insert(message.to_owned()) {
+        tracing::warn!(
+            "DynamoDB Local accepts this request, but AWS and -strict refuse it: {message:?}"
+        );
+    }
 }
 
 async fn local(arguments: &Arguments) -> Result<(), Failure> {
     let asked = stop_request(arguments.stop_with_stdin)?;
     let listener = listen(arguments).await?;
     let directory = (!arguments.in_memory).then(|| arguments.db_path.clone().unwrap_or(".".into()));
-    let databases =
-        Rc::new(Databases::new(directory, arguments.shared_db, origins(&arguments.cors)?)?);
-    // Each takes a second file descriptor, for its database.
-    let connections = process::client_connections(1, 0, 1)? / 2;
+    let descriptors = process::client_connections(1, 0, 0)?;
+    let running_max = (descriptors / 2 / DESCRIPTORS_PER_DATABASE).clamp(1, RUNNING_MAX);
+    let left = descriptors.saturating_sub(running_max * DESCRIPTORS_PER_DATABASE);
+    let connections = (left / DESCRIPTORS_PER_CONNECTION).max(crate::limits::CONNECTIONS_MIN);
+    let (origins, is_in_memory) = (origins(&arguments.cors)?, arguments.in_memory);
+    let settings = Settings { origins, is_in_memory, ttl_delay: arguments.ttl_delay, connections };
+    let databases = Rc::new(Databases::new(directory, arguments.shared_db, running_max, settings)?);
     let serving = async {
         if arguments.shared_db {
-            databases.open(None).await?;
+            databases.open(None).await?.address().await?;
         }
         let address = listener.local_addr().map_err(|it| Failure::Configuration(it.to_string()))?;
         let host = if address.ip().is_unspecified() {

@@ -65,9 +65,10 @@ enum Answer {
 }
 
 /// Answers the comparisons of peers, and makes those of this node until it stops.
-pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path) {
-    set_checked(false);
-    if !node.is_client() {
+pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path, follows_machine: bool) {
+    findings(|it| it.follows_machine.set(follows_machine));
+    set_checked(follows_machine);
+    if !node.is_client() && !follows_machine {
         saved::load(data_dir);
         spawn_until_stopped(node, Box::pin(saved::keep(data_dir.to_owned())));
     }
@@ -80,7 +81,9 @@ pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path) {
         let answer = serde_json::to_vec(&message).expect("numbers are JSON");
         Box::pin(std::future::ready(answer.into()))
     });
-    spawn_until_stopped(node, Box::pin(watch(node.clone())));
+    if !follows_machine {
+        spawn_until_stopped(node, Box::pin(watch(node.clone())));
+    }
 }
 
 fn is_off() -> bool {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::sleep;
 
-pub(crate) const FILE: &str = "clock.json";
+const FILE: &str = "clock.json";
 
 /// How often the file is written while the time just passes.
 const INTERVAL_MS: i64 = 60_000;

@@ -48,7 +48,13 @@ const REDATING_RETRY_MS: u64 = 500;
 const MISDATING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Proposes what is due in the groups that this node leads, for ever. `also` hears of each such group too.
-pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(GroupId)) {
+/// An expired item stays for `ttl_delay_ms`.
+pub(crate) async fn run(
+    router: Router,
+    schedule: WorkSchedule,
+    ttl_delay_ms: u64,
+    also: impl Fn(GroupId),
+) {
     let node = router.node().clone();
     // A follower drops its notes, so a new leader must look for itself.
     let notes = schedule.clone();
@@ -105,7 +111,7 @@ pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(Gr
                 // Due, or the answer has to come from the disk first.
                 Some(Ok(Some(_)) | Err(_)) | None => schedule.note(group, now_ms + 1),
             }
-            busy.spawn(group, Box::pin(work(router.clone(), group)));
+            busy.spawn(group, Box::pin(work(router.clone(), group, ttl_delay_ms)));
             if changes::is_due(&router, group) {
                 feeding.spawn(
                     group,
@@ -167,18 +173,19 @@ async fn reconcile(router: Router, home: GroupId) {
     }
 }
 
-async fn work(router: Router, group: GroupId) {
+async fn work(router: Router, group: GroupId, ttl_delay_ms: u64) {
     for _ in 0..STEPS_MAX {
-        if !leads(router.node(), group) || step(&router, group).await.is_none() {
+        if !leads(router.node(), group) || step(&router, group, ttl_delay_ms).await.is_none() {
             return;
         }
     }
 }
 
 /// Has the next command committed. `None` if there was nothing to do, or it did not work.
-async fn step(router: &Router, group: GroupId) -> Option<()> {
+async fn step(router: &Router, group: GroupId, ttl_delay_ms: u64) -> Option<()> {
     let (node, encoder) = (router.node(), router.encoder());
-    let read = Read::Maintenance { now_unix_ms: expiry_ms().min(encoder.now_unix_ms()) };
+    let now_unix_ms = expiry_ms().min(encoder.now_unix_ms()).saturating_sub(ttl_delay_ms);
+    let read = Read::Maintenance { now_unix_ms };
     let Outcome::Done(found) = node.read_eventual(group, &[], encoder.read(&read).ok()?).await
     else {
         return None;

@@ -44,7 +44,7 @@ fn begin(config: &Config, master: &MasterKeys, disk: &Arc<dyn Disk>) -> Result<K
     } else {
         Engine::Btree
     };
-    let (_log, recovered) = directory.open_log(config.id, None, None)?;
+    let (_log, recovered) = directory.open_log(config, None, None)?;
     directory.mark_format()?;
     abandon(&directory)?;
     let store = engine::open(config, engine, (disk, &Space::of(config, None)), &recovered)?;

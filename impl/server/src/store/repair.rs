@@ -80,7 +80,7 @@ impl<'c> Renewal<'c> {
         let open = || Some(engine?.open(config, (&disk, &space)).ok()?.view(KV_VIEW));
         let log = files()
             .is_directory(&directory.log())
-            .then(|| directory.open_log(config.id, None, key.as_ref()).ok())
+            .then(|| directory.open_log(config, None, key.as_ref()).ok())
             .flatten();
         let mut is_log_complete = log.is_some();
         let records = log.iter().flat_map(|(_, recovered)| recovered.records());

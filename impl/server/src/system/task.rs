@@ -11,7 +11,7 @@ use std::rc::Rc;
 use tokio::task::{JoinHandle, JoinSet, LocalSet};
 
 /// As much as the main thread usually has, so that a request needs no more on either.
-const STACK_BYTES: usize = 8 << 20;
+pub(crate) const STACK_BYTES: usize = 8 << 20;
 
 /// Runs a task on this thread.
 pub(crate) fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {

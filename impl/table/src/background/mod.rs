@@ -41,20 +41,35 @@ impl<E: Engine> Tables<E> {
     /// # Errors
     /// When the engine fails, or a read is pending.
     pub fn next_maintenance(&self, now_unix_ms: u64) -> Result<Option<u64>, TableError<E::Error>> {
+        let work = self.next_work(now_unix_ms, 0)?;
+        // The leader watches the streams of deleted tables, which end early if a disk is full.
+        let recheck = self.oldest_of_deleted_tables().map(|_| now_unix_ms.saturating_add(2_000));
+        Ok(work.into_iter().chain(recheck).min())
+    }
+
+    /// The same while the disk keeps its room, for a leader that removes items so long after they have expired.
+    ///
+    /// # Errors
+    /// When the engine fails, or a read is pending.
+    #[doc(hidden)]
+    pub fn next_work(
+        &self,
+        now_unix_ms: u64,
+        ttl_delay_ms: u64,
+    ) -> Result<Option<u64>, TableError<E::Error>> {
         self.check_loaded()?;
         if self.has_backlog() || self.has_index_work() {
             return Ok(Some(now_unix_ms));
         }
         let expiry =
             self.next_expiry(now_unix_ms / 1_000).or_else(|it| it.found().map(|_| None))?;
-        let expiry = expiry.map(|seconds| seconds.saturating_mul(1_000));
+        let expiry =
+            expiry.map(|seconds| seconds.saturating_mul(1_000).saturating_add(ttl_delay_ms));
         // The leader watches unfinished transactions.
         let watch = self.has_unfinished_transactions().then(|| now_unix_ms.saturating_add(500));
-        // It also watches the streams of deleted tables, which end early if a disk is full.
-        let recheck = self.oldest_of_deleted_tables().map(|_| now_unix_ms.saturating_add(2_000));
         let trim =
             self.trim_time_unix_ms(now_unix_ms).map(|_| now_unix_ms).or(self.trim_due_unix_ms());
-        Ok([expiry, watch, recheck, trim].into_iter().flatten().min())
+        Ok([expiry, watch, trim].into_iter().flatten().min())
     }
 
     /// The next background operation that is due.

@@ -1,7 +1,8 @@
 //! Starts and stops the processes of a `dev` cluster.
 
 use super::files::{
-    config_path, configurations, known_cluster, lock, remember_cluster, replace_settings,
+    OWN_VARIABLES, config_path, configurations, known_cluster, lock, remember_cluster,
+    replace_settings,
 };
 use super::memory::Memory;
 use super::ports::reachable;
@@ -34,7 +35,7 @@ const ATTEMPTS: usize = 4;
 
 /// The nodes of all regions.
 #[derive(Default)]
-pub(in crate::cli) struct Cluster {
+pub(super) struct Cluster {
     pub(super) data: PathBuf,
     pub(super) nodes: Vec<Node>,
     /// The position of the first node that served at the start.
@@ -62,7 +63,7 @@ pub(super) struct Node {
 
 impl Cluster {
     /// Starts all nodes, and waits until their ports are open.
-    pub(in crate::cli) async fn start(&mut self, arguments: &Arguments) -> Result<(), Failure> {
+    pub(super) async fn start(&mut self, arguments: &Arguments) -> Result<(), Failure> {
         self.memory = arguments.in_memory.then(Memory::new).transpose()?;
         let data = self.memory.as_ref().map_or(arguments.data.as_path(), Memory::path);
         // Absolute, so that what is written and printed holds in any working directory.
@@ -97,10 +98,6 @@ impl Cluster {
             configs[0].verifier()?;
             Backups::locations(&configs[0]).map_err(Failure::Configuration)?;
             replace_settings(&configs)?;
-            // The machine's clock is the only one here, and a test may have set it on purpose.
-            for config in &configs {
-                let _ = fs::remove_file(config.data_dir.join(crate::clock::FILE));
-            }
             clusters.push((site, configs, is_known));
         }
         for (site, configs, is_known) in &clusters {
@@ -135,12 +132,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// The API address of the first node, unless a node has ended.
-    pub(in crate::cli) fn endpoint(&mut self) -> Option<SocketAddr> {
-        while self.running.try_join_next().is_some() {}
-        self.nodes.first().filter(|_| self.running.len() == self.nodes.len()).map(|it| it.endpoint)
-    }
-
     /// Waits until a node ends, and returns its position and how it ended. `None` if no node is left.
     pub(super) async fn next_death(&mut self) -> Option<(usize, String)> {
         let (at, status) =
@@ -149,7 +140,7 @@ impl Cluster {
     }
 
     /// Stops the nodes. Returns false if one had to be killed.
-    pub(in crate::cli) async fn stop(&mut self) -> bool {
+    pub(super) async fn stop(&mut self) -> bool {
         self.stdins.clear();
         let all_ended = async { while self.running.join_next().await.is_some() {} };
         let has_stopped = timeout(STOP_TIMEOUT, all_ended).await.is_ok();
@@ -172,11 +163,8 @@ async fn start(
     let binary = env::current_exe().map_err(|it| failed(&format!("has no binary: {it}")))?;
     let mut command = Command::new(binary);
     command.arg("serve").arg("--config").arg(&config_file).arg("--stop-with-stdin").args(flags);
-    // They would go before the file, and be the same for every node.
-    for own in
-        ["ID", "DATA_DIR", "API_ADDRESS", "PEER_ADDRESS", "ADVERTISE_ADDRESS", "JOIN", "ZONE"]
-    {
-        command.env_remove(format!("RINGLEADER_{own}"));
+    for own in OWN_VARIABLES {
+        command.env_remove(own);
     }
     if site.region.is_some() {
         command.env_remove("RINGLEADER_REGION").env_remove("RINGLEADER_REGIONS");

@@ -13,11 +13,22 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// The variables of the environment that no node takes. They would go before its file, and be the same for every node.
+pub(super) const OWN_VARIABLES: [&str; 7] = [
+    "RINGLEADER_ID",
+    "RINGLEADER_DATA_DIR",
+    "RINGLEADER_API_ADDRESS",
+    "RINGLEADER_PEER_ADDRESS",
+    "RINGLEADER_ADVERTISE_ADDRESS",
+    "RINGLEADER_JOIN",
+    "RINGLEADER_ZONE",
+];
+
 /// Nodes are put into these in turn.
 const ZONES: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
 
 /// The election timeout and the heartbeat interval of a node that stays alone. It waits out one timeout at each start.
-const ALONE_MS: (u64, u64) = (30, 10);
+const ALONE_MS: (u64, u64) = (100, 50);
 
 /// What a data directory remembers of its cluster. It is written once all nodes have started.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +126,8 @@ pub(super) fn configurations(
             allowed_origins: arguments.allowed_origins.clone(),
             error_wording: arguments.error_wording,
             index_lag_ms: arguments.index_lag_ms,
+            ttl_delay: arguments.ttl_delay,
+            machine_clock: true,
             admission: arguments.admission,
             admission_settings: Settings::of_flags(&arguments.admission_setting)
                 .map_err(Failure::Configuration)?,

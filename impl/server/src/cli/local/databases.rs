@@ -1,25 +1,21 @@
 //! The databases of `ringleader local`. Each starts with its first request, and the one that has been idle for longest
 //! stops when too many run.
 
-use crate::cli::dev::{Arguments, Cluster, Memory};
+use super::database::{Database, Lease, Settings};
+use crate::cli::dev::Memory;
 use crate::exit::Failure;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::rc::Rc;
 use tokio::sync::Mutex;
 
-/// Databases that run at one time, unless more have a request in progress.
-const RUNNING_MAX: usize = 16;
-
-/// The same with those that have one.
+/// Databases that run at one time, if all have a request in progress.
 const BUSY_MAX: usize = 128;
 
 /// Databases that `-inMemory` keeps.
-const IN_MEMORY_MAX: usize = 256;
+const IN_MEMORY_MAX: usize = 1_024;
 
 /// What a file system takes for a name, less the ending.
 const NAME_BYTES_MAX: usize = 240;
@@ -33,28 +29,22 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 pub(super) struct Databases {
     /// With its lock. `None` keeps the databases in memory.
     directory: Option<(PathBuf, fs::File)>,
-    /// The directories of those in memory, which outlast their processes.
+    /// The directories of those in memory, which outlast their nodes.
     memories: RefCell<BTreeMap<String, Memory>>,
     pub(super) is_shared: bool,
-    origins: Vec<String>,
-    /// In the order of their last use.
-    running: Mutex<Vec<Database>>,
+    /// Databases that run at one time, unless more have a request in progress.
+    running_max: usize,
+    settings: Settings,
+    /// With their names, in the order of their last use.
+    running: Mutex<Vec<(String, Database)>>,
 }
-
-struct Database {
-    name: String,
-    cluster: Cluster,
-    lease: Lease,
-}
-
-/// The address of a database, which is not stopped while a request holds this.
-pub(super) type Lease = Rc<SocketAddr>;
 
 impl Databases {
     pub(super) fn new(
         directory: Option<PathBuf>,
         is_shared: bool,
-        origins: Vec<String>,
+        running_max: usize,
+        settings: Settings,
     ) -> Result<Self, Failure> {
         let directory = directory.map(claim).transpose()?;
         if directory.is_none() {
@@ -64,30 +54,34 @@ impl Databases {
             directory,
             memories: RefCell::default(),
             is_shared,
-            origins,
+            running_max,
+            settings,
             running: Mutex::default(),
         })
     }
 
     /// Whether a web page with this `Origin` header may use the databases.
     pub(super) fn allows(&self, origin: &str) -> bool {
-        crate::config::web::allows_origin(&self.origins, origin)
+        crate::config::web::allows_origin(&self.settings.origins, origin)
     }
 
     /// Returns the database of an access key and a region, and starts it if it does not run.
     pub(super) async fn open(&self, scope: Option<(String, String)>) -> Result<Lease, Failure> {
         let name = name_of(scope.filter(|_| !self.is_shared))?;
         let mut running = self.running.lock().await;
-        // One whose node has died starts again.
-        running.retain_mut(|it| it.name != name || it.cluster.endpoint().is_some());
-        let database = if let Some(at) = running.iter().position(|it| it.name == name) {
-            running.remove(at)
+        let mut found = running.iter().position(|it| it.0 == name);
+        // One whose node has failed starts again.
+        if let Some(at) = found.take_if(|at| running[*at].1.is_over()) {
+            remove(&mut running, at).await;
+        }
+        let database = if let Some(at) = found {
+            running.remove(at).1
         } else {
-            make_room(&mut running).await?;
-            self.start(name).await?
+            self.make_room(&mut running).await?;
+            Database::start(&name, self.directory_of(&name)?, self.settings.clone())?
         };
-        let lease = Rc::clone(&database.lease);
-        running.push(database);
+        let lease = database.lease();
+        running.push((name, database));
         Ok(lease)
     }
 
@@ -118,18 +112,21 @@ impl Databases {
         Ok(memories[name].path().to_owned())
     }
 
-    async fn start(&self, name: String) -> Result<Database, Failure> {
-        let data = self.directory_of(&name)?;
-        let mut cluster = Cluster::default();
-        cluster.start(&Arguments::of_stand_in(data, self.origins.clone())).await?;
-        let ended = || Failure::Storage(format!("the database {name} has ended at its start"));
-        let lease = Rc::new(cluster.endpoint().ok_or_else(ended)?);
-        Ok(Database { name, cluster, lease })
+    async fn make_room(&self, running: &mut Vec<(String, Database)>) -> Result<(), Failure> {
+        while running.len() >= self.running_max
+            && let Some(idle) = running.iter().position(|it| it.1.is_idle())
+        {
+            remove(running, idle).await;
+        }
+        if running.len() >= BUSY_MAX {
+            return Err(Failure::NoAnswer(format!("{BUSY_MAX} other databases are busy")));
+        }
+        Ok(())
     }
 
     pub(super) async fn stop(&self) {
         let mut running = self.running.lock().await;
-        futures_util::future::join_all(running.iter_mut().map(|it| it.cluster.stop())).await;
+        futures_util::future::join_all(running.iter_mut().map(|it| it.1.stop())).await;
         self.memories.take();
     }
 }
@@ -148,16 +145,10 @@ fn claim(directory: PathBuf) -> Result<(PathBuf, fs::File), Failure> {
     Ok((directory, lock))
 }
 
-async fn make_room(running: &mut Vec<Database>) -> Result<(), Failure> {
-    while running.len() >= RUNNING_MAX
-        && let Some(idle) = running.iter().position(|it| Rc::strong_count(&it.lease) == 1)
-    {
-        running.remove(idle).cluster.stop().await;
-    }
-    if running.len() >= BUSY_MAX {
-        return Err(Failure::NoAnswer(format!("{BUSY_MAX} other databases are busy")));
-    }
-    Ok(())
+/// Stops a database. It stays in the list until then, because the request that waits here may be cancelled.
+async fn remove(running: &mut Vec<(String, Database)>, at: usize) {
+    running[at].1.stop().await;
+    running.remove(at);
 }
 
 /// The name of a database. Requests without a signature use the shared one.

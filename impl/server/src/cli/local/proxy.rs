@@ -1,6 +1,7 @@
 //! Passes each request to the database of its access key and region.
 
-use super::databases::{Databases, Lease};
+use super::database::Lease;
+use super::databases::Databases;
 use crate::auth::signature::claimed_key_and_region;
 use crate::exit::Failure;
 use bytes::Bytes;
@@ -17,9 +18,9 @@ use std::cell::RefCell;
 use std::convert::Infallible;
 use std::error::Error;
 use std::net::SocketAddr;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::spawn_local;
@@ -31,8 +32,12 @@ const IDLE_MAX: Duration = Duration::from_mins(5);
 /// The pause after a failure to accept a connection, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// A connection to a database.
-type Upstream = (Weak<SocketAddr>, SendRequest<Incoming>);
+/// A connection to a database is used again only within this time. A database that wakes from a longer pause may close it
+/// as idle, just when a request is on its way.
+const UPSTREAM_IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// A connection to a database, with its address and the time of its last answer.
+type Upstream = (SocketAddr, Instant, SendRequest<Incoming>);
 
 /// The connection of one client.
 struct Client {
@@ -143,8 +148,12 @@ impl Client {
             let message = "The Authorization header names no access key and region, which choose the database";
             return Err(ApiError::new(ErrorKind::IncompleteSignature, message));
         }
-        let lease = self.databases.open(scope).await.map_err(|failure| {
-            tracing::error!("{failure}");
+        let opening = async {
+            let mut lease =
+                self.databases.open(scope).await.inspect_err(|it| tracing::error!("{it}"))?;
+            Ok::<_, Failure>((lease.address().await?, lease))
+        };
+        let (address, lease) = opening.await.map_err(|failure| {
             let is_passing = !matches!(failure, Failure::Configuration(_));
             ApiError::new(
                 if is_passing { ErrorKind::ServiceUnavailable } else { ErrorKind::Validation },
@@ -157,20 +166,21 @@ impl Client {
                 format!("the database does not answer: {error}"),
             )
         };
-        let mut sender = self.connect(&lease).await.map_err(unreachable)?;
+        let mut sender = self.connect(address).await.map_err(unreachable)?;
         let response = sender.send_request(Request::from_parts(parts, body)).await;
-        self.upstream.replace(Some((Rc::downgrade(&lease), sender)));
+        self.upstream.replace(Some((address, Instant::now(), sender)));
         Ok((response.map_err(|_| ApiError::outcome_unknown())?, lease))
     }
 
-    async fn connect(&self, lease: &Lease) -> Result<SendRequest<Incoming>, Box<dyn Error>> {
-        if let Some((database, mut sender)) = self.upstream.take()
-            && database.ptr_eq(&Rc::downgrade(lease))
+    async fn connect(&self, address: SocketAddr) -> Result<SendRequest<Incoming>, Box<dyn Error>> {
+        if let Some((database, answered, mut sender)) = self.upstream.take()
+            && database == address
+            && answered.elapsed() < UPSTREAM_IDLE_MAX
             && sender.ready().await.is_ok()
         {
             return Ok(sender);
         }
-        let stream = TcpStream::connect(**lease).await?;
+        let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         spawn_local(connection);

@@ -1,0 +1,75 @@
+//! The directory of a database of `ringleader local`. It is that of `dev --single`, so either command opens it.
+
+use super::files::{
+    OWN_VARIABLES, config_path, configurations, known_cluster, lock, remember_cluster,
+    replace_settings,
+};
+use super::regions::Site;
+use super::{Arguments, in_data};
+use crate::config::Config;
+use crate::config::flags::Flags;
+use crate::exit::Failure;
+use crate::store;
+use clap::{Args as _, FromArgMatches as _};
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// Smaller than a server's, because many databases share the memory.
+const CHECKPOINT_BYTES: usize = 4 << 20;
+
+/// A locked directory, with the configuration of its only node.
+pub(in crate::cli) struct Alone {
+    pub(in crate::cli) config: Config,
+    /// Whether the node has no store yet.
+    pub(in crate::cli) is_first: bool,
+    data: PathBuf,
+    is_known: bool,
+    _lock: fs::File,
+}
+
+impl Alone {
+    /// Creates or takes over a directory, for a node with this API address and this peer address.
+    pub(in crate::cli) fn prepare(
+        data: PathBuf,
+        (api, peers): (SocketAddr, SocketAddr),
+        allowed_origins: Vec<String>,
+    ) -> Result<Self, Failure> {
+        #[derive(clap::Parser)]
+        struct Line {
+            #[command(flatten)]
+            arguments: Arguments,
+        }
+        let line = ["dev", "--single", "--region=ddblocal", "--stand-in"];
+        let usual = <Line as clap::Parser>::parse_from(line).arguments;
+        let arguments = Arguments { data, allowed_origins, ..usual };
+        let data = &arguments.data;
+        let data = std::path::absolute(data).map_err(|error| in_data(data, "find", error))?;
+        fs::create_dir_all(&data).map_err(|error| in_data(&data, "create", error))?;
+        let (lock, is_known) = (lock(&data)?, known_cluster(&data, 1)?);
+        let site = Site { region: None, data, api: vec![api], peers: vec![peers] };
+        let configs = configurations(&site, &[], &arguments, 1)?;
+        replace_settings(&configs)?;
+        let mut flags =
+            flags_of_environment().map_err(|it| Failure::Configuration(it.to_string()))?;
+        let is_first = !is_known && !store::exists(&configs[0].data_dir);
+        flags.bootstrap = is_first;
+        let mut config = Config::load(&config_path(&site.data, 0), &flags)?;
+        config.checkpoint_bytes = config.checkpoint_bytes.min(CHECKPOINT_BYTES);
+        Ok(Self { config, is_first, data: site.data, is_known, _lock: lock })
+    }
+
+    /// Notes that the node has started, so that a store which is missing later is not replaced by an empty one.
+    pub(in crate::cli) fn remember(&self) -> Result<(), Failure> {
+        if self.is_known { Ok(()) } else { remember_cluster(&self.data, 1) }
+    }
+}
+
+/// The settings in the environment, which apply to this node as they do to one of `dev`.
+fn flags_of_environment() -> Result<Flags, clap::Error> {
+    let command = Flags::augment_args(clap::Command::new("local")).mut_args(|flag| {
+        let is_own = flag.get_env().is_some_and(|name| OWN_VARIABLES.iter().any(|it| name == *it));
+        if is_own { flag.env(None) } else { flag }
+    });
+    Flags::from_arg_matches(&command.try_get_matches_from(["local"])?)
+}
