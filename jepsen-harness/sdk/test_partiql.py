@@ -72,11 +72,13 @@ def test_select(orders, paging):
         ("customer = 'ann' AND n <> 2 AND n NOT BETWEEN 4 AND 9", "ann1 ann3"),
         ("customer = 'ann' AND n IN (1, 4) ORDER BY n DESC", "ann4 ann1"),
         (
-            "customer IN ['ann', 'cy', 'ann'] AND n >= 3 ORDER BY customer DESC, n",
+            "customer IN ['ann', 'cy'] AND n >= 3 ORDER BY customer DESC, n",
             "cy3 cy4 ann3 ann4",
         ),
         ("(customer = 'bob' AND n = 1) OR (customer = 'ann' AND n = 2)", "bob1 ann2"),
         ("customer = 'cy' AND begins_with(state, 'pa') AND note.lines[0] != 'cy2'", "cy4"),
+        ("customer = 'ann' AND n < 3 ORDER BY customer DESC", "ann2 ann1"),
+        ("customer = 'cy' AND begins_with(state, 'pa') = false AND true <> attribute_exists(gone)", "cy1 cy3"),
         ("n = 1 + 1 AND contains(note['lines'], 'bob2')", "bob2"),
         ("size(customer) = 2 AND n < 2 AND gone IS MISSING AND note IS NOT NULL", "cy1"),
         ("""ATTRIBUTE_TYPE("n", 'S') OR NOT price <= 9 -- nothing""", ""),
@@ -215,6 +217,8 @@ def test_wrong_statements(orders):
         ("SELECT * FROM @ WHERE customer = 1", "data type should match"),
         ("SELECT * FROM @ WHERE upper(state) = 'NEW'", "Unrecognized function: upper at 1:"),
         ("SELECT * FROM @ WHERE customer = 'a' OR (customer = 'a' AND n = 1)", "Overlapping conditions"),
+        ("SELECT * FROM @.by_price WHERE customer IN ['a', 'a']", "Overlapping conditions"),
+        ("SELECT n, max(price) FROM @", "Unexpected path component at 1:11:3"),
         ("SELECT * FROM @ WHERE set_add(s, <<1>>) = 1", "whole value of a SET clause at 1:"),
         ("UPDATE @ SET s = set_add(s, <<1>>) + 1 WHERE n = 1", "whole value of a SET clause at 1:"),
         ("UPDATE @ SET s = set_add(t, <<1>>) WHERE n = 1", "as its first argument at 1:"),
@@ -320,7 +324,7 @@ def test_transactions(orders, db, fails):
         transaction,
         add,
         insert,
-        f"EXISTS(SELECT * FROM @ {where} 9)",
+        f"EXISTS(SELECT * FROM @ {where} 9 AND price = 8)",
     )
     assert [it["Code"] for it in cancelled["CancellationReasons"]] == [
         "None",

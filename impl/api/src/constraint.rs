@@ -126,6 +126,11 @@ impl Violations {
                 if entries.iter().any(|(name, _)| breaks(name)) {
                     let rule = format!("Map keys must satisfy constraint: {}", rules(key));
                     self.report(&shown(json), at, &rule);
+                } else if matches!(at, At::Member(At::Root, "RequestItems"))
+                    && entries.iter().any(|(name, _)| is_malformed_table(name))
+                {
+                    let rule = format!("Map keys must satisfy constraint: {}", rules(&shape::NAME));
+                    self.report(&shown(json), at, &rule);
                 }
                 if matches!(value, Shape::Any) {
                     return;
@@ -197,6 +202,11 @@ pub(crate) fn table_name_error(name: &str) -> Option<ApiError> {
         violations.report(&shown(&Json::Text(name.into())), &at, &rule);
     }
     violations.check().err()
+}
+
+/// Whether a key of a batch is neither a table's name nor meant as a resource name.
+fn is_malformed_table(name: &str) -> bool {
+    !name.starts_with("arn:") && !broken_text_rules(&shape::NAME, name).is_empty()
 }
 
 fn is_scalar(shape: &Shape) -> bool {

@@ -4,6 +4,7 @@ pub(crate) mod condition;
 mod cursor;
 pub(crate) mod key_condition;
 pub(crate) mod placeholders;
+pub(crate) mod predicate;
 pub(crate) mod projection;
 mod reserved;
 mod term;

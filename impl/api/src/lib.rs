@@ -18,6 +18,7 @@
 //! | `fields` | typed access to a request's members |
 //! | `shape` | the constraints of every operation's input, as data |
 //! | `constraint` | the violations of a request, collected into one answer |
+//! | `rules` | what items, values and paths must be like, in both protocols |
 //! | `value` | attribute values from JSON |
 //! | `expression` | conditions, key conditions, projections, updates: words, placeholders, parsers |
 //! | `expansion` | the bound on what placeholders expand to |
@@ -62,6 +63,7 @@ pub mod regions;
 #[doc(hidden)]
 pub mod replicas;
 pub mod request;
+mod rules;
 #[doc(hidden)]
 pub mod security;
 #[doc(hidden)]

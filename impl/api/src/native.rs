@@ -4,11 +4,12 @@
 //! The operations that are asked often have a form of their own, with items as they are stored; all
 //! others travel as JSON inside it, and so are read by the same rules as over HTTP.
 
+use crate::expression::predicate::check_condition;
 use crate::header::TARGET_PREFIX;
-use crate::{ApiError, Call, Request, Wording};
+use crate::{ApiError, Call, Request, Wording, rules};
 use ring::hmac;
-use ringleader_item::limits::{ITEM_SIZE_MAX, STRUCTURE_SIZE_MAX};
-use ringleader_item::{Delete, Get, PackedItem, Put, allowance};
+use ringleader_item::limits::STRUCTURE_SIZE_MAX;
+use ringleader_item::{Delete, Get, PackedItem, Projection, Put, allowance};
 use serde::{Deserialize, Serialize};
 
 /// What this protocol is called where a TLS connection begins (ALPN, RFC 7301).
@@ -176,20 +177,24 @@ impl NativeRequest {
         }
     }
 
-    /// What can be refused without looking at a table, beyond what the types rule out.
+    /// What can be refused without looking at a table, beyond what the types rule out. The rules are those of HTTP.
     ///
     /// # Errors
     /// The answer to give.
     pub fn check(&self) -> Result<(), ApiError> {
         match self {
-            Self::Put(put) if put.item.size() > ITEM_SIZE_MAX => Err(ApiError::item_too_large()),
-            Self::Put(_)
-            | Self::Get(_)
-            | Self::Delete(_)
-            | Self::Json { .. }
-            | Self::Leads
-            | Self::Challenge
-            | Self::SignIn { .. } => Ok(()),
+            Self::Put(put) => {
+                rules::check_item(&put.item)?;
+                put.condition.iter().try_for_each(check_condition)
+            }
+            Self::Delete(delete) => delete.condition.iter().try_for_each(check_condition),
+            Self::Get(get) => match get.projection.as_ref().map(Projection::paths) {
+                Some([]) => Err(ApiError::validation(
+                    "Invalid ProjectionExpression: The expression can not be empty;",
+                )),
+                paths => paths.unwrap_or_default().iter().try_for_each(rules::check_path),
+            },
+            Self::Json { .. } | Self::Leads | Self::Challenge | Self::SignIn { .. } => Ok(()),
         }
     }
 }

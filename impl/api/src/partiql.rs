@@ -11,6 +11,7 @@
 //! | `condition` | a `WHERE` clause as a condition, and the keys that it fixes |
 //! | `write` | `INSERT`, `UPDATE`, `DELETE` and `EXISTS` as writes |
 //! | `select`, `ranges`, `columns` | `SELECT` as queries or a scan, and the shape of its rows |
+//! | `overlap` | the rule against a `SELECT` whose reads overlap |
 //! | `page_token` | `NextToken` |
 //! | `execute` | running statements, batches and transactions |
 
@@ -19,6 +20,7 @@ mod condition;
 mod execute;
 mod keywords;
 mod lexer;
+mod overlap;
 mod page_token;
 mod parser;
 mod ranges;

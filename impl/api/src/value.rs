@@ -7,11 +7,11 @@ use crate::ApiError;
 use crate::error::MESSAGE_LENGTH_MAX;
 use crate::fields::{boolean, list, map, text};
 use crate::json::Json;
+use crate::rules;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ringleader_item::limits::NESTING_MAX;
 use ringleader_item::number::NumberError;
-use ringleader_item::{AttributeValue, Item, Number, UpdateError, allowance};
+use ringleader_item::{AttributeValue, Item, Number, allowance};
 use std::collections::{BTreeMap, BTreeSet};
 
 const VALUE_TYPE: &str = "com.amazonaws.dynamodb.v20120810.AttributeValue";
@@ -19,7 +19,6 @@ const EMPTY: &str =
     "Supplied AttributeValue is empty, must contain exactly one of the supported datatypes";
 const AMBIGUOUS: &str = "Supplied AttributeValue has more than one datatypes set, must contain \
                          exactly one of the supported datatypes";
-pub(crate) const UNNAMED: &str = "Empty attribute name";
 pub(crate) const NO_NUMBER: &str = "The parameter cannot be converted to a numeric value";
 const INVALID: &str = "One or more parameter values were invalid: ";
 
@@ -43,9 +42,7 @@ impl ValueReader {
     pub(crate) fn entries(&mut self, json: Json<'_>) -> Result<Item, ApiError> {
         let mut attributes = BTreeMap::new();
         for (name, json) in map(json, VALUE_TYPE)? {
-            if name.is_empty() {
-                self.invalid(format!("{INVALID}{UNNAMED}"));
-            }
+            self.obeying(rules::check_name(name.as_bytes(), 0));
             attributes.insert(name.into_owned(), self.value(json, 0)?);
         }
         Ok(attributes.into())
@@ -122,16 +119,21 @@ impl ValueReader {
             }
             "M" => {
                 let members = map(json, VALUE_TYPE)?;
-                let Some(depth) = self.deeper(depth) else { return Ok(Some(AttributeValue::Null)) };
+                let Some(depth) = self.obeying(rules::deeper(depth)) else {
+                    return Ok(Some(AttributeValue::Null));
+                };
                 let mut entries = BTreeMap::new();
                 for (name, json) in members {
+                    self.obeying(rules::check_name(name.as_bytes(), depth));
                     entries.insert(name.into_owned(), self.value(json, depth)?);
                 }
                 AttributeValue::M(entries)
             }
             "L" => {
                 let elements = list(json)?;
-                let Some(depth) = self.deeper(depth) else { return Ok(Some(AttributeValue::Null)) };
+                let Some(depth) = self.obeying(rules::deeper(depth)) else {
+                    return Ok(Some(AttributeValue::Null));
+                };
                 let values = elements.into_iter().map(|json| self.value(json, depth));
                 AttributeValue::L(values.collect::<Result<_, _>>()?)
             }
@@ -142,13 +144,9 @@ impl ValueReader {
         }))
     }
 
-    fn deeper(&mut self, depth: usize) -> Option<usize> {
-        // What is inside the innermost list or map is a level, too.
-        if depth + 1 < NESTING_MAX {
-            return Some(depth + 1);
-        }
-        self.invalid(UpdateError::TooDeep.to_string());
-        None
+    /// Remembers the breach of a rule.
+    fn obeying<T>(&mut self, checked: Result<T, ApiError>) -> Option<T> {
+        checked.map_err(|error| self.invalid(error.message())).ok()
     }
 
     pub(crate) fn number(&mut self, text: &str) -> Option<Number> {

@@ -247,7 +247,12 @@ impl<'a> Parts<'a> {
         }
         let digits = integer.len() + fraction.len();
         if digits == 0 {
-            return Ok(Number::ZERO);
+            // A zero has no magnitude, but the service holds its written exponent to the same bounds.
+            return match self.exponent {
+                it if it - length(self.fraction) > MAGNITUDE_MAX => Err(NumberError::Overflow),
+                it if it < MAGNITUDE_MIN => Err(NumberError::Underflow),
+                _ => Ok(Number::ZERO),
+            };
         }
         let magnitude = exponent + length(integer) + length(fraction) - 1;
         if magnitude > MAGNITUDE_MAX {
@@ -454,7 +459,12 @@ mod tests {
         assert_eq!(Number::parse("1e-131"), Err(NumberError::Underflow));
         assert_eq!(Number::parse(&"1".repeat(39)), Err(NumberError::TooPrecise(39)));
         assert_eq!(Number::parse("1e99999999999999999999"), Err(NumberError::Overflow));
-        assert_eq!(Number::parse("0e99999999999999999999"), Ok(Number::ZERO));
+        assert_eq!(
+            ["0e125", "0.0e126", "0.0e-130"].map(Number::parse),
+            [const { Ok(Number::ZERO) }; 3]
+        );
+        assert_eq!(Number::parse("0e99999999999999999999"), Err(NumberError::Overflow));
+        assert_eq!(Number::parse("-0e-131"), Err(NumberError::Underflow));
         assert_eq!(Number::parse(""), Err(NumberError::Empty));
         for text in ["-", ".", "e5", "1e", "1e+", "1.2.3", "0x10", " 1", "1 ", "NaN", "1_0", "--1"]
         {

@@ -13,6 +13,7 @@
 
 use super::cursor::Cursor;
 use super::placeholders::Placeholders;
+use super::predicate::report_faults;
 use super::term::{PREDICATES, Term};
 use super::wording::Wrong;
 use crate::ApiError;
@@ -198,17 +199,11 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
             }
             "begins_with" => {
                 let (operand, prefix) = (next(), next());
-                let allowed = |value: &AttributeValue| {
-                    matches!(value, AttributeValue::S(_) | AttributeValue::B(_))
-                };
-                self.check_types(name, &[&operand, &prefix], allowed);
-                self.check_distinct(name, &operand, &[&prefix]);
-                Some(Predicate::BeginsWith { operand, prefix })
+                Some(self.checked(Predicate::BeginsWith { operand, prefix }))
             }
             _ => {
                 let (container, content) = (next(), next());
-                self.check_distinct(name, &container, &[&content]);
-                Some(Predicate::Contains { container, content })
+                Some(self.checked(Predicate::Contains { container, content }))
             }
         }
     }
@@ -274,12 +269,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         self.cursor.advance();
         let right = self.next_operand()?;
         let (Some(left), Some(right)) = (left, right) else { return Ok(None) };
-        let sign = comparator.sign();
-        if !matches!(comparator, Comparator::Equal | Comparator::NotEqual) {
-            self.check_types(sign, &[&left, &right], is_ordered);
-        }
-        self.check_distinct(sign, &left, &[&right]);
-        Ok(Some(Predicate::Compare { left, comparator, right }))
+        Ok(Some(self.checked(Predicate::Compare { left, comparator, right })))
     }
 
     /// What follows `operand BETWEEN`.
@@ -292,22 +282,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         let (Some(operand), Some(low), Some(high)) = (operand, low, high) else {
             return Ok(None);
         };
-        self.check_types("BETWEEN", &[&operand, &low, &high], is_ordered);
-        self.check_distinct("BETWEEN", &operand, &[&low, &high]);
-        if let (Operand::Value(low), Operand::Value(high)) = (&low, &high) {
-            self.check_bounds(low, high);
-        }
-        Ok(Some(Predicate::Between { operand, low, high }))
-    }
-
-    fn check_bounds(&mut self, low: &AttributeValue, high: &AttributeValue) {
-        self.cursor.mean(&match (low, high) {
-            (low, high) if low.type_name() != high.type_name() => Wrong::BoundTypes(low, high),
-            (AttributeValue::S(low), AttributeValue::S(high)) if low <= high => return,
-            (AttributeValue::N(low), AttributeValue::N(high)) if low <= high => return,
-            (AttributeValue::B(low), AttributeValue::B(high)) if low <= high => return,
-            _ => Wrong::BoundOrder(low, high),
-        });
+        Ok(Some(self.checked(Predicate::Between { operand, low, high })))
     }
 
     /// What follows `operand IN`.
@@ -319,8 +294,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         }
         let candidates = candidates.into_iter().collect::<Option<Vec<_>>>();
         let (Some(operand), Some(candidates)) = (operand, candidates) else { return Ok(None) };
-        self.check_distinct("IN", &operand, &candidates.iter().collect::<Vec<_>>());
-        Ok(Some(Predicate::In { operand, candidates }))
+        Ok(Some(self.checked(Predicate::In { operand, candidates })))
     }
 
     fn next_operand(&mut self) -> Result<Option<Operand>, String> {
@@ -352,32 +326,10 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         None
     }
 
-    /// Values of other types than the operator takes; what a path leads to is not known yet.
-    fn check_types(
-        &mut self,
-        operator: &str,
-        operands: &[&Operand],
-        allowed: fn(&AttributeValue) -> bool,
-    ) {
-        for operand in operands {
-            let value = match operand {
-                Operand::Path(_) => continue,
-                Operand::Value(value) => value,
-                Operand::Size(_) => &AttributeValue::N(ringleader_item::Number::ZERO),
-            };
-            if !allowed(value) {
-                self.cursor.mean(&Wrong::OperandType(operator, value.type_name()));
-            }
-        }
-    }
-
-    /// A path compared with itself is a mistake.
-    fn check_distinct(&mut self, operator: &str, first: &Operand, others: &[&Operand]) {
-        if let Operand::Path(path) = first
-            && others.contains(&first)
-        {
-            self.cursor.mean(&Wrong::SameOperand(operator, path));
-        }
+    /// Records the faults of a test's operands.
+    fn checked(&mut self, predicate: Predicate) -> Predicate {
+        report_faults(&predicate, &mut |wrong| self.cursor.mean(wrong));
+        predicate
     }
 }
 
@@ -399,8 +351,4 @@ pub(crate) fn has_type(operand: Operand, type_name: String) -> Predicate {
 pub(crate) fn constant(holds: bool) -> Predicate {
     let (left, right) = (Operand::Value(holds.into()), Operand::Value(true.into()));
     Predicate::Compare { left, comparator: Comparator::Equal, right }
-}
-
-fn is_ordered(value: &AttributeValue) -> bool {
-    matches!(value, AttributeValue::S(_) | AttributeValue::N(_) | AttributeValue::B(_))
 }

@@ -95,7 +95,7 @@ impl<'a> Placeholders<'a> {
                     "{NAMES} contains invalid value: Empty attribute name for key {key}"
                 )));
             }
-            if name.content.len() > 65_535 {
+            if name.content.len() > crate::rules::NAME_SIZE_MAX {
                 return Err(ApiError::validation(format!(
                     "{NAMES} contains invalid value: Name must have a length of 1 to 65535 bytes \
                      for key {key}"

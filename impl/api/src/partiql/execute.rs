@@ -8,7 +8,8 @@ use super::syntax::Verb;
 use super::{Backend, Bound, Kind, Statements, select, write};
 use crate::error::push_reason;
 use crate::output::{push_attributes, push_item, push_list, push_object};
-use crate::{Answer, ApiError, Request};
+use crate::{Answer, ApiError, ErrorKind, Request};
+use ringleader_item::capacity::{ConsumedKind, Price, Units};
 use ringleader_item::key::KeyError;
 use ringleader_item::limits::{PAGE_SIZE_MAX, TRANSACTION_SIZE_MAX};
 use ringleader_item::{
@@ -132,6 +133,8 @@ async fn page(
     };
     // Earlier releases count one read for each partition, so their tokens must not fit a divided plan.
     let checksum = if plan.is_divided { !checksum } else { checksum };
+    // They also read forward where this plan reads backward.
+    let checksum = checksum ^ u32::from(plan.is_ordered_by_partition);
     let position = next_token.map(|token| Position::decode(&token, checksum, plan.len()));
     let mut position = position.transpose()?.unwrap_or_default();
     let (mut items, mut sums, mut bytes) = (Vec::new(), Vec::new(), 0);
@@ -245,6 +248,17 @@ async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output>
     all.into_iter().filter_map(|(_, output)| output).collect()
 }
 
+/// What a write reports if its condition fails. The size of the stored item is not known here.
+fn cost_of_failure(single: &Single) -> Option<Consumed> {
+    let (table, size, capacity) = match single {
+        Single::Write(TransactPart::Put(it)) => (&it.table, Some(it.item.size()), it.capacity),
+        Single::Write(TransactPart::Update(it)) => (&it.table, None, it.capacity),
+        Single::Write(TransactPart::Delete(it)) => (&it.table, None, it.capacity),
+        Single::Write(TransactPart::Check(_)) | Single::Read(..) => return None,
+    };
+    Consumed::new(table, ConsumedKind::Plain, Units::write(None, size, Price::Plain), capacity)
+}
+
 async fn batch(
     backend: &impl Backend,
     statements: Vec<Result<Bound, ApiError>>,
@@ -283,6 +297,8 @@ async fn batch(
         names.push(name.filter(|_| !is_refused));
         compiled.push(single);
     }
+    let costs_of_failure: Vec<_> =
+        compiled.iter().map(|it| cost_of_failure(&it.as_ref().ok()?.0)).collect();
     let outcomes =
         join_all(compiled.into_iter().map(|it| async { run(backend, it?.0).await })).await;
     // An error may carry an item, too.
@@ -291,8 +307,17 @@ async fn batch(
         .map(|it| it.as_ref().map_or_else(ApiError::size, |(item, _)| bytes_of(item)));
     let printing = backend.compute(bytes.sum(), move || {
         let (mut out, mut sums) = (String::new(), Vec::new());
-        for (_, consumed) in outcomes.iter().flatten() {
-            add_up(&mut sums, consumed.clone());
+        // A batch in which no statement has succeeded reports nothing.
+        let is_reported = outcomes.iter().any(Result::is_ok);
+        for (outcome, cost_of_failure) in outcomes.iter().zip(costs_of_failure) {
+            let consumed = match outcome.as_ref().map_err(ApiError::kind) {
+                Ok((_, consumed)) => consumed.clone(),
+                Err(ErrorKind::ConditionalCheckFailed | ErrorKind::DuplicateItem) => {
+                    cost_of_failure
+                }
+                Err(_) => None,
+            };
+            add_up(&mut sums, consumed.filter(|_| is_reported));
         }
         push_object(&mut out, |members| {
             push_list(

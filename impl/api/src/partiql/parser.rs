@@ -32,6 +32,9 @@ use ringleader_item::{AttributeValue, IndexName, Path, PathElement, ReturnValues
 /// Bytes of the memory budget for what is made of one token.
 const TOKEN_SIZE: usize = 512;
 
+/// The functions over many rows, which `PartiQL` has and `DynamoDB` lacks.
+const AGGREGATES: [&str; 5] = ["count", "sum", "avg", "min", "max"];
+
 const NO_INDEX: &str = "This operation is not supported on an index";
 
 /// Parses a statement, with its parameters in place of the question marks.
@@ -211,13 +214,14 @@ impl<'t> Parser<'t> {
     }
 
     fn column(&mut self) -> Result<Expression, ApiError> {
-        let (start, column) = (self.next, self.expression()?);
-        if column.tests_existence() {
-            return Err(ApiError::validation(format!(
-                "Unexpected path component at {}",
-                self.span(start)
-            )));
-        }
+        let start = self.next;
+        let is_aggregate = matches!(self.tokens[start..], [(_, Token::Word(name)), (_, Token::Sign("(")), ..]
+            if AGGREGATES.iter().any(|it| name.eq_ignore_ascii_case(it)));
+        let column = (!is_aggregate).then(|| self.expression()).transpose()?;
+        let Some(column) = column.filter(|it| !it.tests_existence()) else {
+            let span = self.span(start);
+            return Err(ApiError::validation(format!("Unexpected path component at {span}")));
+        };
         self.refuse_alias().map(|()| column)
     }
 

@@ -39,7 +39,7 @@ const FIRST: End = End { cut: Cut::First, key: None };
 const LAST: End = End { cut: Cut::Last, key: None };
 
 #[derive(Clone, Debug)]
-struct Range {
+pub(super) struct Range {
     low: End,
     high: End,
 }
@@ -47,12 +47,13 @@ struct Range {
 /// Disjoint ranges in ascending order.
 type Ranges = Vec<Range>;
 
-fn everything() -> Ranges {
+pub(super) fn everything() -> Ranges {
     vec![Range { low: FIRST, high: LAST }]
 }
 
-fn is_everything(ranges: &Ranges) -> bool {
-    matches!(&ranges[..], [it] if it.low.cut == Cut::First && it.high.cut == Cut::Last)
+/// Whether two of these ranges have a key in common.
+pub(super) fn overlap(ranges: Vec<Range>) -> bool {
+    ranges.len() > union(ranges).len()
 }
 
 impl Range {
@@ -164,7 +165,11 @@ impl Partition<'_> {
         }
     }
 
-    fn ranges(&self, expression: &Expression) -> Result<Ranges, ApiError> {
+    pub(super) fn equal_to(&self, value: &AttributeValue) -> Result<Ranges, ApiError> {
+        self.compared(Comparator::Equal, Some(value))
+    }
+
+    pub(super) fn ranges(&self, expression: &Expression) -> Result<Ranges, ApiError> {
         let name = &self.sort.name;
         let is_key = |operand: &Expression| is_attribute(operand, name);
         let ranges = match expression {
@@ -234,27 +239,13 @@ impl Partition<'_> {
         Ok(vec![Range { low, high }])
     }
 
-    /// Joins the branches of an `OR`. `DynamoDB` makes a read of each branch that tests a key, and refuses two that may
-    /// find the same item.
+    /// Joins those branches of an `OR` that may hold in this partition.
     fn of_branches(&self, branches: &[Expression]) -> Result<Ranges, ApiError> {
-        let (mut all, mut read_alone) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
         for branch in branches {
-            let partitions = candidates(branch, &self.key.0.name);
-            if partitions.as_ref().is_some_and(|it| !it.contains(&self.key.1)) {
-                continue;
+            if candidates(branch, &self.key.0.name).is_none_or(|it| it.contains(&self.key.1)) {
+                all.extend(self.ranges(branch)?);
             }
-            let ranges = self.ranges(branch)?;
-            let tests_key = partitions.is_some() || !is_everything(&ranges);
-            if tests_key && !negates(branch, &self.sort.name, false) {
-                if !intersection(&read_alone, &ranges).is_empty() {
-                    return Err(ApiError::validation(
-                        "Overlapping conditions with range keys are not supported in where clause",
-                    ));
-                }
-                read_alone = union([read_alone, ranges.clone()].concat());
-                read_alone.truncate(self.reads_max);
-            }
-            all.extend(ranges);
         }
         Ok(union(all))
     }
@@ -262,22 +253,6 @@ impl Partition<'_> {
 
 fn union(ranges: Vec<Range>) -> Ranges {
     joined(ranges, |it| (it.low.cut.clone(), it.high.cut.clone()))
-}
-
-/// Whether an expression tests an attribute with `<>` or below a `NOT`.
-fn negates(expression: &Expression, name: &str, is_negated: bool) -> bool {
-    let any = |operands: &[Expression]| operands.iter().any(|it| negates(it, name, is_negated));
-    match expression {
-        Expression::Not(inner) => negates(inner, name, true),
-        Expression::Compare(left, comparator, right) => {
-            (is_negated || *comparator == Comparator::NotEqual)
-                && (is_attribute(left, name) || is_attribute(right, name))
-        }
-        Expression::And(parts) | Expression::Or(parts) | Expression::Call(_, parts) => any(parts),
-        Expression::Between(operands) => any(&operands[..]),
-        Expression::In(operand, _) => negates(operand, name, is_negated),
-        _ => is_negated && is_attribute(expression, name),
-    }
 }
 
 #[cfg(test)]
@@ -334,21 +309,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn branches_that_may_find_one_item_are_refused() {
-        for (text, is_refused) in [
-            ("(pk = 'p' AND colour = 'red') OR (pk = 'p' AND sk = 'b')", true),
-            ("sk >= 'b' OR begins_with(sk, 'b')", true),
-            ("sk > 'b' OR sk <= 'b'", false),
-            ("(pk = 'p' AND sk <> 'a') OR (pk = 'p' AND sk = 'b')", false),
-            ("(pk = 'p' AND NOT sk IN ['a']) OR (pk = 'p' AND sk = 'b')", false),
-            ("(pk = 'q' AND sk = 'b') OR (pk = 'p' AND sk = 'b')", false),
-            ("colour = 'red' OR colour = 'blue'", false),
-        ] {
-            assert_eq!(reads(&clause(text), 100).is_err(), is_refused, "{text}");
-        }
-    }
-
     fn any_clause() -> impl Strategy<Value = String> {
         let key = || proptest::sample::select(&KEYS[..]);
         let test = (0..9_usize, key(), key()).prop_map(|(kind, one, two)| match kind {
@@ -371,13 +331,11 @@ mod tests {
         #[test]
         fn the_reads_find_each_wanted_item_once_and_in_order(text in any_clause(), reads_max in 1..6_usize) {
             let clause = clause(&text);
-            if let Ok(reads) = reads(&clause, reads_max) {
-                let rows = Rows::new(&[&clause], None).unwrap();
-                let wanted = |keys: &[&str]| {
-                    rows.of(keys.iter().map(|it| PackedItem::pack(&Item::from([("sk", (*it).into())]))))
-                };
-                prop_assert_eq!(wanted(&looked_at(reads)), wanted(&KEYS));
-            }
+            let rows = Rows::new(&[&clause], None).unwrap();
+            let wanted = |keys: &[&str]| {
+                rows.of(keys.iter().map(|it| PackedItem::pack(&Item::from([("sk", (*it).into())]))))
+            };
+            prop_assert_eq!(wanted(&looked_at(reads(&clause, reads_max).unwrap())), wanted(&KEYS));
         }
     }
 }

@@ -7,6 +7,7 @@
 use super::Bound;
 use super::columns::Rows;
 use super::condition::{candidates, conjuncts, key_value, split_key};
+use super::overlap::Keys;
 use super::ranges::Partition;
 use super::syntax::{Expression, Selection};
 use crate::{ApiError, Request};
@@ -29,6 +30,8 @@ pub(super) struct Plan {
     forward: bool,
     /// Whether some partition has several reads.
     pub(super) is_divided: bool,
+    /// Whether `ORDER BY` names the partition key alone.
+    pub(super) is_ordered_by_partition: bool,
     /// The scan, which also holds what the queries have in common.
     scan: Scan,
 }
@@ -88,6 +91,7 @@ pub(super) fn plan(
     let keyed = clause.zip(partitions.as_deref());
     let queries = keyed.map(|(clause, all)| queries(clause, layout, all, forward)).transpose()?;
     if let Some((clause, _)) = keyed {
+        Keys { partition: key, sort: layout.sort().next() }.check_overlap(clause)?;
         check_filter_is_projected(selection, layout, clause)?;
     }
     let is_divided = queries.as_ref().map(Vec::len) != partitions.map(|it| it.len());
@@ -103,7 +107,8 @@ pub(super) fn plan(
         start: None,
         capacity,
     };
-    Ok((Plan { queries, forward, is_divided, scan }, rows))
+    let is_ordered_by_partition = !forward && selection.order.iter().all(|it| it.0 == key.name);
+    Ok((Plan { queries, forward, is_divided, is_ordered_by_partition, scan }, rows))
 }
 
 /// The read of one item that a `SELECT` of a batch or a transaction must be.
@@ -219,7 +224,8 @@ fn order(
         }
     }
     match order.iter().filter(|(name, _)| *name != key.name).collect::<Vec<_>>()[..] {
-        [] => Ok(true),
+        // So it is on AWS, whichever way the partitions are ordered.
+        [] => Ok(false),
         _ if by_partition.is_none() && partitions.len() > 1 => refused(
             "Must have hash key in ORDER BY clause when more than one hash key condition specified in \
              WHERE clause.",

@@ -3,10 +3,9 @@
 use super::Bound;
 use super::condition::{checked, conjunction, split_key, wrong_call, wrong_type};
 use super::syntax::{Expression, Verb};
-use crate::ApiError;
-use crate::request::parameters::check_named;
 use crate::request::put_item::pack;
 use crate::request::update_item::check_assigned_size;
+use crate::{ApiError, rules};
 use ringleader_item::projection::first_clash;
 use ringleader_item::{
     Action, AttributeValue, ConditionCheck, Delete, Item, Path, Predicate, Put, ReturnCapacity,
@@ -39,6 +38,11 @@ pub(super) fn compile(
             "Where clause does not contain a mandatory equality on all key attributes",
         )
     })?;
+    if statement.verb == Verb::Exists && rest.is_empty() {
+        return Err(ApiError::validation(
+            "EXISTS() must contain a single item read with additional condition",
+        ));
+    }
     let steps = conjunction(&rest)?;
     let joined = |mut steps: Vec<Step>, test, with| {
         let with = (!steps.is_empty()).then_some(with);
@@ -84,13 +88,12 @@ fn item_of(value: AttributeValue) -> Result<Item, ApiError> {
             "Unsupported operation: INSERT takes one item, as a tuple",
         ));
     };
-    attributes.keys().try_for_each(|name| check_named(name))?;
     Ok(attributes.into())
 }
 
 fn program(assignments: Vec<(Path, Option<Expression>)>) -> Result<UpdateProgram, ApiError> {
     let paths: Vec<Path> = assignments.iter().map(|(path, _)| path.clone()).collect();
-    paths.iter().try_for_each(|path| check_named(&path.root))?;
+    paths.iter().try_for_each(rules::check_path)?;
     if let Some((first, ..)) = first_clash(&paths) {
         return Err(ApiError::validation(format!(
             "Two document paths overlap with each other; must remove or rewrite one of these paths; \
@@ -125,7 +128,10 @@ fn action(path: Path, value: Option<Expression>) -> Result<Action, ApiError> {
 fn push_value(steps: &mut Vec<ValueStep>, expression: Expression) -> Result<(), ApiError> {
     match expression {
         Expression::Path(path) => steps.push(ValueStep::Path(path)),
-        Expression::Value(value) => steps.push(ValueStep::Value(value)),
+        Expression::Value(value) => {
+            rules::check_value(&value, 0)?;
+            steps.push(ValueStep::Value(value));
+        }
         Expression::Sum(first, rest) => {
             push_typed(steps, if rest[0].0 { "-" } else { "+" }, "N", *first)?;
             for (subtracts, term) in rest {

@@ -7,7 +7,6 @@ use crate::expression::placeholders::Placeholders;
 use crate::expression::{condition, projection};
 use crate::fields::Fields;
 use crate::regions;
-use crate::value::UNNAMED;
 use ringleader_item::projection::first_clash;
 use ringleader_item::{
     Condition, IndexName, Path, Projection, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues,
@@ -54,9 +53,9 @@ pub(crate) fn of_resource(arn: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// Refuses an attribute without a name.
+/// Refuses an attribute without a name, or with one that is too long.
 pub(crate) fn check_named(attribute: &str) -> Result<(), ApiError> {
-    if attribute.is_empty() { Err(ApiError::invalid(UNNAMED)) } else { Ok(()) }
+    crate::rules::check_name(attribute.as_bytes(), 0)
 }
 
 /// `IndexName`, which was constrained.

@@ -3,6 +3,7 @@
 use super::parameters::{TableNameText, WriteParameters};
 use crate::ApiError;
 use crate::fields::Fields;
+use crate::rules;
 use crate::value::ValueReader;
 use ringleader_item::limits::ITEM_SIZE_MAX;
 use ringleader_item::{Item, PackedItem, Put};
@@ -32,10 +33,14 @@ pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Put, ApiError> {
     })
 }
 
-/// An item to store, if it is not too large.
+/// An item to store, if a table may store it.
 pub(crate) fn pack(item: &Item) -> Result<PackedItem, ApiError> {
     if item.size() > ITEM_SIZE_MAX {
         return Err(ApiError::item_too_large());
+    }
+    for (name, value) in item.iter() {
+        rules::check_name(name.as_bytes(), 0)?;
+        rules::check_value(value, 0)?;
     }
     Ok(PackedItem::pack(item))
 }

@@ -77,14 +77,20 @@ impl<'a> PartText<'a> {
             expressions.insert(0, ("UpdateExpression", self.update.is_some()));
         }
         let any = expressions.iter().any(|(_, present)| *present);
-        self.placeholders.check_needed(any, &expressions)?;
+        // The service lets a put or a delete without a condition carry placeholders.
+        let has_uses = any || matches!(self.verb, Verb::Update | Verb::Check);
+        if has_uses {
+            self.placeholders.check_needed(any, &expressions)?;
+        }
         self.placeholders.check_contents()?;
         let update = match &self.update {
             Some(text) => update::parse(text, &mut self.placeholders)?,
             None => UpdateProgram::default(),
         };
         let condition = self.condition()?;
-        self.placeholders.check_used()?;
+        if has_uses {
+            self.placeholders.check_used()?;
+        }
         let (key, return_values_on_failure) = (self.attributes, self.on_failure);
         Ok(match self.verb {
             Verb::Put => TransactPart::Put(Put {
@@ -185,10 +191,16 @@ pub(crate) fn get(fields: &mut Fields<'_>) -> Result<TransactGet, ApiError> {
     let check =
         |(table, key, text, mut placeholders): (TableNameText<'_>, _, ProjectionText<'_>, _)| {
             let placeholders: &mut Placeholders<'_> = &mut placeholders;
-            placeholders.check_needed(text.expression.is_some(), &[])?;
+            // The service lets a read without a projection carry placeholders.
+            let has_uses = text.expression.is_some();
+            if has_uses {
+                placeholders.check_needed(true, &[])?;
+            }
             placeholders.check_contents()?;
             let projection = text.parse(placeholders)?;
-            placeholders.check_used()?;
+            if has_uses {
+                placeholders.check_used()?;
+            }
             let capacity = ReturnCapacity::None;
             Ok(Get { table: table.check()?, key, consistent_read: true, projection, capacity })
         };

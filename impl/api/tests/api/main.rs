@@ -8,4 +8,5 @@ mod hostile;
 mod model;
 mod operations;
 mod properties;
+mod rules;
 mod tables;

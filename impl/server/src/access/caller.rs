@@ -132,6 +132,10 @@ impl Caller {
         let error = ApiError::from(Refusal::TableNotFound(name.clone()));
         Err(match action.name() {
             _ if action.is_data_access() => error,
+            "ExportTableToPointInTime" => {
+                let arn = self.access.service.place.table(name);
+                ApiError::new(ErrorKind::TableNotFound, format!("Table not found: {arn}"))
+            }
             it if it.contains("Backup") || it.ends_with("PointInTime") => {
                 ApiError::new(ErrorKind::TableNotFound, format!("Table not found: {name}"))
             }

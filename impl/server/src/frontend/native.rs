@@ -4,6 +4,8 @@
 //! writes all answers that are there in one piece. What takes a future of its own (everything but the
 //! reading, storing and removing of items) has one.
 
+mod refusal;
+
 use super::access::SignIn;
 use super::connections::Unsent;
 use super::output::{Content, Output};
@@ -121,10 +123,10 @@ pub(super) async fn serve(
     let mut bytes = BytesMut::with_capacity(NATIVE_READ_BYTES);
     loop {
         if let Err(error) = conversation.take_requests(&mut bytes).await {
-            return error.into();
+            return Box::pin(conversation.refuse(stream, bytes, error.into())).await;
         }
         if !conversation.is_signed_in && bytes.len() > BODY_UNIT_LENGTH && conversation.may_ask() {
-            return Closed::NotSignedIn;
+            return Box::pin(conversation.refuse(stream, bytes, Closed::NotSignedIn)).await;
         }
         let was_full = !conversation.may_ask();
         conversation.reply_to_ended();

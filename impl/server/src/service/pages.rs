@@ -1,11 +1,12 @@
 //! Pages of queries and scans. A query reads one partition. A page of a scan goes on through the
 //! partitions, in the order of their tokens, until it reaches the limits that an unsplit table has.
 
+use super::Service;
 use crate::router::encoding::not_understood;
 use crate::router::{Consistency, Key, Retries, Router, Target};
-use ringleader_api::ApiError;
+use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::keyspace::range::Token;
-use ringleader_item::{Consumed, Page, Query, Scan};
+use ringleader_item::{Consumed, KeyAttribute, KeyTest, Page, Query, ReadError, Refusal, Scan};
 use ringleader_table::partition::{self, PageProgress};
 use ringleader_table::request::{Found, Read};
 
@@ -23,13 +24,36 @@ fn paged(found: Found) -> Result<Paged, ApiError> {
     }
 }
 
-pub(super) async fn query(router: &Router, query: Query) -> Result<Paged, ApiError> {
-    let consistency = consistency(query.consistent_read, query.index.is_some());
-    let read = Read::Query(query);
-    let Read::Query(query) = &read else { unreachable!() };
-    let target =
-        Target { table: &query.table, index: query.index.as_ref(), key: Key::Query(query) };
-    paged(router.read_at(&target, &read, consistency).await?)
+impl Service {
+    pub(super) async fn query(&self, query: Query) -> Result<Paged, ApiError> {
+        let consistency = consistency(query.consistent_read, query.index.is_some());
+        let read = Read::Query(query);
+        let Read::Query(query) = &read else { unreachable!() };
+        let target =
+            Target { table: &query.table, index: query.index.as_ref(), key: Key::Query(query) };
+        match self.router.read_at(&target, &read, consistency).await {
+            // A table has one refusal for two faults, which the API tells apart.
+            Err(error)
+                if error == Refusal::Read(ReadError::StartOutside).into()
+                    && Box::pin(self.starts_in_its_partition(query)).await? =>
+            {
+                let message = "The provided starting key does not match the range key predicate";
+                Err(ApiError::new(ErrorKind::Validation, message))
+            }
+            found => paged(found?),
+        }
+    }
+
+    /// Whether the start key of a query has the partition key that its condition asks for.
+    async fn starts_in_its_partition(&self, query: &Query) -> Result<bool, ApiError> {
+        let table = self.table_from_any_group(&query.table, Consistency::Fresh).await?;
+        let layout = table.description().definition.layout(&table.options, query.index.as_ref());
+        let is_asked = |key: &KeyAttribute| {
+            let start = query.start.as_ref().and_then(|it| it.get(&key.name));
+            matches!(query.condition.tests.get(&key.name), Some(KeyTest::Equal(it)) if Some(it) == start)
+        };
+        Ok(layout.is_some_and(|it| it.partition().all(is_asked)))
+    }
 }
 
 pub(super) async fn scan(router: &Router, scan: Scan) -> Result<Paged, ApiError> {

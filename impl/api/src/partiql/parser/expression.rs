@@ -38,10 +38,37 @@ const TYPES: [(&str, &str); 11] = [
     ("STRUCT", "M"),
 ];
 
+/// The functions that are true or false.
+const TESTS: [&str; 6] = [
+    "attribute_exists",
+    "attribute_not_exists",
+    "attribute_type",
+    "begins_with",
+    "contains",
+    "missing",
+];
+
 type Parsed = Result<Expression, ApiError>;
 
 fn changes_a_set(function: &str) -> bool {
     ["set_add", "set_delete"].iter().any(|it| function.eq_ignore_ascii_case(it))
+}
+
+/// A comparison. A function that is true or false, compared with one of these, is that function or its negation.
+fn compared(left: Expression, comparator: Comparator, right: Expression) -> Expression {
+    use AttributeValue::Bool;
+    let is_test =
+        |it: &Expression| matches!(it, Expression::Call(name, _) if TESTS.contains(&&**name));
+    match (left, comparator, right) {
+        (test, Comparator::Equal | Comparator::NotEqual, Expression::Value(Bool(holds)))
+        | (Expression::Value(Bool(holds)), Comparator::Equal | Comparator::NotEqual, test)
+            if is_test(&test) =>
+        {
+            let is_negated = holds != (comparator == Comparator::Equal);
+            if is_negated { Expression::Not(Box::new(test)) } else { test }
+        }
+        (left, _, right) => Expression::Compare(Box::new(left), comparator, Box::new(right)),
+    }
 }
 
 impl Parser<'_> {
@@ -108,7 +135,7 @@ impl Parser<'_> {
         } else if is_negated {
             return Err(self.expected("BETWEEN or IN"));
         } else if let Some((_, comparator)) = COMPARATORS.iter().find(|it| self.accept_sign(it.0)) {
-            Expression::Compare(Box::new(left), *comparator, Box::new(self.sum()?))
+            compared(left, *comparator, self.sum()?)
         } else {
             return Ok(left);
         };

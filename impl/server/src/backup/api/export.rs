@@ -62,7 +62,13 @@ impl Coordinator {
         if let Some(job) = self.ledger.documents().repeated("export", &request)? {
             return Ok(json!({ "ExportDescription": self.export_description(&job) }));
         }
-        let table = schema_of(self.source_table(input.table("TableArn")?).await?);
+        let arn = input.text("TableArn")?.unwrap_or_default();
+        let table = self.source_table(input.table("TableArn")?).await.map_err(|error| {
+            let kind = error.kind();
+            let is_missing = kind == ErrorKind::TableNotFound;
+            if is_missing { ApiError::new(kind, format!("Table not found: {arn}")) } else { error }
+        });
+        let table = schema_of(table?);
         let point = self.export_point(input, &table.description).await?;
         let bucket = input.text("S3Bucket")?.unwrap_or_default().to_owned();
         self.backups.bucket(&bucket).map_err(invalid)?;

@@ -294,7 +294,7 @@ fn damaged_requests_are_refused_and_end_at_most_their_own_connection() {
             }
         }
         // A frame that is none ends the connection, and no other one.
-        stream.write_all(b"RL and some text").await.unwrap();
+        stream.write_all(b"Real text, and no frame").await.unwrap();
         assert_eq!(stream.read_buf(&mut arrived).await.unwrap(), 0);
         assert!(matches!(node.get(get("b")).await, Outcome::Ok(_)));
     });
@@ -338,5 +338,54 @@ fn a_policy_holds_for_every_kind_of_request_on_an_open_connection() {
         assert_eq!(errors, ["AccessDeniedException"; 4]);
         assert!(matches!(node.call("DeleteResourcePolicy", &body).await, Outcome::Ok(_)));
         assert_eq!(node.get(get("b")).await, Outcome::Ok(Some(item("b", "la"))));
+    });
+}
+
+#[test]
+fn a_frame_of_another_version_or_too_long_gets_an_answer_after_the_open_requests() {
+    with_node(|address| async move {
+        prepared(address).await;
+        let too_long = (8_u32 << 20).to_le_bytes();
+        for (at, change, named) in [(2, &[9][..], "version 9"), (4, &too_long, "8388608 bytes")] {
+            let (mut sent, mut second) = (Vec::new(), Vec::new());
+            let put = NativeRequest::Put(Put::new(table(), item("a", "la")));
+            exchange::request_into(1, &put, &mut sent).unwrap();
+            exchange::request_into(2, &put, &mut second).unwrap();
+            second[at..at + change.len()].copy_from_slice(change);
+            second.resize(8 << 20, 0);
+            let (mut stream, mut arrived) =
+                (TcpStream::connect(address).await.unwrap(), Vec::new());
+            stream.write_all(&[sent, second].concat()).await.unwrap();
+            stream.read_to_end(&mut arrived).await.unwrap();
+            let mut arrived = BytesMut::from(&arrived[..]);
+            let mut next = || {
+                let answer = exchange::take_answer(&mut arrived).unwrap().unwrap();
+                (answer.id, codec::decode::<NativeAnswer>(&answer.content, 1_000).unwrap())
+            };
+            assert_eq!(next(), (1, NativeAnswer::Item(None)));
+            let (2, NativeAnswer::Failed { status: 400, body }) = next() else { panic!("{named}") };
+            assert!(String::from_utf8(body).unwrap().contains(named));
+        }
+    });
+}
+
+#[test]
+fn the_example_of_the_reference_is_a_put_and_its_answer() {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/native-protocol.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    let mut frames = page.split("```hex\n").skip(1).map(|block| {
+        let lines = block.split("```").next().unwrap().lines();
+        let digits = lines.flat_map(|line| line.split('#').next().unwrap().split_whitespace());
+        digits.map(|it| u8::from_str_radix(it, 16).unwrap()).collect::<Vec<_>>()
+    });
+    let (request, answer) = (frames.next().unwrap(), frames.next().unwrap());
+    with_node(|address| async move {
+        let node = prepared(address).await;
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let mut arrived = vec![0; answer.len()];
+        stream.write_all(&request).await.unwrap();
+        stream.read_exact(&mut arrived).await.unwrap();
+        assert_eq!(arrived, answer);
+        assert_eq!(node.get(get("a")).await, Outcome::Ok(Some(item("a", "la"))));
     });
 }

@@ -1,0 +1,95 @@
+//! What items, values and paths must be like, whichever protocol has brought them.
+//!
+//! The rules are applied before a request becomes a command. A table applies none of them, so an old entry of a log keeps
+//! its result.
+
+use crate::ApiError;
+use ringleader_item::limits::{ITEM_SIZE_MAX, NESTING_MAX, PATH_LENGTH_MAX};
+use ringleader_item::packed::{Container, PackedSink, Scalar};
+use ringleader_item::{AttributeValue, PackedItem, Path, PathElement, UpdateError};
+
+/// The longest name of an attribute, or of an entry of a map, in bytes.
+pub(crate) const NAME_SIZE_MAX: usize = 65_535;
+
+/// Refuses a name that is too long, and an attribute without a name. `depth` counts the lists and maps around the name.
+pub(crate) fn check_name(name: &[u8], depth: usize) -> Result<(), ApiError> {
+    match name.len() {
+        0 if depth == 0 => Err(ApiError::invalid("Empty attribute name")),
+        0..=NAME_SIZE_MAX => Ok(()),
+        _ => Err(ApiError::invalid("Attribute name is too large, must be less than 65536 bytes")),
+    }
+}
+
+/// The depth within a list or a map that stands at `depth`. What is inside the innermost one is a level, too.
+pub(crate) fn deeper(depth: usize) -> Result<usize, ApiError> {
+    if depth + 1 < NESTING_MAX {
+        return Ok(depth + 1);
+    }
+    Err(ApiError::validation(UpdateError::TooDeep.to_string()))
+}
+
+/// Refuses an item that no table may store.
+pub(crate) fn check_item(item: &PackedItem) -> Result<(), ApiError> {
+    let mut walk = Walk { depth: 0, checked: Ok(()) };
+    item.tell(&mut walk);
+    walk.checked?;
+    if item.size() > ITEM_SIZE_MAX { Err(ApiError::item_too_large()) } else { Ok(()) }
+}
+
+/// Refuses a value that no item may hold. `depth` counts the lists and maps around it.
+pub(crate) fn check_value(value: &AttributeValue, depth: usize) -> Result<(), ApiError> {
+    if let AttributeValue::M(map) = value {
+        let depth = deeper(depth)?;
+        for (name, value) in map {
+            check_name(name.as_bytes(), depth)?;
+            check_value(value, depth)?;
+        }
+    } else if let AttributeValue::L(list) = value {
+        let depth = deeper(depth)?;
+        list.iter().try_for_each(|it| check_value(it, depth))?;
+    }
+    Ok(())
+}
+
+/// Refuses a path that no expression can spell.
+pub(crate) fn check_path(path: &Path) -> Result<(), ApiError> {
+    if path.elements.len() >= PATH_LENGTH_MAX {
+        return Err(ApiError::validation("The document path has too many nesting elements"));
+    }
+    let names = path.elements.iter().filter_map(|it| match it {
+        PathElement::Name(name) => Some(name),
+        PathElement::Index(_) => None,
+    });
+    names.chain([&path.root]).try_for_each(|name| check_name(name.as_bytes(), 0))
+}
+
+/// Finds the first fault of an item without unpacking it.
+struct Walk {
+    depth: usize,
+    checked: Result<(), ApiError>,
+}
+
+impl PackedSink for Walk {
+    fn name(&mut self, name: &[u8], _: bool) {
+        if self.checked.is_ok() {
+            self.checked = check_name(name, self.depth);
+        }
+    }
+
+    fn element(&mut self, _: bool) {}
+
+    fn scalar(&mut self, _: Scalar<'_>) {}
+
+    fn member(&mut self, _: Scalar<'_>, _: bool) {}
+
+    fn begin(&mut self, container: Container) {
+        if self.checked.is_ok() && matches!(container, Container::M | Container::L) {
+            self.checked = deeper(self.depth).map(drop);
+        }
+        self.depth += 1;
+    }
+
+    fn end(&mut self, _: Container) {
+        self.depth -= 1;
+    }
+}
