@@ -63,6 +63,25 @@ fn a_wrong_clock_dates_no_record_and_expires_no_item() {
 }
 
 #[test]
+fn a_node_that_goes_by_its_machine_follows_a_step_at_once() {
+    let cluster = Cluster::new(1, "machine_clock = true");
+    set_clock(&cluster, 0, 1, 0);
+    let _node = cluster.start(0, &["--bootstrap", "--inject-faults", "clock-0.toml"]);
+    cluster.create_table("events");
+    let expiry = json!({"Enabled": true, "AttributeName": "until"});
+    let expiry = json!({"TableName": "events", "TimeToLiveSpecification": expiry});
+    cluster.call(0, "UpdateTimeToLive", &expiry);
+    let tomorrow_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 86_400;
+    let item = json!({"id": {"S": "a"}, "until": {"N": tomorrow_s.to_string()}});
+    cluster.call(0, "PutItem", &json!({"TableName": "events", "Item": item}));
+    set_clock(&cluster, 0, 2, YEAR_MS);
+    eventually(|| {
+        let found = cluster.call(0, "Scan", &json!({"TableName": "events"}));
+        (found["Count"] == 0).then_some(()).ok_or(found.to_string())
+    });
+}
+
+#[test]
 fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it() {
     let cluster = Cluster::new(3, "election_timeout_ms = 1000");
     set_clock(&cluster, 0, 1, -YEAR_MS);

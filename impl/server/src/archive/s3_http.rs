@@ -51,7 +51,7 @@ impl Connector {
     /// A connector that trusts the authorities in a PEM file, beside those of the machine.
     pub(super) fn trusting(bundle: &Path) -> Result<Self, String> {
         let unusable = |cause: String| format!("AWS_CA_BUNDLE {}: {cause}", bundle.display());
-        let text = std::fs::read(bundle).map_err(|it| unusable(it.to_string()))?;
+        let text = crate::system::files().read(bundle).map_err(|it| unusable(it.to_string()))?;
         let authorities =
             Certificate::from_pem_bundle(&text).map_err(|it| unusable(it.to_string()))?;
         if authorities.is_empty() {

@@ -46,8 +46,7 @@ fn a_file_is_a_configuration_with_defaults() {
 
 #[test]
 fn every_node_waits_out_the_lease_of_any_other() {
-    let settings =
-        ["election_timeout_ms = 100", "election_timeout_ms = 60000", "lease = false"];
+    let settings = ["election_timeout_ms = 100", "election_timeout_ms = 60000", "lease = false"];
     let all = settings.map(|it| load(&format!("{it}\n{GOOD}")).unwrap().timing());
     let longest = all.iter().filter_map(|it| Some(it.lease?.wait())).max();
     assert_eq!(all.map(|it| it.promise), [longest; 3]);
@@ -80,9 +79,7 @@ fn what_is_wrong_is_named() {
     assert!(with("compaction_percent = 0").starts_with("compaction_percent: 0 is not"));
     assert!(with("engine = \"rocks\"").contains("`lsm` or `btree`"));
     assert!(with("region = \"\"").starts_with("region: \"\" is no name"));
-    assert!(
-        with("allowed_origins = [\"https://a.example/\"]").starts_with("allowed_origins: ")
-    );
+    assert!(with("allowed_origins = [\"https://a.example/\"]").starts_with("allowed_origins: "));
     let members = format!("members = []\n{GOOD}");
     assert_eq!(load(&members).unwrap_err(), "members: the list is empty");
     let logs = |ids| load(&format!("log_replicas = {ids}\n{GOOD}")).unwrap_err();

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 
 const ACCEPTED: &[&str] = &[
     "SELECT * FROM abc",
-    "SELECT a [ 0 ] , size ( b ) - 1 , c IS MISSING FROM abc WHERE p IN [ 'x' , ? ] ORDER BY p DESC",
+    "SELECT a [ 0 ] , size ( b ) - 1 , c IS MISSING FROM abc WHERE p IN [ 'y' , ? ] ORDER BY p DESC",
     r#"SELECT * FROM abc . "by-g" WHERE g = 'x' AND s >= 'a' AND s < 'b' OR g = 'y' AND begins_with ( s , ? )"#,
     "SELECT p FROM abc WHERE NOT ( a BETWEEN 1 AND 2 ) AND contains ( l , 'x' ) AND b IS NOT NULL",
     "INSERT INTO abc VALUE { 'p' : ? , 'l' : [ - 1.5e3 , { 'k' : << 'a' , 'b' >> } , NULL , TRUE ] }",
