@@ -57,6 +57,9 @@ mod pre_vote;
 mod read_index;
 mod repair;
 mod replication;
+// For the check that Raft refines its proved protocol. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod script;
 pub mod session;
 mod snapshot;
 mod snapshot_sender;

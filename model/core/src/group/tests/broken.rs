@@ -1,7 +1,7 @@
 //! [`replica_is_sound`] tells a sound replica from each kind of broken one.
 
-use super::world::{World, config};
 use crate::group::invariant::replica_is_sound;
+use crate::group::script::world::{World, config};
 use crate::group::{Entry, Flow, Group, Membership, Message, Payload, Progress, Role, Timer};
 use crate::ids::{LogEnd, LogIndex, ReplicaId, Term, Tick};
 use crate::machine::{Effect, Effects, Input, Machine};

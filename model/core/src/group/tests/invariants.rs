@@ -1,10 +1,10 @@
 //! Each predicate of [`crate::group::invariant`] accepts a good state and rejects a bad one.
 
-use super::world::{World, config, disk};
 use crate::group::invariant::{
     Committed, at_most_one_leader_per_term, commits_agree, committed_are_durable,
     leader_is_complete, logs_match, promise_is_durable,
 };
+use crate::group::script::world::{World, config, disk};
 use crate::group::{Durable, Entry, Log, Message, Payload, Timer};
 use crate::ids::{LogEnd, LogIndex, ReplicaId, Term};
 use crate::quorum::ReplicaSet;

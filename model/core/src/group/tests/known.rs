@@ -1,7 +1,7 @@
 //! A replica's accessors, and which senders it ignores.
 
 use super::paper::{One, append, appended, end, request_vote};
-use super::world::{config, disk};
+use crate::group::script::world::{config, disk};
 use crate::group::{
     Answer, AtElection, Change, Config, Membership, Message, Payload, Request, TERM_MAX, Timer,
 };

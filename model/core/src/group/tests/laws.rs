@@ -1,8 +1,8 @@
 //! Laws that hold for every sequence of inputs, however absurd: `step` is total, re-basing and
 //! renaming commute with it. The driver keeps its promises; peers and clients need not.
 
-use super::world::config;
 use crate::group::invariant::replica_is_sound;
+use crate::group::script::world::config;
 use crate::group::{
     AnnounceCommit, Answer, Ask, AtElection, Change, Config, Drift, Durable, Entry, Group, Lease,
     Membership, Message, Payload, Rename, Request, SnapshotMark, Timer, Timing, Told, Trim, Write,
@@ -189,7 +189,7 @@ fn start() -> impl Strategy<Value = (Config, Recovered<Durable<u8>>)> {
             (
                 config,
                 Recovered {
-                    durable: super::world::disk(term, &entries),
+                    durable: crate::group::script::world::disk(term, &entries),
                     checkpointed,
                     wiped: false,
                 },

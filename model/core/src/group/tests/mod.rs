@@ -11,7 +11,5 @@ mod log_reference;
 mod paper;
 mod pull;
 mod random;
-mod script;
 mod snapshots;
 mod stories;
-mod world;

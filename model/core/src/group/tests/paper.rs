@@ -1,7 +1,7 @@
 //! Ongaro & Ousterhout, USENIX ATC'14, sections 5.1-5.5: a test per sentence, in the order of the
 //! paper. Where the group differs from the paper, the test says how.
 
-use super::world::{config, disk};
+use crate::group::script::world::{config, disk};
 use crate::group::{
     Answer, Ask, AtElection, Config, Durable, Entry, Flow, Group, Message, Payload, Request, Timer,
     Write,

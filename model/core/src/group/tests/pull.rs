@@ -2,7 +2,7 @@
 //! candidate, replica 2 a log replica.
 
 use super::paper::{Happened, One, append, appended, candidate, end, follower, request_vote};
-use super::world::config;
+use crate::group::script::world::config;
 use crate::group::{
     Answer, Ask, Change, ChangeRefusal, Config, Entry, Group, Message, Payload, Request, Timer,
     Timing, Told, Trim, Write,

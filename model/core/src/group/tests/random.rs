@@ -4,11 +4,11 @@
 //!
 //! A failure prints its seed, and the seed is the whole run.
 
-use super::world::{Event, World, config};
 use crate::group::invariant::{
     Committed, at_most_one_leader_per_term, commits_agree, committed_are_durable,
     leader_is_complete, logs_match,
 };
+use crate::group::script::world::{Event, World, config};
 use crate::group::{
     AnnounceCommit, AtElection, Config, Drift, Lease, Payload, Request, Timer, Timing,
 };

@@ -1,7 +1,7 @@
 //! Snapshots, step by step: the leader that sends one, and the learner that gets it.
 
 use super::paper::{Happened, One, append, end, rejected};
-use super::world::{config, disk};
+use crate::group::script::world::{config, disk};
 use crate::group::{
     Ask, Change, Config, Flow, Group, Membership, Message, Payload, Request, SnapshotMark, Timer,
     Told, Trim, Write,

@@ -1,10 +1,10 @@
-//! Golden transcripts, told in `stories/*.txt` in the language of [`super::script`].
+//! Golden transcripts, told in `stories/*.txt` in the language of [`crate::group::script`].
 //!
 //! A file holds comments (`#`), commands (`> `) and, below each command, what came of it.
 //! `UPDATE_EXPECT=1 cargo test -p ringleader-core` writes the files anew; read the difference.
 
-use super::script::Stage;
 use super::std::{env, fs, path::PathBuf};
+use crate::group::script::{Stage, with_every_story};
 use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -62,39 +62,4 @@ macro_rules! stories {
     };
 }
 
-stories! {
-    first_election
-    followers_commit_before_the_leader
-    promises_wait_for_the_disk
-    deposed_leader_answers_unknown
-    conflict_replaced_in_one_io
-    figure_7
-    figure_8
-    read_index_round
-    read_waits_for_own_term
-    a_change_completes_a_round
-    heartbeat_finds_a_lost_append
-    released_entries_come_from_disk
-    group_of_one
-    a_cut_follower_does_not_depose
-    the_pre_vote_window_expires
-    a_deaf_leader_steps_down
-    lease_from_the_time_of_sending
-    a_read_after_a_pause_is_confirmed
-    a_restart_waits_out_its_promise
-    leadership_is_handed_over
-    a_transfer_that_fails_gives_the_lease_up
-    eventual_reads_on_any_replica
-    unacknowledged_entries_are_bounded
-    crash_keeps_the_vote
-    late_messages_take_nothing_back
-    a_replica_joins
-    a_change_waits_for_an_own_commit
-    a_removed_leader_leaves
-    a_removed_replica_is_not_heard
-    one_of_two_leaves
-    a_learner_gets_the_state
-    a_candidate_pulls
-    a_pulled_configuration_elects_nobody
-    a_log_replica_joins
-}
+with_every_story!(stories);

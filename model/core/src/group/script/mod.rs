@@ -25,8 +25,22 @@
 //! settle         all disks and the network come to rest; no timer fires; nothing is recorded
 //! status N       what N knows
 //! ```
+//!
+//! The functions that run a `World<char>` are `#[inline]`, so that only the programs that tell stories compile one.
+#![expect(
+    clippy::unwrap_used,
+    reason = "a story is a test, and one that cannot be told fails by panicking"
+)]
 
-use super::world::{Event, World, config, disk};
+mod stories;
+mod turn;
+pub(super) mod world;
+
+pub use stories::STORIES;
+#[cfg(test)]
+pub(super) use stories::with_every_story;
+pub use turn::{Cause, Turn};
+
 use crate::group::{
     AnnounceCommit, Answer, AtElection, Change, ChangeRefusal, Config, Drift, Entry, Flow, Lease,
     Log, Membership, Message, Payload, Request, SnapshotMark, Timer, Trim, Write,
@@ -37,9 +51,11 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use world::{Event, World, config, disk};
 
 /// A story that is being told.
-pub(super) struct Stage {
+#[non_exhaustive]
+pub struct Stage {
     config: Config,
     terms: BTreeMap<u8, u64>,
     logs: BTreeMap<u8, Vec<u64>>,
@@ -49,15 +65,55 @@ pub(super) struct Stage {
     names: Vec<String>,
 }
 
+impl Default for Stage {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Stage {
-    pub(super) fn new() -> Self {
+    /// The stage before a story's first command.
+    #[must_use]
+    pub fn new() -> Self {
         let (terms, logs) = (BTreeMap::new(), BTreeMap::new());
         Self { config: config(), terms, logs, world: None, learners: 0, names: Vec::new() }
     }
 
+    /// Takes the turns that the replicas have had since the last call. The first are the starts of all replicas.
+    #[inline]
+    pub fn take_turns(&mut self) -> Vec<Turn<char>> {
+        let turns = self.world.as_mut().and_then(|world| world.turns.as_mut());
+        turns.map(core::mem::take).unwrap_or_default()
+    }
+
+    /// Whether the message, the write, the timer or the snapshot that a command needs is there. After a change of the
+    /// protocol, a story may take another course.
+    ///
+    /// # Panics
+    ///
+    /// If the command is malformed.
+    #[inline]
+    #[must_use]
+    pub fn allows(&self, line: &str) -> bool {
+        let Some(world) = &self.world else { return true };
+        let words = words_of(line);
+        let id = |position: usize| ReplicaId(words[position].parse().expect(line));
+        match words[0] {
+            "persist" => world.unpersisted(id(1)).is_some(),
+            "deliver" => world.oldest(id(1), id(2)).is_some(),
+            "staged" => world.nodes[usize::from(id(1).0)].last_staged.is_some(),
+            other => timer_of(other).is_none_or(|timer| world.is_armed(id(1), timer)),
+        }
+    }
+
     /// Carries out one command, and says what came of it.
-    pub(super) fn command(&mut self, line: &str) -> Vec<String> {
-        let words: Vec<&str> = line.split([' ', '>', ':']).filter(|it| !it.is_empty()).collect();
+    ///
+    /// # Panics
+    ///
+    /// If the command is malformed or impossible, or a replica breaks its contract with the driver.
+    #[inline]
+    pub fn command(&mut self, line: &str) -> Vec<String> {
+        let words = words_of(line);
         let number = |position: usize| words[position].parse::<u64>().expect(line);
         match words[0] {
             "option" => return self.option(words[1], words.get(2).map(|it| it.parse().unwrap())),
@@ -78,10 +134,6 @@ impl Stage {
         let open = || open(&self.config, nodes, &self.terms, &self.logs);
         let world = self.world.get_or_insert_with(open);
         match words[0] {
-            "timeout" => world.fire(id, Timer::Election),
-            "heartbeat" => world.fire(id, Timer::Heartbeat),
-            "quorum" => world.fire(id, Timer::Quorum),
-            "give-up" => world.fire(id, Timer::Transfer),
             "pass" => {
                 let clocks = (0..world.nodes.len()).map(|id| id as u64);
                 let one = words.get(2).map(|_| number(2));
@@ -139,7 +191,7 @@ impl Stage {
                 world.events.clear();
             }
             "status" => return status(world, id),
-            other => panic!("no command {other}"),
+            other => world.fire(id, timer_of(other).expect("a known command")),
         }
         let events: Vec<_> = world.events.drain(..).collect();
         events.into_iter().map(|(id, event)| self.describe(id, event)).collect()
@@ -235,6 +287,22 @@ impl Stage {
     }
 }
 
+fn words_of(line: &str) -> Vec<&str> {
+    line.split([' ', '>', ':']).filter(|it| !it.is_empty()).collect()
+}
+
+/// The timer that a command fires.
+fn timer_of(command: &str) -> Option<Timer> {
+    match command {
+        "timeout" => Some(Timer::Election),
+        "heartbeat" => Some(Timer::Heartbeat),
+        "quorum" => Some(Timer::Quorum),
+        "give-up" => Some(Timer::Transfer),
+        _ => None,
+    }
+}
+
+#[inline]
 fn open(
     config: &Config,
     nodes: u8,
@@ -247,6 +315,7 @@ fn open(
         let term = terms.get(&id).copied().or(log.last().copied()).unwrap_or_default();
         disk(term, &entries)
     })
+    .keeping_turns()
 }
 
 /// What an entry carries that was there before the story began.
@@ -254,6 +323,7 @@ fn letter(term: u64) -> char {
     char::from(b'a' + u8::try_from(term).unwrap() - 1)
 }
 
+#[inline]
 fn deliver(world: &mut World<char>, from: ReplicaId, to: ReplicaId, which: Option<&str>) {
     let oldest = world.oldest(from, to).expect("a message to deliver");
     match which {
@@ -265,7 +335,7 @@ fn deliver(world: &mut World<char>, from: ReplicaId, to: ReplicaId, which: Optio
         }
         Some("all") => {
             let on_the_way = |it: &&_| {
-                let it: &super::world::Envelope<char> = it;
+                let it: &world::Envelope<char> = it;
                 it.from == from && it.to == to
             };
             let count = world.network.iter().filter(on_the_way).count();
@@ -278,6 +348,7 @@ fn deliver(world: &mut World<char>, from: ReplicaId, to: ReplicaId, which: Optio
     }
 }
 
+#[inline]
 fn status(world: &World<char>, id: ReplicaId) -> Vec<String> {
     let node = &world.nodes[usize::from(id.0)];
     let replica = &node.replica;

@@ -1,6 +1,7 @@
 //! A few replicas with their disks, a network and state machines: a driver that keeps every
 //! promise of [`crate::machine`], and carries out only what it is told to, when it is told to.
 
+use super::{Cause, Turn};
 use crate::group::invariant::{promise_is_durable, replica_is_sound};
 use crate::group::{
     AnnounceCommit, Answer, Ask, AtElection, Config, Durable, Entry, Group, Log, Message, Payload,
@@ -16,7 +17,7 @@ use core::hash::Hash;
 use core::mem::take;
 
 /// A three-replica group's first member, with limits that no test reaches by accident.
-pub(super) fn config() -> Config {
+pub(in crate::group) fn config() -> Config {
     Config {
         id: ReplicaId(0),
         voters: ReplicaSet::first(3),
@@ -33,7 +34,7 @@ pub(super) fn config() -> Config {
 }
 
 /// What a log of these terms holds, and the disk of a replica whose term is `term`.
-pub(super) fn disk<C: Clone>(term: u64, entries: &[(u64, C)]) -> Durable<C> {
+pub(in crate::group) fn disk<C: Clone>(term: u64, entries: &[(u64, C)]) -> Durable<C> {
     let mut durable = Durable { term: Term(term), ..Durable::default() };
     for (of_entry, command) in entries {
         let payload = Payload::Command(command.clone());
@@ -44,7 +45,7 @@ pub(super) fn disk<C: Clone>(term: u64, entries: &[(u64, C)]) -> Durable<C> {
 
 /// What happened, in order.
 #[derive(Clone, Debug)]
-pub(super) enum Event<C> {
+pub(in crate::group) enum Event<C> {
     Writes(IoNumber, Write<C>),
     /// A send that its I/O holds back.
     Holds(IoNumber, ReplicaId, Message<C>),
@@ -66,10 +67,10 @@ pub(super) enum Event<C> {
 
 /// A message on its way.
 #[derive(Clone, Debug)]
-pub(super) struct Envelope<C> {
-    pub(super) from: ReplicaId,
-    pub(super) to: ReplicaId,
-    pub(super) message: Message<C>,
+pub(in crate::group) struct Envelope<C> {
+    pub(in crate::group) from: ReplicaId,
+    pub(in crate::group) to: ReplicaId,
+    pub(in crate::group) message: Message<C>,
 }
 
 /// A send or an answer that waits for an I/O.
@@ -79,21 +80,21 @@ enum Outgoing<C> {
 }
 
 /// One replica and everything around it.
-pub(super) struct Node<C: Clone + Debug + Eq + Ord + Hash> {
+pub(in crate::group) struct Node<C: Clone + Debug + Eq + Ord + Hash> {
     config: Config,
-    pub(super) replica: Group<C>,
+    pub(in crate::group) replica: Group<C>,
     /// What a crash leaves.
-    pub(super) disk: Durable<C>,
+    pub(in crate::group) disk: Durable<C>,
     /// The log with every write that was issued, never released: a twin of the replica's.
-    pub(super) memory: Log<C>,
+    pub(in crate::group) memory: Log<C>,
     pending: VecDeque<(IoNumber, Write<C>)>,
     persisted: IoNumber,
     held: Vec<(IoNumber, Outgoing<C>)>,
     armed: BTreeSet<Timer>,
     /// What its clock shows.
-    pub(super) clock: Tick,
+    pub(in crate::group) clock: Tick,
     /// The state machine: all that was applied.
-    pub(super) applied: Vec<Payload<C>>,
+    pub(in crate::group) applied: Vec<Payload<C>>,
     /// How much of it survives a crash.
     checkpointed: LogIndex,
     /// Writes that applying an entry will answer.
@@ -103,90 +104,114 @@ pub(super) struct Node<C: Clone + Debug + Eq + Ord + Hash> {
     /// A snapshot that is set aside: a part for each entry.
     staged: Vec<C>,
     /// Which snapshot that is.
-    last_staged: Option<SnapshotMark>,
+    pub(super) last_staged: Option<SnapshotMark>,
     /// A swap that a crash prevented, asked for again at the start.
     swap: Option<SnapshotMark>,
 }
 
 /// All replicas, and the network between them.
-pub(super) struct World<C: Clone + Debug + Eq + Ord + Hash> {
-    pub(super) nodes: Vec<Node<C>>,
-    pub(super) network: Vec<Envelope<C>>,
-    pub(super) events: Vec<(ReplicaId, Event<C>)>,
+pub(in crate::group) struct World<C: Clone + Debug + Eq + Ord + Hash> {
+    pub(in crate::group) nodes: Vec<Node<C>>,
+    pub(in crate::group) network: Vec<Envelope<C>>,
+    pub(in crate::group) events: Vec<(ReplicaId, Event<C>)>,
     /// How often a write replaced entries.
-    pub(super) overwrites: u32,
+    pub(in crate::group) overwrites: u32,
+    /// The replicas' turns, if they are being kept.
+    pub(super) turns: Option<Vec<Turn<C>>>,
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
     /// Replicas with empty disks, all configured like `config` but for their id.
-    pub(super) fn new(config: &Config) -> Self {
+    #[cfg(test)]
+    pub(in crate::group) fn new(config: &Config) -> Self {
         Self::with_disks(config, |_| Durable::default())
     }
 
     /// Replicas that start from these disks.
-    pub(super) fn with_disks(config: &Config, disk: impl Fn(ReplicaId) -> Durable<C>) -> Self {
+    #[cfg(test)]
+    pub(in crate::group) fn with_disks(
+        config: &Config,
+        disk: impl Fn(ReplicaId) -> Durable<C>,
+    ) -> Self {
         Self::with_nodes(config, u8::try_from(config.voters.size()).unwrap(), disk)
     }
 
     /// So many replicas, members or not, that start from these disks.
-    pub(super) fn with_nodes(
+    pub(in crate::group) fn with_nodes(
         config: &Config,
         nodes: u8,
         disk: impl Fn(ReplicaId) -> Durable<C>,
     ) -> Self {
         let ids = (0..nodes).map(ReplicaId);
         let nodes = ids.map(|id| Node::start(Config { id, ..config.clone() }, disk(id)));
-        Self { nodes: nodes.collect(), network: Vec::new(), events: Vec::new(), overwrites: 0 }
+        let (network, events) = (Vec::new(), Vec::new());
+        Self { nodes: nodes.collect(), network, events, overwrites: 0, turns: None }
     }
 
-    pub(super) fn node(&mut self, id: ReplicaId) -> &mut Node<C> {
+    /// Begins to keep the turns of a world that has just started.
+    pub(super) fn keeping_turns(self) -> Self {
+        let start = |it: &Node<C>| Turn::new(Cause::Start(it.disk.clone()), &it.replica, it.clock);
+        Self { turns: Some(self.nodes.iter().map(start).collect()), ..self }
+    }
+
+    /// Notes a turn that has left a replica as it is now. The messages that leave from now on belong to that turn.
+    fn note(&mut self, id: ReplicaId, cause: Cause<C>, effects: &[Effect<Group<C>>]) {
+        let node = &self.nodes[usize::from(id.0)];
+        if let Some(turns) = &mut self.turns {
+            let turn = Turn::new(cause, &node.replica, node.clock);
+            turns.push(Turn { effects: effects.to_vec(), ..turn });
+        }
+    }
+
+    pub(in crate::group) fn node(&mut self, id: ReplicaId) -> &mut Node<C> {
         &mut self.nodes[usize::from(id.0)]
     }
 
-    pub(super) fn is_armed(&self, id: ReplicaId, timer: Timer) -> bool {
+    pub(in crate::group) fn is_armed(&self, id: ReplicaId, timer: Timer) -> bool {
         self.nodes[usize::from(id.0)].armed.contains(&timer)
     }
 
     /// An armed timer fires.
-    pub(super) fn fire(&mut self, id: ReplicaId, timer: Timer) {
+    pub(in crate::group) fn fire(&mut self, id: ReplicaId, timer: Timer) {
         assert!(self.node(id).armed.remove(&timer), "{timer:?} of {id:?} is not armed");
         self.step(id, Input::Timer(timer));
     }
 
     /// Time passes on one clock.
-    pub(super) fn pass(&mut self, id: ReplicaId, ticks: u64) {
+    pub(in crate::group) fn pass(&mut self, id: ReplicaId, ticks: u64) {
         self.node(id).clock.0 += ticks;
+        self.note(id, Cause::Time, &[]);
     }
 
     /// A client asks.
-    pub(super) fn ask(&mut self, to: ReplicaId, id: RequestId, request: Request<C>) {
+    pub(in crate::group) fn ask(&mut self, to: ReplicaId, id: RequestId, request: Request<C>) {
         self.step(to, Input::Request { id, request });
     }
 
     /// The message at this place in the network arrives; a copy may stay.
-    pub(super) fn deliver(&mut self, position: usize, keep: bool) {
+    pub(in crate::group) fn deliver(&mut self, position: usize, keep: bool) {
         let Envelope { from, to, message } =
             if keep { self.network[position].clone() } else { self.network.remove(position) };
         self.step(to, Input::Receive { from, message });
     }
 
     /// Where the oldest message between two replicas is.
-    pub(super) fn oldest(&self, from: ReplicaId, to: ReplicaId) -> Option<usize> {
+    pub(in crate::group) fn oldest(&self, from: ReplicaId, to: ReplicaId) -> Option<usize> {
         self.network.iter().position(|it| it.from == from && it.to == to)
     }
 
     /// The last I/O that this replica issued and that is not durable.
-    pub(super) fn unpersisted(&self, id: ReplicaId) -> Option<IoNumber> {
+    pub(in crate::group) fn unpersisted(&self, id: ReplicaId) -> Option<IoNumber> {
         self.pending(id).last().copied()
     }
 
     /// The I/Os that this replica issued and that are not durable.
-    pub(super) fn pending(&self, id: ReplicaId) -> Vec<IoNumber> {
+    pub(in crate::group) fn pending(&self, id: ReplicaId) -> Vec<IoNumber> {
         self.nodes[usize::from(id.0)].pending.iter().map(|&(io, _)| io).collect()
     }
 
-    /// I/Os up to `io` become durable; what waited for them leaves before the replica hears of it.
-    pub(super) fn persist(&mut self, id: ReplicaId, io: IoNumber) {
+    /// I/Os up to `io` become durable; what waited for them leaves before anything that the replica does next.
+    pub(in crate::group) fn persist(&mut self, id: ReplicaId, io: IoNumber) {
         let node = self.node(id);
         let done = node.pending.iter().take_while(|&&(number, _)| number <= io).count();
         for (_, write) in node.pending.drain(..done) {
@@ -195,44 +220,41 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         node.persisted = io;
         let (ready, held) = take(&mut node.held).into_iter().partition(|(after, _)| *after <= io);
         node.held = held;
-        for (_, outgoing) in ready {
-            self.release(id, outgoing);
-        }
-        self.step(id, Input::Persisted(io));
+        self.take_turn(id, Input::Persisted(io), Cause::Sync(done), ready);
     }
 
     /// The host says that it has applied what it was asked to.
-    pub(super) fn report_applied(&mut self, id: ReplicaId) {
+    pub(in crate::group) fn report_applied(&mut self, id: ReplicaId) {
         let index = LogIndex(self.node(id).applied.len() as u64);
         self.step(id, Input::Told(Told::Applied(index)));
     }
 
     /// The host says that its storage holds what it has applied.
-    pub(super) fn report_checkpoint(&mut self, id: ReplicaId) {
+    pub(in crate::group) fn report_checkpoint(&mut self, id: ReplicaId) {
         let index = self.node(id).checkpointed;
         self.step(id, Input::Told(Told::Checkpointed(index)));
     }
 
     /// The host says that a snapshot is staged, durably.
-    pub(super) fn report_staged(&mut self, id: ReplicaId) {
+    pub(in crate::group) fn report_staged(&mut self, id: ReplicaId) {
         let staged = self.node(id).last_staged.expect("a snapshot is being staged");
         self.step(id, Input::Told(Told::Staged(staged)));
     }
 
     /// The host says that the state is that of the snapshot.
-    pub(super) fn report_installed(&mut self, id: ReplicaId) {
+    pub(in crate::group) fn report_installed(&mut self, id: ReplicaId) {
         let index = self.node(id).checkpointed;
         self.step(id, Input::Told(Told::Installed(index)));
     }
 
     /// The state machine makes durable what it has applied.
-    pub(super) fn checkpoint(&mut self, id: ReplicaId) {
+    pub(in crate::group) fn checkpoint(&mut self, id: ReplicaId) {
         let node = self.node(id);
         node.checkpointed = LogIndex(node.applied.len() as u64);
     }
 
     /// The replica loses what is not durable, and starts again.
-    pub(super) fn crash(&mut self, id: ReplicaId) {
+    pub(in crate::group) fn crash(&mut self, id: ReplicaId) {
         let node = self.node(id);
         let (disk, checkpointed) = (take(&mut node.disk), node.checkpointed);
         let survives = usize::try_from(checkpointed.0).unwrap();
@@ -240,13 +262,15 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         let staged = take(&mut node.staged);
         *node = Node::recover(node.config.clone(), disk, checkpointed, node.clock);
         (node.applied, node.staged) = (applied, staged);
-        if let Some(mark) = node.swap.take() {
+        let (swap, start) = (node.swap.take(), Cause::Start(node.disk.clone()));
+        self.note(id, start, &[]);
+        if let Some(mark) = swap {
             self.host(id, &Ask::Install { mark });
         }
     }
 
     /// Everything that was started ends: I/Os, messages, and what comes of them. No timer fires.
-    pub(super) fn settle(&mut self) {
+    pub(in crate::group) fn settle(&mut self) {
         loop {
             let ids = (0..self.nodes.len()).map(|id| ReplicaId(u8::try_from(id).unwrap()));
             let busy: Vec<_> = ids.filter_map(|id| Some((id, self.unpersisted(id)?))).collect();
@@ -262,15 +286,28 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
     }
 
     /// One input, and all that comes of it.
-    pub(super) fn step(&mut self, id: ReplicaId, input: Input<Group<C>>) {
+    pub(in crate::group) fn step(&mut self, id: ReplicaId, input: Input<Group<C>>) {
+        self.take_turn(id, input.clone(), Cause::Input(input), Vec::new());
+    }
+
+    /// Gives a replica an input. What is `ready` has waited for the disk, and leaves before the input's own effects.
+    fn take_turn(
+        &mut self,
+        id: ReplicaId,
+        input: Input<Group<C>>,
+        cause: Cause<C>,
+        ready: Vec<(IoNumber, Outgoing<C>)>,
+    ) {
         let mut effects = Effects::new();
         let node = self.node(id);
         let led = node.replica.is_leader();
         node.replica.step(node.clock, input, &mut effects);
-        if node.replica.is_leader() && !led {
-            let term = node.replica.term();
-            self.events.push((id, Event::Leads(term)));
+        let leads = (node.replica.is_leader() && !led).then(|| Event::Leads(node.replica.term()));
+        self.note(id, cause, effects.as_slice());
+        for (_, outgoing) in ready {
+            self.release(id, outgoing);
         }
+        self.events.extend(leads.map(|event| (id, event)));
         for effect in effects.drain() {
             self.carry_out(id, effect);
         }
@@ -331,6 +368,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
     fn release(&mut self, from: ReplicaId, outgoing: Outgoing<C>) {
         match outgoing {
             Outgoing::Send(to, message) => {
+                if let Some(turn) = self.turns.as_mut().and_then(|it| it.last_mut()) {
+                    turn.sent.push((to, message.clone()));
+                }
                 let kept = promise_is_durable(&self.node(from).disk, to, &message);
                 assert!(kept, "ELECTION-2: {from:?} says {message:?} to {to:?}");
                 self.events.push((from, Event::Sends(to, message.clone())));
