@@ -28,7 +28,9 @@ pub mod partition;
 // For the checker's catalog. It is no part of the stable interface.
 #[doc(hidden)]
 pub mod pins;
-mod production;
+// For the check that Raft refines its proved protocol. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod production;
 mod rebuild;
 mod recovery;
 mod resend;

@@ -7,9 +7,15 @@
 //! tenth slow and the others are a tenth fast, which is the drift that the defaults allow. Timers are not bound to
 //! their delays. A sync of the log is a packet from a node to itself, so it can be late, and a crash can precede it.
 
+mod observed;
+
+pub use observed::{Observed, Position, Step};
+
 use crate::cluster::{self, Bound, Bounded, Cluster, Kind, Letter, Shared, World};
 use crate::{Spec, Tier};
+use observed::Journal;
 use ringleader_core::group::invariant::{self, Committed};
+use ringleader_core::group::script::{Cause, Turn};
 use ringleader_core::group::{
     Ask, Change, Config, Durable, Group, Message, Payload, Request, Timer, Told,
 };
@@ -38,6 +44,8 @@ const CHANGE: u64 = 3;
 struct Production {
     /// What the hosts ask of the group: each at any moment, but in this order.
     script: &'static [Event],
+    /// Whether the states keep a [`Journal`].
+    is_observed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -100,6 +108,7 @@ struct Nodes {
     position: usize,
     /// What the last step has shown.
     shown: Option<Mark>,
+    journal: Journal,
 }
 
 fn config(node: u8) -> Config {
@@ -190,6 +199,7 @@ impl Nodes {
         }
         for (node, rate) in self.all.iter_mut().zip(RATES) {
             node.group.rebase(Tick(rate * late), IoNumber::NONE);
+            self.journal.note(|| Turn::new(Cause::Time, &node.group, Tick(0)));
         }
     }
 }
@@ -197,6 +207,7 @@ impl Nodes {
 fn send(state: &mut State, from: u8, to: ReplicaId, message: Message<Command>) {
     let disk = &state.nodes.all[usize::from(from)].disk;
     state.require("ELECTION-2", invariant::promise_is_durable(disk, to, &message));
+    state.nodes.journal.note_message(to, &message);
     if state.nodes.cut_off.is_none_or(|node| node != from && node != to.0) {
         state.network.send(from, to.0, Packet::Raft(message));
     }
@@ -205,11 +216,19 @@ fn send(state: &mut State, from: u8, to: ReplicaId, message: Message<Command>) {
 /// Gives a replica an input, and carries out all that follows on its node.
 fn step(state: &mut State, at: u8, input: Input<Group<Command>>) {
     let durable = if let Input::Persisted(io) = input { io } else { IoNumber::NONE };
+    let mut observed = state.nodes.journal.is_kept().then(|| (input.clone(), Vec::new()));
     let (mut inputs, mut sent, mut has_halted) = (VecDeque::from([input]), Vec::new(), false);
     let node = &mut *state.nodes.all[usize::from(at)];
+    if durable != IoNumber::NONE {
+        node.disk = node.written.clone();
+        sent = std::mem::take(&mut node.held);
+    }
     let (was_synced, mut effects) = (node.issued == durable, Effects::new());
     while let Some(input) = inputs.pop_front() {
         node.group.step(Tick(0), input, &mut effects);
+        if let Some((_, all)) = &mut observed {
+            all.extend_from_slice(effects.as_slice());
+        }
         for effect in effects.drain() {
             match effect {
                 Effect::Write { io, write } => {
@@ -236,6 +255,9 @@ fn step(state: &mut State, at: u8, input: Input<Group<Command>>) {
     }
     node.group.rebase(Tick(0), durable);
     node.issued.0 -= durable.0;
+    if let Some((input, effects)) = observed {
+        state.nodes.journal.note_step(input, effects, &node.group);
+    }
     if was_synced && node.issued != IoNumber::NONE {
         state.network.send(at, at, Packet::Synced);
     }
@@ -307,6 +329,7 @@ impl Cluster for Production {
             read_after: None,
             position: 0,
             shown: None,
+            journal: Journal::new(self.is_observed),
         });
         while state.nodes.expires_within(HORIZON) {
             state.nodes.pass_time();
@@ -394,6 +417,10 @@ impl Cluster for Production {
                 let node = &nodes.all[index];
                 nodes.shown = (node.issued != IoNumber::NONE).then_some(Mark::LostWrite);
                 nodes.all[index] = Node::recover(at, node.disk.clone(), node.checkpointed).into();
+                let Node { group, disk, .. } = &*nodes.all[index];
+                nodes
+                    .journal
+                    .note(|| Turn::new(Cause::Start(Durable::clone(disk)), group, Tick(0)));
             }
             Event::CutOff => nodes.cut_off = Some(at),
             Event::Reconnect => nodes.cut_off = None,
@@ -404,12 +431,7 @@ impl Cluster for Production {
         if let Packet::Raft(message) = packet {
             return step(state, to, Input::Receive { from: ReplicaId(from), message });
         }
-        let node = &mut *state.nodes.all[usize::from(to)];
-        let (issued, held) = (node.issued, std::mem::take(&mut node.held));
-        node.disk = node.written.clone();
-        for (receiver, message) in held {
-            send(state, to, receiver, message);
-        }
+        let issued = state.nodes.all[usize::from(to)].issued;
         step(state, to, Input::Persisted(issued));
     }
 
@@ -458,45 +480,58 @@ impl Cluster for Production {
     }
 }
 
+/// One of these models.
+struct Entry {
+    title: (&'static str, &'static str),
+    script: &'static [Event],
+    /// The script in words.
+    requests: &'static str,
+    bound: Bound,
+    tier: Tier,
+}
+
+const CATALOG: [Entry; 3] = [
+    Entry {
+        title: ("production", "whether Raft is safe with all of the server's options together"),
+        script: &[Event::Writes, Event::Checkpoint, Event::Read],
+        requests: "2 pipelined writes, then 1 checkpoint, then 1 read",
+        bound: Bound::Faults(1),
+        tier: Tier::Quick,
+    },
+    Entry {
+        title: (
+            "production-lossy",
+            "whether the server's options are safe if a packet is lost or late",
+        ),
+        script: &[Event::Writes, Event::Read],
+        requests: "2 pipelined writes, then 1 read",
+        bound: Bound::Deviations(1),
+        tier: Tier::Standard,
+    },
+    Entry {
+        title: (
+            "production-leave",
+            "whether the server's options are safe while the leader leaves",
+        ),
+        script: &[Event::Writes, Event::Leave, Event::Read],
+        requests: "2 pipelined writes, then the leader's removal, then 1 read",
+        bound: Bound::Faults(1),
+        tier: Tier::Standard,
+    },
+];
+
 pub(crate) fn specs() -> Vec<Spec> {
-    let spec = |title, (script, requests): (&'static [Event], &str), bound| {
+    let spec = |Entry { title, script, requests, bound, tier }| {
         let bounds = format!(
             "3 replicas, {TERMS_MAX} terms, lease renewals per term: {ROUNDS_MAX}, {requests}"
         );
-        Bounded::spec_with_slow_disks(title, (3, &bounds), Production { script }, bound)
+        let cluster = Production { script, is_observed: false };
+        Bounded::spec_with_slow_disks(title, (3, &bounds), cluster, bound)
             .trigger("READ-1", |_, state| state.nodes.shown == Some(Mark::LeaseRead))
             .trigger("LEASE-1", |_, state| state.nodes.groups().any(|it| it.holds_lease(Tick(0))))
             .subject("replication")
+            .tier(tier)
+            .build()
     };
-    vec![
-        spec(
-            ("production", "whether Raft is safe with all of the server's options together"),
-            (
-                &[Event::Writes, Event::Checkpoint, Event::Read],
-                "2 pipelined writes, then 1 checkpoint, then 1 read",
-            ),
-            Bound::Faults(1),
-        )
-        .build(),
-        spec(
-            (
-                "production-lossy",
-                "whether the server's options are safe if a packet is lost or late",
-            ),
-            (&[Event::Writes, Event::Read], "2 pipelined writes, then 1 read"),
-            Bound::Deviations(1),
-        )
-        .tier(Tier::Standard)
-        .build(),
-        spec(
-            ("production-leave", "whether the server's options are safe while the leader leaves"),
-            (
-                &[Event::Writes, Event::Leave, Event::Read],
-                "2 pipelined writes, then the leader's removal, then 1 read",
-            ),
-            Bound::Faults(1),
-        )
-        .tier(Tier::Standard)
-        .build(),
-    ]
+    CATALOG.map(spec).into()
 }

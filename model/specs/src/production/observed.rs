@@ -1,0 +1,138 @@
+//! The models with the server's options, with the replicas' turns in each step. `cargo prove` follows those turns.
+
+use super::{CATALOG, Command, Event, Packet, Production, State};
+use crate::cluster::{Action, Bounded};
+use ringleader_core::group::script::{Cause, Turn};
+use ringleader_core::group::{Group, Message};
+use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_core::machine::{Effect, Input};
+use ringleader_engine::search::fingerprint::{Width, of_value};
+use stateright::Model;
+use std::hash::{Hash, Hasher};
+
+/// The turns since the last step began, if they are kept. They are no part of a state's identity.
+#[derive(Clone, Debug)]
+pub(super) struct Journal(Option<Vec<Turn<Command>>>);
+
+impl Hash for Journal {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Journal {
+    pub(super) fn new(is_kept: bool) -> Self {
+        Self(is_kept.then(Vec::new))
+    }
+
+    pub(super) fn is_kept(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub(super) fn note(&mut self, turn: impl FnOnce() -> Turn<Command>) {
+        if let Some(turns) = &mut self.0 {
+            turns.push(turn());
+        }
+    }
+
+    /// Notes the turn that an input has begun. Pending writes are numbered from 1.
+    pub(super) fn note_step(
+        &mut self,
+        input: Input<Group<Command>>,
+        effects: Vec<Effect<Group<Command>>>,
+        replica: &Group<Command>,
+    ) {
+        let cause = if let Input::Persisted(io) = input {
+            Cause::Sync(usize::try_from(io.0).expect("few writes are pending"))
+        } else {
+            Cause::Input(input)
+        };
+        let mut turn = Turn::new(cause, replica, Tick(0));
+        turn.effects = effects;
+        self.note(|| turn);
+    }
+
+    /// Adds a message to the last turn.
+    pub(super) fn note_message(&mut self, to: ReplicaId, message: &Message<Command>) {
+        if let Some(turn) = self.0.as_mut().and_then(|it| it.last_mut()) {
+            turn.sent.push((to, message.clone()));
+        }
+    }
+}
+
+/// One model. Its three replicas are the first voters, and begin with empty disks.
+#[non_exhaustive]
+pub struct Observed {
+    /// Its name in the catalog.
+    pub name: &'static str,
+    /// Its pinned number of states.
+    pub states: usize,
+    model: Bounded<Production>,
+}
+
+/// A state of such a model.
+#[non_exhaustive]
+pub struct Position(State);
+
+/// An action of such a model.
+#[non_exhaustive]
+pub struct Step(Action<Event, Packet>);
+
+impl Position {
+    /// Separates a state from the turns that have led to it.
+    fn with_turns(mut state: State) -> (Self, Vec<Turn<Command>>) {
+        let turns = state.nodes.journal.0.replace(Vec::new()).unwrap_or_default();
+        (Self(state), turns)
+    }
+
+    /// What identifies the state in a search.
+    #[must_use]
+    pub fn fingerprint(&self) -> [u64; 2] {
+        of_value(&self.0, Width::Wide).0
+    }
+}
+
+impl Observed {
+    /// All of these models.
+    #[must_use]
+    pub fn catalog() -> Vec<Self> {
+        let observed = |entry: super::Entry| Self {
+            name: entry.title.0,
+            states: crate::pins::of(entry.title.0),
+            model: Bounded::new(
+                Production { script: entry.script, is_observed: true },
+                entry.bound,
+            ),
+        };
+        CATALOG.map(observed).into()
+    }
+
+    /// The first state, and the turns of the election that precedes it.
+    #[must_use]
+    pub fn start(&self) -> (Position, Vec<Turn<Command>>) {
+        Position::with_turns(self.model.init_states().remove(0))
+    }
+
+    /// What may happen in a state.
+    #[must_use]
+    pub fn steps(&self, position: &Position) -> Vec<Step> {
+        let mut actions = Vec::new();
+        self.model.actions(&position.0, &mut actions);
+        actions.into_iter().map(Step).collect()
+    }
+
+    /// The state after a step, and the turns in that step.
+    #[must_use]
+    pub fn take(&self, position: &Position, step: &Step) -> Option<(Position, Vec<Turn<Command>>)> {
+        self.model.next_state(&position.0, step.0.clone()).map(Position::with_turns)
+    }
+
+    /// A step in words.
+    #[must_use]
+    pub fn describe(&self, step: &Step) -> String {
+        let node = match &step.0 {
+            Action::Happen(_, node, _) => *node,
+            Action::Lose(letter) | Action::Delay(letter) => letter.from,
+            Action::Deliver(letter) | Action::DeliverLate(letter) => letter.to,
+        };
+        format!("replica {node}: {}", self.model.format_action(&step.0))
+    }
+}
