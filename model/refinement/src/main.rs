@@ -215,6 +215,8 @@ impl Arguments {
             let ours = [
                 // A file comes after the files that it imports.
                 ("raft", &raft::PROTOCOL),
+                ("reads", &raft::READS),
+                ("leases", &raft::LEASES),
                 ("transaction", &transaction::PROTOCOL),
                 ("split", &split::PROTOCOL),
             ];

@@ -1,6 +1,6 @@
 //! The checks of the refinement that need neither a solver nor a cluster.
 
-use crate::raft::{self, edges, quorums, walks};
+use crate::raft::{self, edges, quorums, stories, walks};
 use crate::report::{Finding, Row, Verdict};
 use crate::{split, transaction};
 use clap::ValueEnum;
@@ -12,6 +12,7 @@ use std::sync::Mutex;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
     RaftQuorums,
+    RaftStories,
     TransactionWalks,
     TransactionEdges,
     SplitWalks,
@@ -48,6 +49,15 @@ impl Part {
         };
         let (mut finding, scope) = match self {
             Self::RaftQuorums => return quorums::check(&self.name()),
+            Self::RaftStories => {
+                let all = stories::STORIES.iter();
+                let all: Vec<_> = all.map(|it| (format!("the story {}", it.0), it.1)).collect();
+                let finding = check_all(&all, threads, |story| stories::check(story));
+                let is_outdated = finding.coverage.contains(stories::OUTDATED);
+                let gap =
+                    if is_outdated { ", some of which fit the code only in part" } else { "" };
+                (finding, format!("{} scripted schedules{gap}", all.len()))
+            }
             Self::TransactionWalks => (
                 check_all(&seeds, threads, |seed| transaction::check_walk(*seed)),
                 format!("{walks} random walks with {} participants", transaction::PARTICIPANTS),
@@ -82,8 +92,12 @@ impl Part {
             Self::RaftEdges => {
                 let models = edges::models(states).into_iter();
                 let models: Vec<_> =
-                    models.map(|it| (format!("the model {}", it.name), it)).collect();
-                let scope = of_models(models.len());
+                    models.map(|(name, it)| (format!("the model {name}"), it)).collect();
+                let scope = format!(
+                    "{}, or {} with the server's options",
+                    of_models(models.len()),
+                    grouped(states.saturating_mul(edges::SERVER_OPTIONS_FACTOR))
+                );
                 (check_all(&models, threads, edges::check), scope)
             }
         };
@@ -95,8 +109,8 @@ impl Part {
             Self::SplitWalks | Self::SplitEdges => {
                 finding.require(split::PROTOCOL.actions().chain(split::SITUATIONS));
             }
-            Self::RaftWalks | Self::RaftEdges => {
-                finding.require(raft::PROTOCOL.actions().chain(raft::SITUATIONS));
+            Self::RaftStories | Self::RaftWalks | Self::RaftEdges => {
+                finding.require(raft::LEASES.actions().chain(raft::SITUATIONS));
             }
         }
         let detail = format!("{} steps: {scope}", grouped(finding.steps));

@@ -1,36 +1,56 @@
-//! The edges of the checker's Raft models.
+//! The edges of the Raft models.
 
 use super::mapping::{Mapping, Run};
-use super::node;
+use super::{node, production};
 use crate::report::Finding;
 use crate::search::{Finite, Subject, explore};
 use anyhow::Result;
 use ringleader_checker::catalog::{self, Entry, ladder};
 use ringleader_checker::group::GroupProtocol;
 use ringleader_engine::Model;
+use ringleader_specs::production::Observed;
 use ringleader_world::{Action, State, World};
 use std::collections::BTreeSet;
 
-/// The safety models with at most so many states. The proved protocol has no loss of a disk.
-pub(crate) fn models(states_max: usize) -> Vec<Entry> {
-    let mut all: Vec<Entry> =
-        [catalog::quick(), ladder::quick(), catalog::standard(), ladder::standard()]
-            .into_iter()
-            .flatten()
-            .collect();
-    all.retain(|it| {
-        let is_of_liveness = || it.properties().iter().any(|name| name.starts_with("PROGRESS"));
-        (1..=states_max).contains(&it.pinned)
-            && !is_of_liveness()
-            && it.world().protocol().mortal == 0
-    });
-    all.sort_by_key(|it| it.pinned);
-    all
+/// A model whose edges are checked.
+pub(crate) enum RaftModel {
+    OfChecker(Box<Entry>),
+    WithServerOptions(Observed),
 }
 
-pub(crate) fn check(model: &Entry) -> Finding {
-    let world = model.world();
-    explore(&mut Edges { mapping: node::mapping_for(world.protocol()), world }, model.pinned)
+/// The models with the server's options may have so many times the states of the others, because they have few edges.
+pub(crate) const SERVER_OPTIONS_FACTOR: usize = 2;
+
+/// The safety models with at most so many states, with their names. The proved protocol has no loss of a disk.
+pub(crate) fn models(states_max: usize) -> Vec<(&'static str, RaftModel)> {
+    let is_covered = |it: &Entry| {
+        !it.properties().iter().any(|name| name.starts_with("PROGRESS"))
+            && it.world().protocol().mortal == 0
+    };
+    let tiers = [catalog::quick(), ladder::quick(), catalog::standard(), ladder::standard()];
+    let is_small = |states: usize| (1..=states_max).contains(&states);
+    let of_checker = tiers.into_iter().flatten().filter(|it| is_small(it.pinned) && is_covered(it));
+    let of_checker = of_checker.map(|it| (it.pinned, it.name, RaftModel::OfChecker(it.into())));
+    let others = Observed::catalog()
+        .into_iter()
+        .filter(|it| is_small(it.states.div_ceil(SERVER_OPTIONS_FACTOR)));
+    let others = others.map(|it| (it.states, it.name, RaftModel::WithServerOptions(it)));
+    let mut all: Vec<_> = of_checker.chain(others).collect();
+    all.sort_by_key(|it| it.0);
+    all.into_iter().map(|(_, name, model)| (name, model)).collect()
+}
+
+pub(crate) fn check(model: &RaftModel) -> Finding {
+    match model {
+        RaftModel::OfChecker(entry) => {
+            let world = entry.world();
+            explore(
+                &mut Edges { mapping: node::mapping_for(world.protocol()), world },
+                entry.pinned,
+            )
+        }
+        RaftModel::WithServerOptions(model) => production::check(model),
+    }
 }
 
 struct Edges {
@@ -71,7 +91,7 @@ impl Subject for Edges {
     }
 
     fn coverage(&self) -> BTreeSet<&'static str> {
-        self.mapping.coverage.clone()
+        self.mapping.coverage()
     }
 }
 
@@ -86,5 +106,28 @@ impl Finite for Edges {
 
     fn key(&self, (state, _): &Self::State) -> State {
         self.world.representative(state).0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::Verdict;
+
+    #[test]
+    fn the_default_bound_includes_every_model_with_the_servers_options() {
+        let names: Vec<_> = models(40_000).into_iter().map(|it| it.0).collect();
+        assert!(Observed::catalog().iter().all(|it| names.contains(&it.name)), "{names:?}");
+    }
+
+    /// The protocol has no clocks, so this shows that the mapping still judges them.
+    #[test]
+    fn a_wait_that_is_too_short_for_the_drift_breaks_the_refinement() {
+        let entry = catalog::quick().into_iter().find(|it| it.name == "wait-too-short").unwrap();
+        let world = entry.world();
+        let mut edges = Edges { mapping: node::mapping_for(world.protocol()), world };
+        let finding = explore(&mut edges, 50_000);
+        assert_eq!(finding.verdict, Verdict::Violated);
+        assert!(finding.explanation.contains("`not_bound`"), "{}", finding.explanation);
     }
 }

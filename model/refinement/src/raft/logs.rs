@@ -3,7 +3,7 @@
 //! is the size of a quorum, which `quorums` checks against the protocol's axioms.
 
 use anyhow::{Result, ensure};
-use ringleader_core::group::{Entry, Payload};
+use ringleader_core::group::{Entry, Membership, Payload};
 use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_proof::Structure;
 use rustc_hash::FxHashMap;
@@ -29,14 +29,23 @@ pub(super) struct Log {
 pub(super) struct Logs {
     pub(super) nodes: u8,
     all: Vec<Log>,
+    /// What the last entry of each log carries.
+    payloads: Vec<Payload<u32>>,
     /// The latest term that has occurred, and the length of the longest log.
     term_max: u64,
     length_max: u64,
+    /// The greatest numbers that a run has given to a read and to a round.
+    pub(super) read_max: u64,
+    pub(super) round_max: u64,
     numbers: FxHashMap<(LogId, Entry<u32>), LogId>,
 }
 
 pub(super) fn mask(set: ReplicaSet) -> u64 {
     set.iter().map(|id| 1 << id.0).sum()
+}
+
+fn position(log: LogId) -> usize {
+    usize::try_from(log).expect("it is a position in a vector")
 }
 
 fn is_quorum(quorum: Quorum, set: u64, voters: u64) -> bool {
@@ -48,11 +57,38 @@ impl Logs {
         let voters = mask(first_voters);
         let empty =
             Log { length: 0, last_term: 0, config: EMPTY, voters, parent: EMPTY, jump: EMPTY };
-        Self { nodes, all: vec![empty], term_max: 0, length_max: 0, numbers: FxHashMap::default() }
+        Self {
+            nodes,
+            all: vec![empty],
+            payloads: vec![Payload::NoOp],
+            term_max: 0,
+            length_max: 0,
+            read_max: 0,
+            round_max: 0,
+            numbers: FxHashMap::default(),
+        }
     }
 
     pub(super) fn get(&self, log: LogId) -> Log {
-        self.all[usize::try_from(log).expect("it is a position in a vector")]
+        self.all[position(log)]
+    }
+
+    /// What the last entry of a log carries.
+    pub(super) fn payload(&self, log: LogId) -> &Payload<u32> {
+        &self.payloads[position(log)]
+    }
+
+    /// The last configuration entry of a log, with the length of the log up to that entry.
+    pub(super) fn members(&self, log: LogId) -> Option<(u64, Membership)> {
+        let config = self.get(log).config;
+        let Payload::Members(members) = self.payload(config) else { return None };
+        Some((self.get(config).length, *members))
+    }
+
+    /// A log and its prefixes, from the longest on, but for the empty one.
+    pub(super) fn prefixes(&self, log: LogId) -> impl Iterator<Item = LogId> {
+        std::iter::successors(Some(log), |it| Some(self.get(*it).parent))
+            .take_while(|it| *it != EMPTY)
     }
 
     /// Makes a term an element of its sort.
@@ -76,8 +112,9 @@ impl Logs {
             Payload::Members(members) => (new, mask(members.voters)),
             Payload::NoOp | Payload::Command(_) => (before.config, before.voters),
         };
-        let log = *self.numbers.entry((parent, entry)).or_insert(new);
+        let log = *self.numbers.entry((parent, entry.clone())).or_insert(new);
         if log == new {
+            self.payloads.push(entry.payload);
             self.note_term(term);
             self.length_max = self.length_max.max(before.length + 1);
             let hop = self.get(before.jump);
@@ -110,13 +147,15 @@ impl Logs {
 }
 
 impl Structure for Logs {
-    /// The guards quantify only over replicas. The other sorts grow with what has occurred.
+    /// The sorts grow with what has occurred, except for the replicas and their sets.
     fn size(&self, sort: &str) -> u64 {
         match sort {
             "node" => self.nodes.into(),
             "nodeset" => 1_u64.checked_shl(self.nodes.into()).unwrap_or(u64::MAX),
             "log" => self.all.len() as u64,
             "term" => self.term_max.saturating_add(2),
+            "read" => self.read_max + 1,
+            "round" => self.round_max + 1,
             _ => self.length_max + 2,
         }
     }

@@ -1,10 +1,10 @@
 //! One step of a node of the checker's worlds, as a turn of the mapping. Edges and walks share this.
 
 use super::mapping::{Event, Mapping, Memory, Run};
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use ringleader_checker::group::GroupProtocol;
 use ringleader_core::ids::{LogEnd, ReplicaId};
-use ringleader_core::machine::{Effect, Input};
+use ringleader_core::machine::Input;
 use ringleader_world::node::{Call, Fsync, Node, Outbox, Stimulus};
 use ringleader_world::protocol::Protocol;
 
@@ -20,37 +20,21 @@ pub(super) fn step(
     stimulus: &Stimulus<GroupProtocol>,
 ) -> Result<(Node<GroupProtocol>, Outbox<GroupProtocol>)> {
     let (after, outbox, calls) = node.after_in_full(protocol, stimulus, fsync);
-    let group = &after.machine;
-    let memory = Memory {
-        term: group.term(),
-        is_leader: group.is_leader(),
-        voters: group.voters(),
-        end: group.log().end(),
-        commit: group.commit(),
-    };
-    let mut turn = mapping.turn(run, node.id, memory);
+    // The node's own clock judges the lease, whatever reading the machine has got.
+    let mut turn = mapping.turn(run, node.id, Memory::of(&after.machine, after.now()));
     for call in calls {
-        let (event, effects) = match call {
-            Call::Recover { effects, .. } => (Some(Event::Crashed), effects),
+        let effects = match call {
+            Call::Recover { effects, .. } => turn.event(Event::Crashed).map(|()| effects),
             // A world persists one write at a time.
-            Call::Step { input, effects, .. } => {
-                (matches!(input, Input::Persisted(_)).then_some(Event::Synced), effects)
+            Call::Step { input: Input::Persisted(_), effects, .. } => {
+                turn.event(Event::Synced).map(|()| effects)
             }
+            Call::Step { input, effects, .. } => turn.input(&input).map(|()| effects),
             Call::Rebase { .. } => continue,
         };
-        event.map_or(Ok(()), |event| turn.event(event))?;
-        for effect in effects {
-            if let Effect::Write { write, .. } = effect {
-                turn.event(Event::Wrote(write.map(&mut u32::from)))?;
-            }
-        }
+        effects?.into_iter().try_for_each(|effect| turn.effect(effect))?;
     }
-    turn.finish()?;
-    // A halt changes no abstract state, so it would hide the wrong step that the replica has refused to take.
-    ensure!(!group.is_halted(), "it halts, because it has found one of its invariants broken");
-    for (to, message) in &outbox.sends {
-        turn.check_promise(*to, message)?;
-    }
+    turn.finish(&outbox.sends)?;
     Ok((after, outbox))
 }
 

@@ -10,7 +10,7 @@ use ringleader_checker::group::{AfterLoss, Clients, Ghost, GroupProtocol, Member
 use ringleader_core::group::{
     AnnounceCommit, AtElection, Change, Drift, Lease, Message, Request, Timer, Timing, Trim,
 };
-use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_engine::search::random::Random;
 use ringleader_world::clock::Clocks;
 use ringleader_world::node::{Fsync, Node, Stimulus};
@@ -42,13 +42,23 @@ const fn plan(storage_replicas: u8) -> [Change; 2 * REPLICAS as usize] {
     plan
 }
 
-/// Pre-vote, check-quorum and leases.
-const TIMING: Timing = Timing {
-    evidence: Some(Tick(2)),
-    quorum_timeout: Some(Tick(3)),
-    lease: Some(Lease { span: Tick(1), drift: Drift { parts: 1, of: 3 } }),
-    promise: None,
-};
+/// One clock may be twice as fast as another, which is the drift that the leases allow.
+const CLOCKS: Clocks = Clocks::Free { fastest: 2, pauses: u8::MAX, longest: 7 };
+const DRIFT: Drift = Drift { parts: 1, of: 3 };
+
+/// The ids of reads and of membership changes begin here, above those of writes.
+const FIRST_REQUEST: u64 = 1_000;
+
+/// Pre-vote, check-quorum and leases. With a promise, only the first replica has a lease.
+fn draw_timing(random: &mut Random) -> Timing {
+    let lease = Lease { span: Tick(draw(random, [1, 2, 4])), drift: DRIFT };
+    Timing {
+        evidence: draw(random, [None, Some(Tick(2))]),
+        quorum_timeout: Some(Tick(3)),
+        lease: Some(lease),
+        promise: draw(random, [None, None, None, Some(lease.wait())]),
+    }
+}
 
 pub(crate) fn check(seed: u64) -> Finding {
     let random = &mut Random::new(seed);
@@ -71,13 +81,13 @@ fn draw<T: Copy, const N: usize>(random: &mut Random, values: [T; N]) -> T {
 fn draw_protocol(random: &mut Random) -> GroupProtocol {
     let (plan, log_replicas) = draw(random, [(&PLANS[0], 0), (&PLANS[1], 0b110_0000)]);
     let untimed = Timed { transfers: 1, ..Timed::OFF };
-    let clocks = Clocks::Free { fastest: 2, pauses: 0, longest: 7 };
+    let timed = Timed { timing: draw_timing(random), clocks: CLOCKS, ..untimed };
     GroupProtocol {
         replicas: REPLICAS,
         terms: u64::MAX,
         commands: 100,
         commands_together: 3,
-        reads: 1,
+        reads: 0,
         heartbeats: true,
         at_election: draw(random, [AtElection::AppendNoOp, AtElection::Wait]),
         announce_commit: draw(random, [AnnounceCommit::WithNextAppend, AnnounceCommit::AtOnce]),
@@ -91,7 +101,7 @@ fn draw_protocol(random: &mut Random) -> GroupProtocol {
             requests: draw(random, [0, 1, 1]),
         },
         trim: draw(random, [Trim::BelowEveryCheckpoint, Trim::Never]),
-        time: draw(random, [untimed, Timed { timing: TIMING, clocks, ..untimed }]),
+        time: draw(random, [untimed, timed]),
         log_replicas,
         mortal: 0,
         after_loss: AfterLoss::Gone,
@@ -122,8 +132,8 @@ struct Cluster {
 }
 
 struct Step {
-    node: ReplicaId,
-    stimulus: Stimulus<GroupProtocol>,
+    /// What happens to one node, or to each if time passes.
+    stimuli: Vec<(ReplicaId, Stimulus<GroupProtocol>)>,
     /// The position of a message that leaves the network.
     consumed: Option<usize>,
 }
@@ -150,32 +160,36 @@ impl Subject for Walker {
     }
 
     fn take(&mut self, cluster: &Cluster, step: &Step) -> Result<Option<Cluster>> {
-        let (mut next, at) = (cluster.clone(), usize::from(step.node.0));
-        let abstraction = (&mut self.mapping, &mut next.run);
-        let (node, outbox) =
-            node::step(abstraction, (&self.protocol, FSYNC), &cluster.nodes[at], &step.stimulus)?;
-        next.nodes[at] = Rc::new(node);
+        let mut next = cluster.clone();
         if let Some(position) = step.consumed {
             next.network.remove(position);
         }
-        let sent =
-            outbox.sends.into_iter().map(|(to, message)| Envelope { from: step.node, to, message });
-        next.network.extend(sent.map(Rc::new));
-        next.network.drain(..next.network.len().saturating_sub(IN_FLIGHT_MAX));
-        if let Stimulus::Request { request: Request::Write(_) | Request::WriteAll(_), .. } =
-            step.stimulus
-        {
-            next.ghost.commands += self.protocol.commands_together;
+        for (id, stimulus) in &step.stimuli {
+            let (abstraction, at) = ((&mut self.mapping, &mut next.run), usize::from(id.0));
+            let (node, outbox) =
+                node::step(abstraction, (&self.protocol, FSYNC), &cluster.nodes[at], stimulus)?;
+            next.run.check_vote(*id, node.machine.vote())?;
+            next.nodes[at] = Rc::new(node);
+            let sent = outbox.sends.into_iter();
+            next.network
+                .extend(sent.map(|(to, message)| Rc::new(Envelope { from: *id, to, message })));
+            if let Stimulus::Request { request: Request::Write(_) | Request::WriteAll(_), .. } =
+                stimulus
+            {
+                next.ghost.commands += self.protocol.commands_together;
+            }
         }
+        next.network.drain(..next.network.len().saturating_sub(IN_FLIGHT_MAX));
         Ok(Some(next))
     }
 
     fn describe(&self, _: &Cluster, step: &Step) -> String {
-        node::describe(&self.protocol, step.node, &step.stimulus)
+        let each = step.stimuli.iter().map(|(id, it)| node::describe(&self.protocol, *id, it));
+        each.collect::<Vec<_>>().join("; ")
     }
 
     fn coverage(&self) -> BTreeSet<&'static str> {
-        self.mapping.coverage.clone()
+        self.mapping.coverage()
     }
 }
 
@@ -188,8 +202,12 @@ enum Kind {
     Election,
     LeaderTimer,
     Request,
+    /// A strong read. It is also what ends a pause, because a late reading of the clock matters most then.
+    Read,
     Chore,
     Time,
+    /// Pauses a leader that holds a lease.
+    Pause,
     Crash,
     Partition,
 }
@@ -200,6 +218,12 @@ struct Schedule {
     kinds: Vec<Kind>,
     /// The replicas on one side of a network partition, as a bit mask. Messages wait until it heals.
     side: usize,
+    /// Only time happens to this replica.
+    paused: Option<ReplicaId>,
+    /// Whether leaders' clocks are always slow and the others always fast. Otherwise each rate keeps changing.
+    has_worst_drift: bool,
+    /// How many ids the requests have taken.
+    requests: u64,
 }
 
 impl Schedule {
@@ -209,19 +233,56 @@ impl Schedule {
             (Kind::Repeat, draw(random, [0, 30, 100])),
             (Kind::Persist, draw(random, [60, 200])),
             (Kind::Election, draw(random, [2, 5, 15])),
-            (Kind::LeaderTimer, 10),
+            (Kind::LeaderTimer, draw(random, [10, 25])),
             (Kind::Request, draw(random, [15, 50])),
             (Kind::Chore, 40),
-            (Kind::Time, 30),
+            (Kind::Read, draw(random, [3, 20])),
+            (Kind::Time, draw(random, [10, 30])),
+            (Kind::Pause, draw(random, [0, 3])),
             (Kind::Crash, draw(random, [0, 2, 8])),
             (Kind::Partition, draw(random, [0, 2, 6])),
         ];
         let kinds =
             weights.into_iter().flat_map(|(kind, weight)| std::iter::repeat_n(kind, weight));
-        Self { kinds: kinds.collect(), side: 0 }
+        let has_worst_drift = draw(random, [false, true]);
+        Self { kinds: kinds.collect(), side: 0, paused: None, has_worst_drift, requests: 0 }
     }
 
+    fn new_id(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId(FIRST_REQUEST + self.requests)
+    }
+
+    /// Advances every clock, by no more than twice as much as any other.
+    fn pass_time(&self, cluster: &Cluster, random: &mut Random) -> Step {
+        let pass = |node: &Rc<Node<GroupProtocol>>| {
+            let is_slow =
+                if self.has_worst_drift { node.machine.is_leader() } else { random.below(2) == 0 };
+            (node.id, Stimulus::Pass(Tick(if is_slow { 1 } else { 2 })))
+        };
+        Step { stimuli: cluster.nodes.iter().map(pass).collect(), consumed: None }
+    }
+
+    /// Proposes a step, unless that step would wake the paused replica too early.
     fn next(
+        &mut self,
+        protocol: &GroupProtocol,
+        cluster: &Cluster,
+        random: &mut Random,
+    ) -> Option<Step> {
+        let step = self.propose(protocol, cluster, random)?;
+        match &step.stimuli[..] {
+            [(id, Stimulus::Pause)] => self.paused = Some(*id),
+            [(id, stimulus)] if self.paused == Some(*id) => {
+                let is_read = matches!(stimulus, Stimulus::Request { request: Request::Read, .. });
+                self.paused.take_if(|_| is_read && random.below(3) == 0)?;
+            }
+            _ => {}
+        }
+        Some(step)
+    }
+
+    fn propose(
         &mut self,
         protocol: &GroupProtocol,
         cluster: &Cluster,
@@ -240,7 +301,7 @@ impl Schedule {
                 let stimulus =
                     Stimulus::Deliver { from: envelope.from, message: envelope.message.clone() };
                 let consumed = matches!(kind, Kind::Deliver).then_some(at);
-                return Some(Step { node: envelope.to, stimulus, consumed });
+                return Some(Step { stimuli: vec![(envelope.to, stimulus)], consumed });
             }
             Kind::Persist => {
                 (one_of(random, nodes().filter(|it| !it.pending.is_empty()))?, Stimulus::Persist)
@@ -270,21 +331,31 @@ impl Schedule {
                     |it: &Request<u8>| matches!(it, Request::Write(_) | Request::WriteAll(_));
                 let (id, request) =
                     one_of(random, requests.filter(|it| is_any || is_write(&it.1)))?;
+                let id = if is_write(&request) { id } else { self.new_id() };
                 (leader, Stimulus::Request { id, request })
+            }
+            Kind::Read => {
+                let leader = one_of(random, nodes().filter(|it| it.machine.is_leader()))?;
+                (leader, Stimulus::Request { id: self.new_id(), request: Request::Read })
+            }
+            Kind::Pause => {
+                let has_lease = |it: &&Rc<Node<GroupProtocol>>| it.machine.holds_lease(it.now());
+                let leaders = nodes().filter(|it| self.paused.is_none() && it.may_pause());
+                (one_of(random, leaders.filter(has_lease))?, Stimulus::Pause)
             }
             Kind::Chore => {
                 let node = one_of(random, nodes())?;
                 (node, Stimulus::Chore(one_of(random, protocol.chores(node))?))
             }
             Kind::Time if protocol.time.clocks == Clocks::Off => return None,
-            Kind::Time => (one_of(random, nodes())?, Stimulus::Pass(Tick(2))),
+            Kind::Time => return Some(self.pass_time(cluster, random)),
             Kind::Crash => (one_of(random, nodes())?, Stimulus::Crash),
             Kind::Partition => {
                 self.side = if self.side == 0 { random.below(1 << protocol.replicas) } else { 0 };
                 return None;
             }
         };
-        Some(Step { node: node.id, stimulus, consumed: None })
+        Some(Step { stimuli: vec![(node.id, stimulus)], consumed: None })
     }
 }
 

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod recordings;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -29,7 +31,9 @@ fn prove(arguments: &[&str], code: i32) -> String {
 #[ignore = "slow"]
 fn dropping_any_guard_fails_its_proof() {
     let said = prove(&["--proofs", "--guards"], 0);
-    assert!(said.contains("for 39 of 39 guards") && said.contains("for 19 of 19 guards"), "{said}");
+    for guards in [40, 17, 12, 19] {
+        assert!(said.contains(&format!("for {guards} of {guards} guards")), "{said}");
+    }
 }
 
 #[test]
@@ -92,6 +96,11 @@ fn obligations_can_be_listed_and_printed_without_a_solver() {
 }
 
 #[test]
+fn the_stories_take_every_action_of_raft_reads_and_leases() {
+    assert!(prove(&["--only", "raft-stories"], 0).contains("scripted schedules"));
+}
+
+#[test]
 fn a_check_that_takes_too_few_steps_is_void() {
     assert!(prove(&["--only", "transaction-walks"], 0).contains("7 participants"));
     assert!(prove(&["--only", "raft-walks", "--walks", "0"], 3).contains("never reached: follow"));
@@ -123,9 +132,8 @@ fn recordings_of_real_clusters_are_judged() {
         prove(&["--recordings", directory.path().join(name).to_str().unwrap()], code)
     };
     assert!(check("unchanged", 0).contains("1,182 turns; nodes: 3, groups: 2"));
-    for mutant in ["said-before-the-disk", "vote-not-written"] {
-        assert!(check(mutant, 1).contains("before `sync_vote`"));
-    }
+    assert!(check("said-before-the-disk", 1).contains("before `sync_vote`"));
+    assert!(check("vote-not-written", 1).contains("but has written no vote"));
 
     let file = |name: &str| directory.path().join(format!("unchanged/{name}.recording"));
     fs::remove_file(file("node-2-1")).unwrap();

@@ -103,6 +103,19 @@ fn is_possible(event: &Event) -> bool {
 }
 
 impl Cluster {
+    /// Describes a turn in which a replica halts, if there is one.
+    pub(super) fn halt(&self) -> Option<(GroupId, String)> {
+        let in_batch = |seat: PeerId, batch: &Batch| {
+            batch.events.iter().find_map(|event| {
+                let Event::Halted(invariant) = event else { return None };
+                Some(format!("{}, replica {}, halts on {invariant:?}\n", batch.place, seat.slot.0))
+            })
+        };
+        let in_history =
+            |it: &History| it.batches.iter().find_map(|batch| in_batch(it.seat, batch));
+        self.groups.iter().find_map(|(group, all)| Some((*group, all.iter().find_map(in_history)?)))
+    }
+
     fn add(&mut self, file: &Path) -> Result<()> {
         let (header, mut reader) = open(file)?;
         let (store, mut place) = ((header.node, header.store), Place { header, turn: 0 });

@@ -7,13 +7,13 @@ mod load;
 
 use super::mapping::{Event, Mapping, Memory, Run};
 use crate::report::{Finding, Row, Verdict};
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use load::{Batch, History};
 use ringleader_core::group::{Durable, Message, Write};
-use ringleader_core::ids::{IoNumber, LogEnd, ReplicaId};
+use ringleader_core::ids::{IoNumber, LogEnd, LogIndex, ReplicaId};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::cli::output::grouped;
-use ringleader_wire::full_recording::Event as Recorded;
+use ringleader_wire::full_recording::{Event as Recorded, State};
 use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -23,6 +23,7 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
     let cluster = load::read(paths)?;
     let (mut finding, groups, mut partial) = (Finding::default(), cluster.groups.len(), 0);
     let recorded: usize = cluster.groups.values().flatten().map(|it| it.batches.len()).sum();
+    let halt = cluster.halt();
     if let Some(gap) = cluster.gap {
         finding = Finding::failed(Verdict::Void, format!("{gap}\n"));
     } else {
@@ -35,6 +36,11 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
             partial += usize::from(!reused.is_empty());
             finding.add(&format!("group {}", group.0), replay(histories, &reused));
         }
+    }
+    // A halt changes no abstract state, so it would hide the wrong step that the replica has refused to take. It also
+    // counts in the turns that cannot be replayed.
+    if let Some((group, text)) = halt {
+        finding.add(&format!("group {}", group.0), Finding::failed(Verdict::Violated, text));
     }
     finding.require(["lead", "commit"]);
     let (checked, nodes) = (grouped(finding.steps), cluster.nodes);
@@ -52,15 +58,24 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
 /// One replica during the replay.
 struct Replica {
     history: History,
-    /// Its memory after its last turn.
+    /// Its memory and its vote after its last turn.
     memory: Option<Memory>,
+    vote: Option<ReplicaId>,
+    /// Whether `memory` says how much it has applied.
+    knows_applied: bool,
     /// The numbers of its pending writes.
     pending: VecDeque<IoNumber>,
+    /// How far a leader has allowed it to trim its log.
+    may_trim: LogIndex,
+    /// Whether it has shown that it is no log replica, which a recording does not say. A log replica never campaigns,
+    /// applies nothing, and trims only what a leader has allowed.
+    has_state: bool,
 }
 
 struct Group {
     mapping: Mapping,
     run: Run,
+    origin: LogEnd,
     /// Every message so far, with its sender and its receiver.
     sent: FxHashSet<(ReplicaId, ReplicaId, Message<u32>)>,
 }
@@ -96,8 +111,16 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
         Err(error) => return Finding::failed(Verdict::Void, format!("{error}\n")),
     };
     let mapping = Mapping::new(ReplicaSet::IDS, voters, origin);
-    let mut group = Group { run: mapping.initial(), mapping, sent: FxHashSet::default() };
-    let new = |history| Replica { history, memory: None, pending: VecDeque::new() };
+    let mut group = Group { run: mapping.initial(), mapping, origin, sent: FxHashSet::default() };
+    let new = |history| Replica {
+        history,
+        memory: None,
+        vote: None,
+        knows_applied: false,
+        pending: VecDeque::new(),
+        may_trim: LogIndex::ZERO,
+        has_state: false,
+    };
     let mut replicas: Vec<Replica> = histories.into_iter().map(new).collect();
     let (mut turns, mut before) = (0, None);
     while before.replace(turns) != Some(turns) {
@@ -127,7 +150,7 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
             Verdict::Void,
             format!("{place} receives a message that no recording sends\n"),
         ),
-        None => Finding::holds(turns, group.mapping.coverage),
+        None => Finding::holds(turns, group.mapping.coverage()),
     }
 }
 
@@ -152,23 +175,38 @@ impl Group {
 
     fn replay(&mut self, replica: &mut Replica, batch: Batch) -> Result<()> {
         let id = replica.history.seat.slot;
-        let mut events = batch.events.into_iter().peekable();
-        if let Some(Recorded::Started(_, disk)) =
-            events.next_if(|it| matches!(it, Recorded::Started(..)))
-        {
-            self.start(replica, &disk)?;
+        let mut events = batch.events;
+        if let Some(Recorded::Started(_, disk)) = events.first() {
+            self.start(replica, disk)?;
         }
-        let reached = batch.reached.map(|it| Memory {
+        replica.note_kind(&events, batch.reached, self.origin);
+        // A turn that changes nothing in memory records no state. A recording has neither reads nor leases.
+        let Some(before) = replica.memory else { bail!("the replica has not started") };
+        let memory = batch.reached.map_or(before, |it| Memory {
             term: it.term,
             is_leader: it.is_leader,
             voters: it.voters,
             end: it.end,
             commit: it.commit,
+            applied: it.applied,
+            ..before
         });
-        // A turn that changes nothing in memory records no state.
-        replica.memory = reached.or(replica.memory);
-        let Some(memory) = replica.memory else { bail!("the replica has not started") };
-        let (mut turn, mut messages) = (self.mapping.turn(&mut self.run, id, memory), Vec::new());
+        replica.memory = Some(memory);
+        // How much a replica has applied is unknown until its first state after a start.
+        replica.knows_applied |= batch.reached.is_some();
+        let has_state = replica.has_state && replica.knows_applied;
+        let mut turn = self.mapping.turn(&mut self.run, id, Memory { has_state, ..memory });
+        // A turn does not show whether a confirmation came before or after a later term, so it gets the benefit of the doubt.
+        let is_confirmation =
+            |it: &mut Recorded| matches!(it, Recorded::Sent(_, Message::Confirmed { .. }));
+        for event in events.extract_if(.., is_confirmation).collect::<Vec<_>>() {
+            if let Recorded::Sent(to, message @ Message::Confirmed { term, round }) = event {
+                ensure!(term <= memory.term, "it confirms a round of the later term {}", term.0);
+                turn.confirm(term, round)?;
+                self.sent.insert((id, to, message));
+            }
+        }
+        let mut messages = Vec::new();
         for event in events {
             if let Recorded::Logged(io, write) = event {
                 replica.pending.push_back(io);
@@ -178,27 +216,52 @@ impl Group {
                     turn.event(Event::Synced)?;
                 }
             } else if let Recorded::Sent(to, message) = event {
-                messages.push((id, to, message));
+                messages.push((to, message));
             }
         }
-        turn.finish()?;
-        messages.iter().try_for_each(|(_, to, message)| turn.check_promise(*to, message))?;
-        self.sent.extend(messages);
-        Ok(())
+        turn.finish(&messages)?;
+        self.sent.extend(messages.into_iter().map(|(to, message)| (id, to, message)));
+        replica.vote = batch.reached.map_or(replica.vote, |it| it.vote);
+        self.run.check_vote(id, replica.vote)
     }
 
-    /// Follows a start of a replica, which is a `crash` after the writes that the disk has kept.
+    /// Follows a start of a replica.
     fn start(&mut self, replica: &mut Replica, disk: &Durable<u32>) -> Result<()> {
-        let (term, end, commit) = (disk.term, disk.log.end(), disk.log.released());
-        let memory = Memory { term, is_leader: false, voters: ReplicaSet::default(), end, commit };
+        let memory = Memory {
+            term: disk.term,
+            is_leader: false,
+            voters: disk.log.members().map(|it| it.1.voters).unwrap_or_default(),
+            end: disk.log.end(),
+            commit: disk.log.released(),
+            applied: LogIndex::ZERO,
+            has_state: false,
+            rounds: 0,
+            lease: None,
+        };
         let mut turn = self.mapping.turn(&mut self.run, replica.history.seat.slot, memory);
         if replica.memory.replace(memory).is_none() {
-            turn.event(Event::Wrote(Write::Ballot { term, vote: None }))?;
+            turn.event(Event::Wrote(Write::Ballot { term: disk.term, vote: None }))?;
         }
         replica.pending.clear();
-        turn.sync_until(term, disk.vote, end)?;
-        turn.event(Event::Crashed)?;
-        turn.finish()
+        (replica.vote, replica.knows_applied) = (disk.vote, false);
+        turn.restart(disk)?;
+        turn.finish::<u32>(&[])
+    }
+}
+
+impl Replica {
+    /// Notes what a turn shows about whether this is a log replica.
+    fn note_kind(&mut self, events: &[Recorded], reached: Option<State>, origin: LogEnd) {
+        let id = self.history.seat.slot;
+        for event in events {
+            if let Recorded::Received(_, Message::Trim { end, .. }) = event {
+                self.may_trim = self.may_trim.max(end.index);
+            } else if let Recorded::Logged(_, Write::Trim { upto }) = event {
+                self.has_state |= *upto > self.may_trim;
+            }
+        }
+        self.has_state |=
+            reached.is_some_and(|it| it.applied > origin.index || it.vote == Some(id));
     }
 }
 

@@ -8,19 +8,39 @@
 //! | Has a write become durable | `sync_term`, `sync_vote` or `sync_log` |
 //! | Advances its commit index | `commit` on a leader, otherwise `learn` |
 //! | Restarts | `crash` |
-//! | Trims its log, polls, reads, renews a lease or sends a message | None |
+//! | Applies entries, trims its log, polls or sends a message | None, but the abstract state must allow it |
+//!
+//! | Module | Follows |
+//! |---|---|
+//! | `storage` | The vote, what is applied and trimmed, and what a restart recovers |
+//! | `messages` | What a replica tells its peers |
+//! | `writes` | The answers to writes |
+//! | `reads`, `leases` | The actions of `reads.proof` and `leases.proof` |
 //!
 //! The mapping only proposes actions. The protocol's guards judge them, and afterwards the abstract state must equal
 //! the replica's. So a mistake in the choice of actions can raise a false alarm, but cannot hide a wrong step.
 
-use super::PROTOCOL;
+mod leases;
+mod messages;
+mod reads;
+mod storage;
+mod writes;
+
+use super::LEASES as PROTOCOL;
 use super::logs::{EMPTY, LogId, Logs, mask};
-use anyhow::{Context, Result, ensure};
-use ringleader_core::group::{Entry, Message, Write};
-use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
+use anyhow::{Context, Result, bail, ensure};
+use ringleader_core::group::{Ask, Entry, Group, Message, Request, Write};
+use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
+use ringleader_core::machine::{Effect, Input};
 use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_proof::{State, Structure};
-use std::collections::{BTreeSet, VecDeque};
+use rustc_hash::FxHashSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::rc::Rc;
+use storage::Storage;
+use writes::OpenWrite;
 
 const INSTALL: &str = "a snapshot replaces a log";
 const PULL: &str = "a log is copied from an earlier leader's";
@@ -32,6 +52,15 @@ pub(crate) const SITUATIONS: [&str; 4] = [INSTALL, PULL, CONFLICT, LOSS];
 
 /// How many terms are tried as the source of a log, so that a corrupt term does not stall the search.
 const SOURCES_MAX: usize = 10_000;
+
+/// The commands of a source of steps. Each has a number that stands for it in the abstract logs.
+pub(super) trait Command: Copy + Debug + Ord + Hash + TryInto<u32> {
+    fn number(self) -> u32 {
+        self.try_into().ok().expect("the sources have few commands")
+    }
+}
+
+impl<C: Copy + Debug + Ord + Hash + TryInto<u32>> Command for C {}
 
 /// What happens at a replica's disk.
 pub(super) enum Event {
@@ -49,6 +78,32 @@ pub(super) struct Memory {
     pub(super) voters: ReplicaSet,
     pub(super) end: LogEnd,
     pub(super) commit: LogIndex,
+    /// The last entry that was handed to its state machine.
+    pub(super) applied: LogIndex,
+    /// Whether it has a state machine, which must hold all that the log has trimmed.
+    pub(super) has_state: bool,
+    /// How many rounds it has started as the leader of its term.
+    pub(super) rounds: u64,
+    /// If it would answer a read alone, the number of its last completed round.
+    pub(super) lease: Option<u64>,
+}
+
+impl Memory {
+    /// The memory of a replica whose clock shows `now`.
+    pub(super) fn of<C: Command>(replica: &Group<C>, now: Tick) -> Self {
+        let rounds = replica.rounds();
+        Self {
+            term: replica.term(),
+            is_leader: replica.is_leader(),
+            voters: replica.voters(),
+            end: replica.log().end(),
+            commit: replica.commit(),
+            applied: replica.applying(),
+            has_state: !replica.is_log_replica(),
+            rounds,
+            lease: replica.holds_lease(now).then(|| rounds - u64::from(replica.has_open_round())),
+        }
+    }
 }
 
 /// A write that is not durable yet.
@@ -60,13 +115,27 @@ enum Pending {
     Trim,
 }
 
+/// What the mapping remembers of one replica.
+#[derive(Clone, Default)]
+struct Replica {
+    pending: VecDeque<Pending>,
+    storage: Storage,
+    writes: BTreeMap<RequestId, OpenWrite>,
+    /// The abstract read of each open read.
+    reads: BTreeMap<RequestId, u64>,
+}
+
 /// The abstract state of one run, with what the mapping remembers to choose actions.
 #[derive(Clone)]
 pub(super) struct Run {
     state: State,
-    pending: Vec<VecDeque<Pending>>,
+    replicas: Vec<Rc<Replica>>,
     /// The longest log that a leader has committed.
     committed: LogId,
+    /// How many reads have arrived at leaders.
+    reads: u64,
+    /// The abstract round for each term and each number within that term.
+    rounds: Rc<BTreeMap<(Term, u64), u64>>,
 }
 
 /// What all runs of one group share.
@@ -74,17 +143,28 @@ pub(super) struct Mapping {
     logs: Logs,
     /// The entry that the abstract empty log stands for. The child of a split begins after one.
     origin: LogEnd,
-    pub(super) coverage: BTreeSet<&'static str>,
+    coverage: FxHashSet<&'static str>,
 }
 
 impl Mapping {
     pub(super) fn new(nodes: u8, first_voters: ReplicaSet, origin: LogEnd) -> Self {
-        Self { logs: Logs::new(nodes, first_voters), origin, coverage: BTreeSet::new() }
+        Self { logs: Logs::new(nodes, first_voters), origin, coverage: FxHashSet::default() }
     }
 
     pub(super) fn initial(&self) -> Run {
-        let pending = vec![VecDeque::new(); self.logs.nodes.into()];
-        Run { state: PROTOCOL.initial(), pending, committed: EMPTY }
+        let replicas = (0..self.logs.nodes).map(|_| Rc::default()).collect();
+        Run {
+            state: PROTOCOL.initial(),
+            replicas,
+            committed: EMPTY,
+            reads: 0,
+            rounds: Rc::default(),
+        }
+    }
+
+    /// The abstract actions and the situations that the turns so far have led to.
+    pub(super) fn coverage(&self) -> BTreeSet<&'static str> {
+        self.coverage.iter().copied().collect()
     }
 
     /// Begins to follow a turn of a replica, which ends with this memory.
@@ -138,8 +218,18 @@ impl Turn<'_> {
         PROTOCOL.step(&mut self.run.state, &self.mapping.logs, action, arguments)
     }
 
-    fn pending(&mut self) -> &mut VecDeque<Pending> {
-        &mut self.run.pending[usize::from(self.id.0)]
+    fn replica(&self) -> &Replica {
+        &self.run.replicas[usize::from(self.id.0)]
+    }
+
+    fn replica_mut(&mut self) -> &mut Replica {
+        Rc::make_mut(&mut self.run.replicas[usize::from(self.id.0)])
+    }
+
+    /// The prefix of a log that ends at an index, if the log is that long.
+    fn prefix_at(&self, log: LogId, index: LogIndex) -> Option<LogId> {
+        let (logs, length) = (&self.mapping.logs, self.mapping.length(index));
+        (logs.get(log).length >= length).then(|| logs.truncated(log, length))
     }
 
     /// The replicas that satisfy a condition.
@@ -147,18 +237,52 @@ impl Turn<'_> {
         (0..u64::from(self.mapping.logs.nodes)).filter(|it| is_meant(*it)).map(|it| 1 << it).sum()
     }
 
+    /// Follows an input. Only a client's request means anything here, because the effects show the rest.
+    pub(super) fn input<C: Command>(&mut self, input: &Input<Group<C>>) -> Result<()> {
+        let Input::Request { id, request } = input else { return Ok(()) };
+        match request {
+            Request::Write(command) => self.begin_writes(*id, &[*command]),
+            Request::WriteAll(commands) => self.begin_writes(*id, commands),
+            Request::Change(_) => self.begin_change(*id),
+            Request::Read => self.begin_read(*id)?,
+            Request::ReadEventual | Request::ReadAfter(_) => self.begin_eventual_read(*id),
+            Request::Transfer { .. } => {}
+        }
+        Ok(())
+    }
+
+    /// Follows an effect. A message counts when it leaves, which [`Turn::finish`] is told.
+    pub(super) fn effect<C: Command>(&mut self, effect: Effect<Group<C>>) -> Result<()> {
+        match effect {
+            Effect::Write { write, .. } => self.event(Event::Wrote(write.map(&mut C::number))),
+            Effect::Ask(Ask::ReadReady { id, index }) => self.answer_read(id, index),
+            Effect::Ask(Ask::AnswerFrom { id, index }) => self.answer_write(id, index),
+            Effect::Answer { id, answer, .. } => {
+                self.replica_mut().reads.remove(&id);
+                self.end_write(id, answer)
+            }
+            // A halt changes no abstract state, so it would hide the wrong step that the replica has refused to take.
+            Effect::Halt { invariant } => bail!("it halts on {invariant}"),
+            Effect::Send { .. } | Effect::Arm { .. } | Effect::Disarm { .. } | Effect::Ask(_) => {
+                Ok(())
+            }
+        }
+    }
+
     pub(super) fn event(&mut self, event: Event) -> Result<()> {
         match event {
             Event::Wrote(write) => {
                 let pending = self.write(write)?;
-                self.pending().push_back(pending);
+                self.replica_mut().pending.push_back(pending);
                 Ok(())
             }
             Event::Synced => self.sync(),
             Event::Crashed => {
-                if self.pending().drain(..).count() > 0 {
+                if !self.replica().pending.is_empty() {
                     self.mapping.coverage.insert(LOSS);
                 }
+                let storage = self.replica().storage.after_crash();
+                *self.replica_mut() = Replica { storage, ..Replica::default() };
                 self.step("crash", &[self.node])
             }
         }
@@ -168,6 +292,7 @@ impl Turn<'_> {
         match write {
             Write::Ballot { term, vote } => {
                 self.mapping.logs.note_term(term.0);
+                self.write_vote(term, vote)?;
                 if term.0 != self.own("term_of") {
                     self.commit_what_is_held()?;
                     self.step(
@@ -178,14 +303,10 @@ impl Turn<'_> {
                 Ok(Pending::Ballot(term, vote))
             }
             Write::Append { after, entries } => self.append(after, entries).map(Pending::Log),
-            Write::Trim { .. } => Ok(Pending::Trim),
+            Write::Trim { upto } => self.trim(upto).map(|()| Pending::Trim),
             Write::Install { mark } => {
-                let tip = self.value("tip", &[mark.end.term.0]);
-                let log = self.mapping.logs.truncated(tip, self.mapping.length(mark.end.index));
-                ensure!(
-                    self.mapping.ends_at(log, mark.end),
-                    "it installs a snapshot of entries that no leader has had"
-                );
+                let log = self.snapshot(mark).context("it installs a wrong snapshot")?;
+                self.note_snapshot(mark.end.index);
                 self.mapping.coverage.insert(INSTALL);
                 self.replace_log("copy", ("log_of", "term_of"), log)?;
                 Ok(Pending::Log(log))
@@ -219,6 +340,7 @@ impl Turn<'_> {
                 self.step("reconfigure", &[self.node, prefix])?;
             } else {
                 self.step("append", &[self.node, prefix])?;
+                self.note_appended(prefix);
             }
         }
         Ok(log)
@@ -244,14 +366,16 @@ impl Turn<'_> {
     }
 
     fn sync(&mut self) -> Result<()> {
-        match self.pending().pop_front().context("a write becomes durable that was never issued")? {
+        let pending = self.replica_mut().pending.pop_front();
+        match pending.context("a write becomes durable that was never issued")? {
             Pending::Ballot(term, vote) => {
+                self.replica_mut().storage.disk_vote = vote;
                 if term.0 != self.own("disk_term") {
                     self.step("sync_term", &[self.node, term.0])?;
                 }
-                vote.map_or(Ok(()), |candidate| {
-                    self.step("sync_vote", &[self.node, candidate.0.into()])
-                })
+                let Some(candidate) = vote else { return Ok(()) };
+                self.outwait_promises(term)?;
+                self.step("sync_vote", &[self.node, candidate.0.into()])
             }
             Pending::Log(log) => self.replace_log("sync_log", ("disk_log", "disk_term"), log),
             Pending::Trim => Ok(()),
@@ -302,9 +426,18 @@ impl Turn<'_> {
         }
     }
 
-    /// Ends the turn: takes the actions that write nothing, and compares the abstract state with the replica's memory.
-    pub(super) fn finish(&mut self) -> Result<()> {
-        let Memory { term, is_leader, voters, end, commit } = self.memory;
+    /// Ends the turn, in which these messages have left the replica.
+    pub(super) fn finish<C: Command>(&mut self, sent: &[(ReplicaId, Message<C>)]) -> Result<()> {
+        self.reach_memory()?;
+        self.check_state_machine()?;
+        self.open_own_rounds()?;
+        sent.iter().try_for_each(|(to, message)| self.send(*to, message))?;
+        self.reach_lease()
+    }
+
+    /// Takes the actions of Raft that write nothing, and compares the abstract state with the replica's memory.
+    fn reach_memory(&mut self) -> Result<()> {
+        let Memory { term, is_leader, voters, end, commit, .. } = self.memory;
         let (log, abstract_term) = (self.own("log_of"), self.own("term_of"));
         ensure!(
             term.0 == abstract_term,
@@ -328,84 +461,22 @@ impl Turn<'_> {
         }
         let length = self.mapping.length(commit);
         let committed = self.mapping.logs.truncated(log, length);
-        if committed != self.own("commit_of") {
+        let known = self.own("commit_of");
+        if committed != known {
+            let known = self.mapping.logs.get(known).length;
+            ensure!(length > known || is_leader, "its commit index falls to {}", commit.0);
             if is_leader {
                 self.commit(length)?;
             } else {
                 self.step("learn", &[self.node, committed, self.run.committed])?;
             }
         }
-        let is_alike = mask(voters) == self.mapping.logs.get(log).voters;
+        // A replica that joins need not know the first voters.
+        let logs = &self.mapping.logs;
         ensure!(
-            is_alike || !is_leader,
-            "it leads other voters than those of the last configuration in its log"
+            mask(voters) == logs.get(log).voters || !is_leader && logs.members(log).is_none(),
+            "it has other voters than those of the last configuration in its log"
         );
-        Ok(())
-    }
-
-    /// Checks that the abstract state backs a message that leaves the replica. Other replicas' actions rely on that.
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "the receiver's actions are checked for the other messages"
-    )]
-    pub(super) fn check_promise<C>(&self, to: ReplicaId, message: &Message<C>) -> Result<()> {
-        let has_voted =
-            |term: Term, candidate: u64| self.value("voted", &[self.node, term.0, candidate]) == 1;
-        match *message {
-            Message::RequestVote { term, log_end, .. } => {
-                ensure!(
-                    has_voted(term, self.node),
-                    "it asks for a vote before `sync_vote` for its own"
-                );
-                let claim = self.value("claim", &[self.node, term.0]);
-                ensure!(
-                    self.mapping.ends_at(claim, log_end),
-                    "it asks for a vote with another log than its `claim`"
-                );
-            }
-            Message::Vote { term } => {
-                ensure!(
-                    has_voted(term, to.0.into()),
-                    "it sends its vote in term {} before `sync_vote`",
-                    term.0
-                );
-            }
-            Message::Appended { term, matched } => {
-                let (logs, length) = (&self.mapping.logs, self.mapping.length(matched));
-                let acknowledged = logs.truncated(self.value("tip", &[term.0]), length);
-                let is_held =
-                    logs.is_prefix(acknowledged, self.value("held", &[self.node, term.0]));
-                ensure!(
-                    is_held && logs.get(acknowledged).length == length,
-                    "it acknowledges entry {} of the leader of term {}, which `sync_log` has not put on its disk",
-                    matched.0,
-                    term.0
-                );
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// Makes pending writes durable until the disk holds this hard state and this log. A process may be killed between
-    /// a sync and the report of that sync.
-    pub(super) fn sync_until(
-        &mut self,
-        term: Term,
-        vote: Option<ReplicaId>,
-        end: LogEnd,
-    ) -> Result<()> {
-        while !self.pending().is_empty() {
-            let has_vote =
-                vote.is_none_or(|it| self.value("voted", &[self.node, term.0, it.0.into()]) == 1);
-            if has_vote
-                && self.own("disk_term") == term.0
-                && self.mapping.ends_at(self.own("disk_log"), end)
-            {
-                break;
-            }
-            self.sync()?;
-        }
         Ok(())
     }
 }

@@ -1,0 +1,188 @@
+//! What a replica keeps besides its abstract log: its vote and its state machine.
+//!
+//! The abstract log is never trimmed, and a crash keeps it. That is a fair picture only if the state machine holds
+//! whatever the real log has dropped, and if a restart finds exactly what was durable.
+
+use super::{Event, Run, Turn};
+use crate::raft::logs::LogId;
+use anyhow::{Context, Result, bail, ensure};
+use ringleader_core::group::{Durable, Log, Membership, SnapshotMark};
+use ringleader_core::ids::{LogIndex, ReplicaId, Term};
+use ringleader_proof::Structure;
+use std::rc::Rc;
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Storage {
+    /// The vote in the last hard state that was written, and in the last that is durable.
+    vote: Option<ReplicaId>,
+    pub(super) disk_vote: Option<ReplicaId>,
+    /// The last entry that this process has applied.
+    applied: LogIndex,
+    /// The last entry that any process has applied, or received in a snapshot.
+    reached: LogIndex,
+    trimmed: LogIndex,
+}
+
+impl Storage {
+    pub(super) fn after_crash(self) -> Self {
+        Self { vote: self.disk_vote, applied: LogIndex::ZERO, ..self }
+    }
+}
+
+fn in_words(vote: Option<ReplicaId>) -> String {
+    vote.map_or("no vote".to_owned(), |it| format!("a vote for replica {}", it.0))
+}
+
+impl Run {
+    /// Compares the vote in a replica's memory with the one that the replica has written.
+    pub(in crate::raft) fn check_vote(&self, id: ReplicaId, vote: Option<ReplicaId>) -> Result<()> {
+        let written = self.replicas[usize::from(id.0)].storage.vote;
+        ensure!(
+            vote == written,
+            "it has {}, but has written {}",
+            in_words(vote),
+            in_words(written)
+        );
+        Ok(())
+    }
+
+    /// Has a replica's disk hold no vote, although the abstract state remembers one. A story may begin like that.
+    pub(in crate::raft) fn overlook_vote(&mut self, id: ReplicaId) {
+        let storage = &mut Rc::make_mut(&mut self.replicas[usize::from(id.0)]).storage;
+        (storage.vote, storage.disk_vote) = (None, None);
+    }
+}
+
+impl Turn<'_> {
+    /// The abstract `voted` never becomes false, so a vote lasts as long as its term.
+    pub(super) fn write_vote(&mut self, term: Term, vote: Option<ReplicaId>) -> Result<()> {
+        let before = std::mem::replace(&mut self.replica_mut().storage.vote, vote);
+        ensure!(
+            term.0 != self.own("term_of") || before.is_none() || before == vote,
+            "it replaces {} by {} in term {}",
+            in_words(before),
+            in_words(vote),
+            term.0
+        );
+        Ok(())
+    }
+
+    pub(super) fn trim(&mut self, upto: LogIndex) -> Result<()> {
+        ensure!(upto <= self.memory.commit, "it trims entry {}, which is not committed", upto.0);
+        let storage = &mut self.replica_mut().storage;
+        storage.trimmed = storage.trimmed.max(upto);
+        Ok(())
+    }
+
+    /// Returns the committed log for which a snapshot stands.
+    pub(super) fn snapshot(&self, mark: SnapshotMark) -> Result<LogId> {
+        let log = self.prefix_at(self.run.committed, mark.end.index);
+        let log = log.filter(|it| self.mapping.ends_at(*it, mark.end));
+        let log = log.context("no leader has committed its last entry")?;
+        ensure!(
+            self.has_members(log, Some((mark.members_index, mark.members))),
+            "its configuration is not that of its entries"
+        );
+        Ok(log)
+    }
+
+    pub(super) fn note_snapshot(&mut self, end: LogIndex) {
+        let storage = &mut self.replica_mut().storage;
+        storage.reached = storage.reached.max(end);
+    }
+
+    /// Whether this is the last configuration entry of a log. A real log may also spell out the first configuration.
+    fn has_members(&self, log: LogId, members: Option<(LogIndex, Membership)>) -> bool {
+        let members = members.map(|(index, it)| (self.mapping.length(index), it));
+        members.filter(|it| it.0 > 0) == self.mapping.logs.members(log)
+    }
+
+    /// Checks that the state machine has only entries that are committed and durable, and all that are trimmed.
+    pub(super) fn check_state_machine(&mut self) -> Result<()> {
+        let (applied, before) = (self.memory.applied, self.replica().storage);
+        ensure!(
+            before.trimmed <= applied || !self.memory.has_state,
+            "it has trimmed entry {}, which it has not applied",
+            before.trimmed.0
+        );
+        if applied == before.applied {
+            return Ok(());
+        }
+        ensure!(applied > before.applied, "its state goes back to entry {}", applied.0);
+        let log = self.prefix_at(self.own("commit_of"), applied);
+        let log = log.with_context(|| {
+            format!("it applies entry {}, which it does not know to be committed", applied.0)
+        })?;
+        ensure!(
+            self.mapping.logs.is_prefix(log, self.own("disk_log")),
+            "it applies entry {}, which is not on its disk",
+            applied.0
+        );
+        let storage = &mut self.replica_mut().storage;
+        (storage.applied, storage.reached) = (applied, before.reached.max(applied));
+        Ok(())
+    }
+
+    /// Follows a restart from this disk, which is a `crash` after the pending writes that the disk has kept. A process
+    /// may be killed between a sync and the report of that sync.
+    pub(in crate::raft) fn restart(&mut self, disk: &Durable<u32>) -> Result<()> {
+        let first = self.compare(disk);
+        if first.is_err() {
+            while self.compare(disk).is_err() {
+                if self.replica().pending.is_empty() {
+                    return first;
+                }
+                self.sync()?;
+            }
+        }
+        let Storage { reached, trimmed, .. } = self.replica().storage;
+        let released = disk.log.released();
+        ensure!(
+            released <= reached.max(trimmed).max(self.mapping.origin.index),
+            "it restarts without entry {}, which it has never applied",
+            released.0
+        );
+        self.event(Event::Crashed)
+    }
+
+    /// Compares a real disk with the abstract one.
+    fn compare(&self, Durable { term, vote, log }: &Durable<u32>) -> Result<()> {
+        let (durable_term, durable_vote) =
+            (self.own("disk_term"), self.replica().storage.disk_vote);
+        ensure!(
+            (term.0, *vote) == (durable_term, durable_vote),
+            "it restarts in term {} with {}, but term {durable_term} with {} was durable",
+            term.0,
+            in_words(*vote),
+            in_words(durable_vote)
+        );
+        let (durable, end) = (self.own("disk_log"), log.end());
+        ensure!(
+            self.mapping.ends_at(durable, end),
+            "it restarts with a log up to {}@t{}, but {} was durable",
+            end.index.0,
+            end.term.0,
+            self.mapping.logs.describe("log", durable)
+        );
+        if let Some(index) = self.last_difference(durable, log) {
+            bail!("it restarts with another entry {} than was durable", index.0);
+        }
+        ensure!(
+            self.has_members(durable, log.members()),
+            "it restarts with another configuration than was durable"
+        );
+        Ok(())
+    }
+
+    /// The last index at which a real log differs from an abstract one of the same length. The real log lacks the
+    /// entries before its start, and the payloads of those that it has released.
+    fn last_difference(&self, expected: LogId, found: &Log<u32>) -> Option<LogIndex> {
+        let logs = &self.mapping.logs;
+        let indexes = (found.start().index.0..=found.last().0).rev().map(LogIndex);
+        let differs = |&(index, log): &(LogIndex, LogId)| {
+            found.term_at(index) != Some(Term(logs.get(log).last_term))
+                || found.payload(index).is_some_and(|it| it != logs.payload(log))
+        };
+        indexes.zip(logs.prefixes(expected)).find(differs).map(|it| it.0)
+    }
+}
