@@ -64,7 +64,7 @@ fn what_is_wrong_is_named() {
     let check = |from: &str, to: &str, expected: &str| {
         assert_eq!(load(&GOOD.replace(from, to)).unwrap_err(), expected);
     };
-    check("id = 1\n        data", "id = 2\n        data", "id: 2 is not among the replicas");
+    check("id = 1\n    data", "id = 2\n    data", "id: 2 is not among the replicas");
     check("id = 0", "id = 1", "replicas: an id occurs twice");
     check("id = 0", "id = 64", "replicas: id 64 is not below 64");
     check("7000", "7001", "replicas: 0 and 1 have the same address 127.0.0.1:7001");
