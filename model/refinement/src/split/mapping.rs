@@ -228,8 +228,10 @@ impl Turn<'_> {
             }
             Fact::SentSnapshot(group) => self.send_snapshot(instance::group(group)),
             Fact::Installed(group, ref view) => self.install(instance::group(group), view),
-            Fact::Created(group, serial) => {
-                self.step("create_empty", &[node, instance::group(group), serial])
+            // Peers know a replica by the store in its peer list, so it acts as that node wherever it is.
+            Fact::Created(group, member) => {
+                let listed = instance::node((member.node, member.store));
+                self.step("create_empty", &[listed, instance::group(group), member.serial])
             }
             Fact::Removed(group) => self.step("remove", &[node, instance::group(group)]),
             Fact::Flushed => self.step("flush", &[node]),

@@ -35,8 +35,8 @@ pub enum Fact {
     SentSnapshot(GroupId),
     /// A replica has installed a snapshot.
     Installed(GroupId, View),
-    /// The node has created an empty replica with this serial number.
-    Created(GroupId, u64),
+    /// The node has created an empty replica, which its peers know as this member.
+    Created(GroupId, Member),
     /// The node has removed a replica.
     Removed(GroupId),
     /// The node has made its store durable.
@@ -124,7 +124,7 @@ impl Nodes {
                 Fact::SentSnapshot(group)
             }
             Output::Installed(group, ref view) => Fact::Installed(group, view.clone()),
-            Output::Created(group, serial) => Fact::Created(group, serial),
+            Output::Created(group, member) => Fact::Created(group, member),
             Output::Removed(group) => Fact::Removed(group),
             Output::Flushed => Fact::Flushed,
             Output::Restarted => Fact::Restarted,

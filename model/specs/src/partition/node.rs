@@ -7,7 +7,7 @@
 use super::content::{Applied, Command, Content};
 use crate::cluster::{self, Raft, Shared};
 use ringleader_core::group::{Ask, Config, Group, Membership, Message, Payload, Told};
-use ringleader_core::host::{Birth, GroupId, NodeId, PeerId, PeerList, Record, Registry};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerId, PeerList, Record, Registry};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Input};
 use ringleader_core::quorum::ReplicaSet;
@@ -81,8 +81,8 @@ pub(super) enum Output {
     Send(NodeId, Envelope, Message<Command>),
     Started(GroupId, PeerId),
     Removed(GroupId),
-    /// The registry has a new, empty replica with this serial number.
-    Created(GroupId, u64),
+    /// The registry has a new, empty replica, which its peers know as this member.
+    Created(GroupId, Member),
     Flushed,
     Restarted,
     /// The state after an entry, the entry's command, what it did, and the configuration in effect.
@@ -165,8 +165,8 @@ impl Node {
         }
         if assigned.creates {
             self.live.views.insert(group, View::default());
-            let record = self.live.registry.record(group);
-            out.extend(record.map(|it| Output::Created(group, it.seat.serial)));
+            let slot = self.live.registry.record(group).map(|it| it.seat.slot);
+            out.extend(slot.and_then(|it| roster.in_slot(it)).map(|it| Output::Created(group, it)));
         }
         if assigned.changes {
             self.flush(out);
