@@ -31,7 +31,7 @@ fn prove(arguments: &[&str], code: i32) -> String {
 #[ignore = "slow"]
 fn dropping_any_guard_fails_its_proof() {
     let said = prove(&["--proofs", "--guards"], 0);
-    for guards in [40, 17, 12, 19] {
+    for guards in [40, 17, 12, 19, 35] {
         assert!(said.contains(&format!("for {guards} of {guards} guards")), "{said}");
     }
 }
