@@ -36,5 +36,6 @@ mod routing;
 mod scaling;
 mod session_tokens;
 mod settings;
+mod slow_network;
 mod space;
 mod validation;

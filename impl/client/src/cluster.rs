@@ -26,11 +26,13 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// Longest wait between attempts: half an election.
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 
-/// Wait for the answer to a read, which another node may give sooner: two elections.
+/// Wait for the answer to a read, which another node may give sooner: two elections. It doubles with each attempt,
+/// so that a distant cluster can answer too.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Wait for a node when looking for the leader.
+/// Wait for a node when looking for the leader. While no node answers in time, it doubles up to the second of these.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
+const LOOK_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 
 /// A node that led is asked again after so long whether it still does. Until then it passes on what it
 /// is asked, which takes longer.
@@ -71,6 +73,8 @@ struct Current {
     since: Option<Instant>,
     /// Where to look first for another one.
     next: usize,
+    /// How long the next search waits for a node, if that is longer than [`LOOK_TIMEOUT`].
+    patience: Duration,
 }
 
 impl Cluster {
@@ -125,7 +129,7 @@ impl Cluster {
         request: &NativeRequest,
     ) -> Outcome<NativeAnswer> {
         let deadline = Instant::now() + self.timeout;
-        let mut pause = PAUSE_MIN;
+        let (mut pause, mut read_timeout) = (PAUSE_MIN, READ_TIMEOUT);
         loop {
             let outcome = match self.node(deadline).await {
                 // What is not sent is certain.
@@ -133,7 +137,7 @@ impl Cluster {
                 Ok(node) => {
                     // Finding the node took a part of the time.
                     let left = left(deadline);
-                    let time = if is_read { left.min(READ_TIMEOUT) } else { left };
+                    let time = if is_read { left.min(read_timeout) } else { left };
                     node.with_timeout(time).ask_in(self.session.as_ref(), request).await
                 }
                 Err(reason) => Outcome::Refused(reason),
@@ -145,6 +149,9 @@ impl Cluster {
             };
             if goes_on || matches!(outcome, Outcome::Unknown(_)) {
                 self.current().since = None;
+            }
+            if matches!(outcome, Outcome::Unknown(_)) {
+                read_timeout = read_timeout.saturating_mul(2);
             }
             let wait = jittered(pause);
             if !goes_on || left(deadline) <= wait {
@@ -201,23 +208,39 @@ impl Cluster {
 
     /// Asks one node after the other whether it leads.
     async fn look(&self) -> Result<Native, Reason> {
-        let first = self.current().next;
+        let (first, patience) = {
+            let current = self.current();
+            (current.next, current.patience.max(LOOK_TIMEOUT))
+        };
         let (mut any, mut reason) = (None, Reason::new("not connected", "no node answers"));
+        let mut has_timed_out = false;
         for step in 0..self.nodes.len() {
-            let at = (first + step) % self.nodes.len();
+            let (at, began) = ((first + step) % self.nodes.len(), Instant::now());
             // Who is found now is the one to leave next time.
             self.current().next = at + 1;
-            match Native::connect_with(self.nodes[at], &self.access, LOOK_TIMEOUT).await {
-                Ok(node) => match node.says_it_leads().await {
-                    Some(true) => return Ok(node),
-                    Some(false) => any = any.or(Some(node)),
-                    None => {}
-                },
+            match Native::connect_with(self.nodes[at], &self.access, patience).await {
+                Ok(node) => {
+                    let Some(leads) = node.says_it_leads().await else {
+                        has_timed_out = true;
+                        continue;
+                    };
+                    self.current().patience = (2 * began.elapsed()).min(LOOK_TIMEOUT_MAX);
+                    if leads {
+                        return Ok(node);
+                    }
+                    any = any.or(Some(node));
+                }
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                     return Err(Reason::new("not signed in", error));
                 }
-                Err(error) => reason = Reason::new("not connected", error),
+                Err(error) => {
+                    has_timed_out |= error.kind() == ErrorKind::TimedOut;
+                    reason = Reason::new("not connected", error);
+                }
             }
+        }
+        if any.is_none() && has_timed_out {
+            self.current().patience = (2 * patience).min(LOOK_TIMEOUT_MAX);
         }
         any.ok_or(reason)
     }

@@ -126,8 +126,10 @@ impl Native {
         access: &Access,
         timeout: Duration,
     ) -> io::Result<Self> {
+        let mut step = "the TCP connection";
         let connecting = async {
             let stream = TcpStream::connect(node).await?;
+            step = "the TLS handshake";
             stream.set_nodelay(true)?;
             let connection = match access.tls() {
                 None => Self::over(stream.into_split(), timeout),
@@ -137,11 +139,16 @@ impl Native {
                 }
             };
             if let Some(identity) = access.identity() {
+                step = "the sign-in";
                 connection.sign_in(identity).await?;
             }
             Ok(connection)
         };
-        tokio::time::timeout(timeout, connecting).await?
+        let connected = tokio::time::timeout(timeout, connecting).await;
+        connected.map_err(|_| {
+            let text = format!("{step} has not ended after {} ms", timeout.as_millis());
+            io::Error::new(io::ErrorKind::TimedOut, text)
+        })?
     }
 
     async fn sign_in(&self, identity: &Identity) -> io::Result<()> {

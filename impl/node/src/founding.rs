@@ -109,7 +109,7 @@ impl Drop for Granted<'_> {
 impl Waiting {
     /// Serves one connection. Returns `Some` if it has brought the order to found.
     async fn answer(self: Rc<Self>, stream: Stream) -> Option<()> {
-        let accepted = timeout(HELLO_TIMEOUT, self.peers.accept(stream)).await.ok()?.ok()?;
+        let accepted = self.peers.accept(stream).await.ok()?;
         let mut stream = accepted.connection.stream;
         (accepted.hello.from == INITIATOR).then_some(())?;
         expect(&mut stream, ASK_LOCK, HELLO_TIMEOUT).await.ok()?;
@@ -210,8 +210,9 @@ impl Initiator {
             Err(HandshakeError::Rejected(_, Rejection::Unsettled)) => {}
             Err(error) => return Err(error),
         }
-        let greeting = self.peers.greet(&self.cluster, (Some(WAITING), target), Purpose::Probe);
-        let (connection, report) = match timeout(HELLO_TIMEOUT, greeting).await? {
+        let to = (Some(WAITING), target);
+        let greeting = self.peers.greet(&self.cluster, to, Purpose::Probe, HELLO_TIMEOUT);
+        let (connection, report) = match greeting.await {
             Err(HandshakeError::Rejected(_, Rejection::Misdirected)) => {
                 return Err(refusal("the node has a store, and its cluster is still starting"));
             }
@@ -222,7 +223,8 @@ impl Initiator {
             return Ok(None);
         }
         let mut stream = connection.stream;
-        let seeds = timeout(HELLO_TIMEOUT, lock(&mut stream)).await?;
+        let seeds = timeout(HELLO_TIMEOUT, lock(&mut stream)).await;
+        let seeds = seeds.map_err(|_| crate::system::too_slow("the lock", HELLO_TIMEOUT))?;
         let seeds = seeds.map_err(|_| refusal("another `init` has locked the node"))?;
         for seed in seeds.split_whitespace() {
             if self.names.len() >= PEERS_MAX {

@@ -59,11 +59,22 @@ pub const INBOUND_CONNECTIONS_MAX: usize = 64;
 /// A stranger on the peer port has so long to introduce itself.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A dialer gives up on a handshake after this: two round trips, and the acceptor's probe.
+/// A dialer gives up on one step of a handshake after this. Each step is one round trip, apart from the acceptor's probe.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An acceptor gives up on the probe of a dialer's address after this.
+/// An acceptor gives up on one step of the probe of a dialer's address after this.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The first lookup of a name is waited for this long: a resolver turns to its next server after 5 s. A lookup that takes
+/// longer goes on, and serves a later attempt.
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Each later lookup is waited for this long. Then the last good address is used.
+pub(crate) const LOOKUP_GRACE: Duration = Duration::from_millis(100);
+
+/// Time limits follow a link whose round trip is at least the first of these, and up to the second.
+pub(crate) const ROUND_TRIP_MIN: Duration = Duration::from_millis(50);
+pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// Longest wait before a node that does not know the cluster id asks its peers again.
 pub(crate) const COMPARE_DELAY_MAX: Duration = Duration::from_secs(2);
@@ -80,8 +91,8 @@ pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Room that a peer's connection reads into at once.
 pub const READ_BUFFER_BYTES: usize = 64 << 10;
 
-/// An attempt to connect to a peer is given up after this: one that was lost is repeated by the kernel
-/// only after a second.
+/// An attempt to connect to a peer is repeated after this: the kernel repeats one that was lost only after a second. A
+/// distant peer gets more time.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A connection to a peer breaks when sent data stays unacknowledged for so long. Left to itself
@@ -201,6 +212,12 @@ pub(crate) const WATCH_TICK: Duration = Duration::from_millis(250);
 
 /// A node announces its grades after this many ticks, and whenever they change.
 pub(crate) const ANNOUNCEMENT_TICKS: u32 = 2;
+
+/// A node measures the round trip of a fast link after this many ticks, and that of a slow link at each tick.
+pub(crate) const ECHO_TICKS: u32 = 8;
+
+/// An echo counts as lost after this many ticks. An earlier release returns none.
+pub(crate) const ECHO_LOST_TICKS: u32 = 20;
 
 /// A peer from which nothing has come for this many ticks is mute: three announcements are missing.
 pub(crate) const MUTE_TICKS: u32 = 7;

@@ -8,6 +8,7 @@ use crate::local::Local;
 use crate::outcome::{CallError, ChangeOutcome, Outcome};
 use crate::peer::{Cluster, Network};
 use crate::services::Services;
+use crate::system;
 use crate::tasks::LocalBoxFuture;
 use crate::wal::{Journal, Journals};
 use bytes::Bytes;
@@ -213,7 +214,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
             }
         };
         // However it ends, the caller goes on to stop the node.
-        let _ = timeout(HAND_OVER_MAX, all).await;
+        let _ = system::paced_timeout(HAND_OVER_MAX, all).await;
     }
 
     /// Stops the node; [`crate::Running`] then ends.
@@ -235,10 +236,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         let (network, peers) = (Rc::clone(&self.0.network), self.peers());
         network.witness.start(runs, end, self.store().expect("a witness needs a store"), &peers);
         Box::pin(async move {
-            // In steps, so that a pause of this process does not use up the time of its peers.
-            for _ in 0..GREETING_TIMEOUT.as_millis() / RECONNECT_DELAY_MIN.as_millis() {
-                sleep(RECONNECT_DELAY_MIN).await;
-            }
+            system::connection_time(GREETING_TIMEOUT).await;
             for peer in peers {
                 network.witness.give_up_on(peer);
             }
@@ -316,19 +314,20 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Waits until some peer is reachable, and returns it. A client then knows the cluster's identity.
     ///
     /// # Errors
-    /// After `timeout`, with the reason why the last attempt to connect failed.
+    /// After `timeout`, with the reason why the last attempt to connect failed. Slow name lookups and handshakes do not
+    /// count against that time.
     pub async fn connected(&self, timeout: Duration) -> Result<NodeId, String> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            if let Some(peer) = self.peers().into_iter().find(|&it| self.is_reachable(it)) {
-                return Ok(peer);
+        let connecting = async {
+            loop {
+                if let Some(peer) = self.peers().into_iter().find(|&it| self.is_reachable(it)) {
+                    return peer;
+                }
+                sleep(RECONNECT_DELAY_MIN).await;
             }
-            if Instant::now() >= deadline {
-                let failure = self.0.network.last_failure();
-                return Err(failure.unwrap_or_else(|| "no node has answered".to_owned()));
-            }
-            sleep(RECONNECT_DELAY_MIN).await;
-        }
+        };
+        system::while_connecting(timeout, connecting).await.ok_or_else(|| {
+            self.0.network.last_failure().unwrap_or_else(|| "no node has answered".to_owned())
+        })
     }
 
     /// Answers the calls of a service. Each call runs as a task of its own, and gets the caller's id.

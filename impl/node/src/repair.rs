@@ -60,7 +60,7 @@ fn not_connected(error: HandshakeError) -> RepairError {
         HandshakeError::Io(error) => error.into(),
         HandshakeError::Frame(error) => error.into(),
         HandshakeError::Rejected(_, why) => RepairError::Rejected(why),
-        HandshakeError::Timeout(_) | HandshakeError::Unexpected | HandshakeError::NoHandshake => {
+        HandshakeError::Unexpected | HandshakeError::NoHandshake => {
             io::Error::other(error.to_string()).into()
         }
     }

@@ -16,7 +16,7 @@ use crate::control::Registry;
 use crate::peer_service::PeerService;
 use crate::store;
 use crate::system::task::{concurrently, spawn_until_stopped};
-use crate::system::{Work, blocking};
+use crate::system::{Work, blocking, paced_timeout};
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
 use ringleader_wire::cluster::FeatureLevel;
@@ -25,7 +25,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 const INTERVAL: Duration = Duration::from_millis(200);
 
@@ -156,7 +156,7 @@ impl ClusterSettings {
             let node = self.registry.node().clone();
             async move {
                 let call = node.call(to, PeerService::ClusterSettings.into(), Bytes::new());
-                let answer = timeout(PEER_TIMEOUT, call).await.ok()?.ok()?;
+                let answer = paced_timeout(PEER_TIMEOUT, call).await.ok()?.ok()?;
                 Some((to, serde_json::from_slice(&answer).ok()?))
             }
         };

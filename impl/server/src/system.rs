@@ -13,8 +13,8 @@ pub(crate) use copy::copy_directory;
 pub(crate) use master_keys::{MasterKeys, OpenError, data_key, new_secret};
 pub(crate) use random::Random;
 pub(crate) use ringleader_node::system::{
-    Call, Hint, Limit, Listener, Stream, Work, blocking, boot_id, files, limit, loses, mishap,
-    with_variable,
+    Call, Hint, Limit, Listener, Stream, Work, blocking, boot_id, connect, files, limit, loses,
+    mishap, paced, paced_timeout, too_slow, while_connecting, with_variable,
 };
 
 use ringleader_node::system::{since_boot, unix_time};

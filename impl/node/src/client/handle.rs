@@ -4,6 +4,7 @@ use crate::input::{Asked, Input, Request};
 use crate::limits::HAND_OVER_MAX;
 use crate::local::Statuses;
 use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
+use crate::system::paced_timeout;
 use ringleader_core::group::Change;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
@@ -15,7 +16,6 @@ use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
 
 /// A way to ask one group through a node. Clones are the same; they stay on the node's thread.
 #[derive(Clone)]
@@ -97,7 +97,8 @@ impl Handle {
     /// or after [`crate::limits::HAND_OVER_MAX`].
     pub async fn hand_over(&self) {
         // However it ends, the caller goes on to stop the node.
-        let _ = timeout(HAND_OVER_MAX, async { self.route.begin_hand_over().await.await }).await;
+        let _ =
+            paced_timeout(HAND_OVER_MAX, async { self.route.begin_hand_over().await.await }).await;
     }
 
     /// Stops the replica of a home group. When all of them are stopped, the node stops and

@@ -73,6 +73,7 @@ impl<S: ReplicatedState> Driver<S> {
         {
             self.recall_reads(before);
         }
+        self.measure_links();
         let before = self.watch.fitness();
         self.grade_links();
         if self.disk.is_none() {

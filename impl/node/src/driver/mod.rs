@@ -36,7 +36,7 @@ use crate::limits::{
 };
 use crate::local::Local;
 use crate::outcome::{Outcome, RefusedBecause};
-use crate::peer::Network;
+use crate::peer::{Network, RoundTrips};
 use crate::services::Services;
 use crate::system::{self, Hint};
 use crate::wal::{Journals, LogWriter};
@@ -77,6 +77,7 @@ pub(crate) struct Driver<S: ReplicatedState> {
     routing: Routing,
     changes: Changes,
     watch: fitness::Watch,
+    round_trips: RoundTrips,
     /// The groups that have answered a peer's request in this turn.
     answered: Vec<GroupId>,
     /// The groups that the host has reported as changed in this turn.
@@ -178,6 +179,7 @@ impl<S: ReplicatedState> Driver<S> {
             routing,
             changes,
             watch: fitness::Watch::default(),
+            round_trips: RoundTrips::default(),
             answered,
             reported,
             actions,

@@ -5,11 +5,14 @@ use crate::NodeError;
 use crate::input::Arrived;
 use crate::limits::SPACE_SERVICE;
 use crate::peer::{FIRST_CLIENT, Note, unwrap};
+use crate::system;
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
+use ringleader_core::ids::Tick;
 use ringleader_replica::ReplicatedState;
 use ringleader_wire::frame::Incarnation;
 use ringleader_wire::peer::PeerFrame;
+use std::time::Duration;
 
 impl<S: ReplicatedState> Driver<S> {
     /// Handles a message of [`SPACE_SERVICE`] that has come directly.
@@ -34,6 +37,8 @@ impl<S: ReplicatedState> Driver<S> {
             }
             Some(Note::Ping) => self.network.paths.note_complaint(from),
             Some(Note::Pong) => {}
+            Some(Note::Echo(number)) => drop(self.network.push_note(from, &Note::Echoed(number))),
+            Some(Note::Echoed(number)) => self.round_trips.on_return(from, number, self.instant),
             None => self.on_space_notice(from, bytes),
         }
         Ok(())
@@ -55,11 +60,24 @@ impl<S: ReplicatedState> Driver<S> {
             }
             Some(Note::Pong) => self.network.paths.open_detour(from, through),
             Some(Note::Fitness(fitness)) => self.network.paths.set_fitness(from, Some(fitness)),
-            // A frame is relayed once, so that none circles.
-            Some(Note::Relay(..) | Note::Relayed(..)) => {}
+            // A frame is relayed once, so that none circles. An echo measures only the link itself.
+            Some(Note::Relay(..) | Note::Relayed(..) | Note::Echo(_) | Note::Echoed(_)) => {}
             None => self.on_space_notice(from, &payload.0),
         }
         Ok(())
+    }
+
+    /// Sends the echoes that are due, and lets the host's timers and this process's time limits follow slow links.
+    pub(super) fn measure_links(&mut self) {
+        let mut connected = self.network.peers();
+        connected.retain(|&peer| self.network.is_up(peer));
+        for (peer, number) in self.round_trips.tick(&connected, self.instant) {
+            self.network.push_note(peer, &Note::Echo(number));
+        }
+        system::set_round_trip(self.round_trips.slow().map(|it| it.1).max().unwrap_or_default());
+        let micros = |time: Duration| Tick(time.as_micros().try_into().unwrap_or(u64::MAX));
+        let slow = self.round_trips.slow().map(|(peer, time)| (peer, micros(time)));
+        self.local.change_host(|host| host.set_round_trips(slow));
     }
 
     /// Ends what waits for a node to which there is no way any more.

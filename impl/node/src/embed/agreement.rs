@@ -292,7 +292,8 @@ impl<S: State> Service<S> {
         }
         let is_heard = |node| is_current(node) || !self.node.is_reachable(node);
         !self.has_met_earlier_release()
-            && (leads_since.elapsed() >= NOTE_WAIT || self.node.peers().into_iter().all(is_heard))
+            && (leads_since.elapsed() >= crate::system::paced(NOTE_WAIT)
+                || self.node.peers().into_iter().all(is_heard))
     }
 
     async fn announce_version(&self) {

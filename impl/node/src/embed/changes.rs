@@ -169,7 +169,7 @@ impl<S: State> Service<S> {
             return false;
         }
         let began = Instant::now();
-        while !self.node.answers(node) && began.elapsed() < SILENCE_MIN {
+        while !self.node.answers(node) && began.elapsed() < crate::system::paced(SILENCE_MIN) {
             sleep(RETRY_DELAY).await;
         }
         // A member with an id from 64 on may have announced the right address by itself.

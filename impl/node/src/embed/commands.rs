@@ -449,7 +449,7 @@ impl<S: State> Pipeline<'_, S> {
         let since = if has_copy { self.led_since } else { Some(next.began) };
         let required = next.work.required;
         required > 0
-            && since.is_none_or(|since| self.now < since + ANNOUNCEMENTS)
+            && since.is_none_or(|since| self.now < since + crate::system::paced(ANNOUNCEMENTS))
             && required > self.service.reports.borrow().cluster_version
     }
 

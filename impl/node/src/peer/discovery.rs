@@ -184,8 +184,9 @@ impl Search {
 
 /// Whether something listens at the address that does not speak the peer protocol.
 fn may_be_another_port(error: &HandshakeError) -> bool {
+    use ErrorKind::{ConnectionRefused, NotFound, TimedOut};
     if let HandshakeError::Io(error) = error {
-        return error.kind() != ErrorKind::ConnectionRefused;
+        return !matches!(error.kind(), ConnectionRefused | NotFound | TimedOut);
     }
-    !matches!(error, HandshakeError::Timeout(_) | HandshakeError::Rejected(..))
+    !matches!(error, HandshakeError::Rejected(..))
 }

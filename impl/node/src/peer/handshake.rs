@@ -16,8 +16,8 @@ use super::addresses::Addresses;
 use super::cluster::{Cluster, OldConnection, are_foreign};
 use super::seeds::Target;
 use super::tls::PeerTls;
-use super::transport::{self, Connection};
-use crate::limits::{COMPARE_DELAY_MAX, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, PROBE_TIMEOUT};
+use super::transport::{self, Connection, step};
+use crate::limits::{COMPARE_DELAY_MAX, HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, PROBE_TIMEOUT};
 use crate::system::{self, Stream};
 use bytes::BytesMut;
 use ringleader_core::host::NodeId;
@@ -27,17 +27,15 @@ use ringleader_wire::cluster::{
 };
 use ringleader_wire::frame::{self, Frame, FrameError, Hello, Incarnation};
 use std::io;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::error::Elapsed;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// Why no connection came about.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("the handshake timed out")]
-    Timeout(#[from] Elapsed),
     #[error("{0}")]
     Frame(#[from] FrameError),
     #[error("the other end does not follow the handshake")]
@@ -55,8 +53,13 @@ impl HandshakeError {
             Self::Rejected(_, why) => !matches!(why, Rejection::Unverified | Rejection::Unsettled),
             // How the TLS library reports a certificate that either end does not accept.
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
-            Self::Timeout(_) | Self::Frame(_) | Self::Unexpected | Self::NoHandshake => false,
+            Self::Frame(_) | Self::Unexpected | Self::NoHandshake => false,
         }
+    }
+
+    /// Whether a step has taken too long.
+    pub(crate) fn is_timeout(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::TimedOut)
     }
 }
 
@@ -151,9 +154,9 @@ impl Peers {
     ) -> Result<Established, HandshakeError> {
         let (mut old, address) = (None, self.address(to)?);
         if let Some(cluster) = &self.cluster {
-            let greeting = self.greet(cluster, (Some(to), &address), purpose);
+            let greeting = self.greet(cluster, (Some(to), &address), purpose, HANDSHAKE_TIMEOUT);
             let may_be_old = matches!(purpose, Purpose::Link | Purpose::Repair);
-            match timeout(HANDSHAKE_TIMEOUT, greeting).await? {
+            match greeting.await {
                 // A repair is not probed, so a peer without an id might belong to any cluster.
                 Ok((_, report)) if purpose == Purpose::Repair && is_less_known(report, cluster) => {
                     return Err(HandshakeError::Rejected(to, Rejection::Foreign));
@@ -170,7 +173,8 @@ impl Peers {
             }
         }
         let hello = Frame::Hello(self.hello(to).ok_or(HandshakeError::NoHandshake)?);
-        let (mut stream, mut bytes) = (self.connect(&address).await?, Vec::new());
+        let (mut stream, mut bytes) =
+            (self.connect(&address, HANDSHAKE_TIMEOUT).await?, Vec::new());
         frame::encode_into(&hello, &mut bytes);
         send(&mut stream, &bytes).await?;
         Ok(Established { stream, bytes: BytesMut::new(), supported: FeatureLevel::FIRST, old })
@@ -182,8 +186,8 @@ impl Peers {
         cluster: &Cluster,
         address: &Target,
     ) -> Result<Established, HandshakeError> {
-        let greeting = self.greet(cluster, (None, address), Purpose::Client);
-        let (connection, report) = timeout(HANDSHAKE_TIMEOUT, greeting).await??;
+        let greeting = self.greet(cluster, (None, address), Purpose::Client, HANDSHAKE_TIMEOUT);
+        let (connection, report) = greeting.await?;
         let foreign = HandshakeError::Rejected(self.id, Rejection::Foreign);
         if cluster.learn(report.identity) { Ok(connection) } else { Err(foreign) }
     }
@@ -195,8 +199,7 @@ impl Peers {
         to: NodeId,
     ) -> Result<Report, HandshakeError> {
         let address = self.address(to)?;
-        let greeting = self.greet(cluster, (Some(to), &address), Purpose::Probe);
-        Ok(timeout(PROBE_TIMEOUT, greeting).await??.1)
+        Ok(self.greet(cluster, (Some(to), &address), Purpose::Probe, PROBE_TIMEOUT).await?.1)
     }
 
     /// Asks the peers for the cluster's identity until it is settled. Without a storage replica of group 0,
@@ -232,20 +235,20 @@ impl Peers {
         target.ok_or_else(|| io::Error::other("the node's address is unknown"))
     }
 
-    async fn connect(&self, target: &Target) -> Result<Connection, HandshakeError> {
+    async fn connect(&self, target: &Target, limit: Duration) -> io::Result<Connection> {
         let (socket, tls) = (target.to_string(), self.tls());
-        let connecting = transport::to_peer(&socket, &target.name, tls.as_ref());
-        Ok(timeout(CONNECT_TIMEOUT, connecting).await??)
+        transport::to_peer((&socket, &target.name), tls.as_ref(), limit).await
     }
 
-    /// The dialer's half of the handshake.
+    /// The dialer's half of the handshake. Each step may take `limit`, and the name lookup has its own.
     pub(crate) async fn greet(
         &self,
         cluster: &Cluster,
         (to, address): (Option<NodeId>, &Target),
         purpose: Purpose,
+        limit: Duration,
     ) -> Result<(Established, Report), HandshakeError> {
-        let (mut stream, mut bytes) = (self.connect(address).await?, BytesMut::new());
+        let (mut stream, mut bytes) = (self.connect(address, limit).await?, BytesMut::new());
         let own = Report::new(cluster.identity(), self.incarnation);
         let greeting = match to.and_then(|to| self.hello(to)) {
             Some(hello) => Handshake::Greeting(hello, purpose, own, nonce()?),
@@ -253,7 +256,8 @@ impl Peers {
         };
         let to = to.unwrap_or(self.id);
         send(&mut stream, &greeting.encode()).await?;
-        let challenge = match receive(&mut stream, &mut bytes).await {
+        let (began, answer) = (Instant::now(), receive(&mut stream, &mut bytes));
+        let challenge = match step("the answer to the greeting", limit, answer).await {
             Ok(challenge @ Handshake::Challenge(_)) => challenge,
             Ok(_) => return Err(HandshakeError::Unexpected),
             Err(HandshakeError::Io(error)) if is_hang_up(&error) => {
@@ -263,8 +267,11 @@ impl Peers {
         };
         let proof = cluster.prove(&transcript(&[greeting, challenge]));
         send(&mut stream, &Handshake::Proof(proof).encode()).await?;
-        let Handshake::Verdict(rejection, report, proof) = receive(&mut stream, &mut bytes).await?
-        else {
+        // The acceptor's probe takes as many steps as this handshake, and may be the first to look up a name.
+        let (limit, verdict) = (limit + 5 * began.elapsed(), receive(&mut stream, &mut bytes));
+        let verdict = timeout(limit, verdict).await;
+        let slow = |_| system::too_slow("the peer's check of this node's address", limit);
+        let Handshake::Verdict(rejection, report, proof) = verdict.map_err(slow)?? else {
             return Err(HandshakeError::Unexpected);
         };
         let signed = [greeting, challenge, Handshake::Verdict(rejection, report, None)];
@@ -280,16 +287,17 @@ impl Peers {
         }
     }
 
-    /// The acceptor's half.
+    /// The acceptor's half. The dialer has [`HELLO_TIMEOUT`] to introduce itself, and this node's probe has its own limits.
     pub(crate) async fn accept(&self, stream: Stream) -> Result<Accepted, HandshakeError> {
-        let mut stream = transport::from_peer(stream, self.tls().as_ref()).await?;
+        let (deadline, tls) = (Instant::now() + HELLO_TIMEOUT, self.tls());
+        let mut stream = in_time(deadline, transport::from_peer(stream, tls.as_ref())).await?;
         let mut bytes = BytesMut::new();
-        let is_handshake =
-            read_until(&mut stream, &mut bytes, |it| Ok(Handshake::is_next(it))).await?;
+        let first = read_until(&mut stream, &mut bytes, |it| Ok(Handshake::is_next(it)));
+        let is_handshake = in_time(deadline, first).await?;
         let Some(cluster) = self.cluster.as_ref().filter(|_| is_handshake) else {
-            return self.accept_hello(stream, bytes).await;
+            return self.accept_hello(stream, bytes, deadline).await;
         };
-        let greeting = receive(&mut stream, &mut bytes).await?;
+        let greeting = in_time(deadline, receive(&mut stream, &mut bytes)).await?;
         let (hello, purpose, theirs) = match greeting {
             Handshake::Greeting(hello, purpose, theirs, _) => (hello.into(), purpose, theirs),
             Handshake::NodeGreeting(from, to, purpose, theirs, _) => {
@@ -301,7 +309,8 @@ impl Peers {
         };
         let challenge = Handshake::Challenge(nonce()?);
         send(&mut stream, &challenge.encode()).await?;
-        let Handshake::Proof(proof) = receive(&mut stream, &mut bytes).await? else {
+        let Handshake::Proof(proof) = in_time(deadline, receive(&mut stream, &mut bytes)).await?
+        else {
             return Err(HandshakeError::Unexpected);
         };
         if !cluster.is_proven(&transcript(&[greeting, challenge]), proof) {
@@ -379,8 +388,10 @@ impl Peers {
         &self,
         mut stream: Connection,
         mut bytes: BytesMut,
+        deadline: Instant,
     ) -> Result<Accepted, HandshakeError> {
-        let Frame::Hello(hello) = read_until(&mut stream, &mut bytes, frame::take).await? else {
+        let first = read_until(&mut stream, &mut bytes, frame::take);
+        let Frame::Hello(hello) = in_time(deadline, first).await? else {
             return Err(HandshakeError::Unexpected);
         };
         let hello = Dialer::from(hello);
@@ -394,7 +405,8 @@ impl Peers {
             if cluster.identity().level == FeatureLevel::FIRST {
                 match self.probe(cluster, hello.from).await {
                     // An old node hangs up; its `repair` holds the port and does not answer.
-                    Err(HandshakeError::NoHandshake | HandshakeError::Timeout(_)) => {}
+                    Err(HandshakeError::NoHandshake) => {}
+                    Err(error) if error.is_timeout() => {}
                     // The dialer is not the listed peer, or took this node for an old one.
                     Ok(_) | Err(_) => return Err(rejected(Rejection::Unverified)),
                 }
@@ -421,6 +433,15 @@ impl Peers {
         };
         if is_right { Ok(()) } else { Err(Rejection::Misdirected) }
     }
+}
+
+/// Waits for a part of the dialer's introduction.
+async fn in_time<T, E: From<io::Error>>(
+    deadline: Instant,
+    part: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let slow = |_| system::too_slow("the dialer's introduction", HELLO_TIMEOUT);
+    timeout_at(deadline, part).await.map_err(slow)?
 }
 
 /// Whether this node knows its cluster id and the peer knows none.

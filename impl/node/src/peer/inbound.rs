@@ -81,8 +81,7 @@ impl Inbound {
     }
 
     async fn serve(self: Rc<Self>, number: u64, stream: Stream, address: SocketAddr) {
-        let accepted = timeout(HELLO_TIMEOUT, self.network.peers.accept(stream)).await;
-        let closed = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        let closed = match self.network.peers.accept(stream).await {
             Ok(Accepted { connection, hello, purpose: Purpose::Repair }) => {
                 let asking = self.receive(connection, hello, Sender::Repair);
                 Some(timeout(HELLO_TIMEOUT, asking).await.unwrap_or(Closed::Unexpected))

@@ -15,6 +15,7 @@ mod network;
 mod note;
 mod paths;
 mod receive;
+mod round_trips;
 mod seeds;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
@@ -28,6 +29,7 @@ pub(crate) use handshake::{FIRST_CLIENT, HandshakeError, Peers};
 pub(crate) use inbound::{Asker, Inbound};
 pub(crate) use network::Network;
 pub(crate) use note::{Note, unwrap};
+pub(crate) use round_trips::RoundTrips;
 pub(crate) use seeds::{Target, identify};
 pub use tls::PeerTls;
 pub(crate) use transport::{Connection, read_some};

@@ -17,6 +17,9 @@ pub(crate) enum Note {
     /// Asks for a [`Note::Pong`] by the same detour. A ping that comes directly says that its sender hears nothing from the receiver.
     Ping,
     Pong,
+    /// Asks for a [`Note::Echoed`] with the same number, to measure the round trip.
+    Echo(u32),
+    Echoed(u32),
     /// Asks the receiver to pass an encoded frame on to this node.
     Relay(NodeId, Bytes),
     /// An encoded frame that the sender passes on for this process.
@@ -39,6 +42,8 @@ impl Note {
             Self::Fitness(it) => vec![0, it.disk as u8, it.links as u8],
             Self::Ping => vec![1, 0],
             Self::Pong => vec![2, 0],
+            Self::Echo(number) => [&[5][..], &number.to_be_bytes()].concat(),
+            Self::Echoed(number) => [&[6][..], &number.to_be_bytes()].concat(),
             Self::Relay(to, frame) => wrapped(3, *to, 0, frame),
             Self::Relayed(from, incarnation, frame) => wrapped(4, *from, incarnation.0, frame),
         };
@@ -54,6 +59,8 @@ impl Note {
             }
             [1, 0] => Some(Self::Ping),
             [2, 0] => Some(Self::Pong),
+            [5, ref number @ ..] => Some(Self::Echo(u32::from_be_bytes(number.try_into().ok()?))),
+            [6, ref number @ ..] => Some(Self::Echoed(u32::from_be_bytes(number.try_into().ok()?))),
             [kind @ (3 | 4), ref rest @ ..] if bytes.len() > 24 => {
                 let (node, rest) = rest.split_first_chunk()?;
                 let (incarnation, frame) = rest.split_first_chunk()?;
@@ -102,6 +109,8 @@ mod tests {
             fitness,
             Note::Ping,
             Note::Pong,
+            Note::Echo(7),
+            Note::Echoed(u32::MAX),
             Note::relay(NodeId(2), &shortest),
             Note::relay(NodeId(2), &longest),
         ] {

@@ -4,7 +4,7 @@ use super::addresses::Addresses;
 use super::cluster::Cluster;
 use super::handshake::{Established, FIRST_CLIENT, HandshakeError, Peers};
 use super::tls::PeerTls;
-use super::transport::read_some;
+use super::transport::{read_some, step};
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::system;
 use ringleader_core::host::NodeId;
@@ -12,7 +12,6 @@ use ringleader_wire::frame::Incarnation;
 use ringleader_wire::peer::{self, AnyFrame, PeerFrame};
 use std::net::SocketAddr;
 use std::{fmt, io};
-use tokio::time::timeout;
 
 /// Where a connection goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +29,7 @@ impl Target {
 
     /// One target for each address of a name.
     pub(crate) async fn resolve(name: &str) -> io::Result<Vec<Self>> {
-        let mut sockets = timeout(HANDSHAKE_TIMEOUT, system::resolve(name)).await??;
+        let mut sockets = system::resolve(name).await?;
         sockets.sort_unstable();
         sockets.dedup();
         // `localhost` has two addresses for one machine, and a node listens on only one of them.
@@ -85,7 +84,9 @@ pub(crate) async fn identify(
     let Established { mut stream, mut bytes, .. } = client.dial_seed(cluster, target).await?;
     loop {
         match peer::take(&mut bytes)? {
-            None => timeout(HANDSHAKE_TIMEOUT, read_some(&mut stream, &mut bytes)).await??,
+            None => {
+                step("the welcome", HANDSHAKE_TIMEOUT, read_some(&mut stream, &mut bytes)).await?;
+            }
             Some(AnyFrame::Peer(PeerFrame::Welcome(node, known))) => {
                 return Ok(Welcome { node, known });
             }

@@ -8,13 +8,18 @@
 
 mod files;
 mod mishap;
+mod names;
 mod net;
+mod pace;
 
 pub use files::{Files, files};
 pub(crate) use mishap::stalest_replica;
 pub use mishap::{Call, Hint, Mishap, loses, mishap};
-pub(crate) use net::resolve;
+pub(crate) use names::resolve;
+pub use names::{connect, too_slow};
 pub use net::{Listener, SimulatedListener, SimulatedStream, Stream};
+pub(crate) use pace::{connection_time, note_step, set_round_trip};
+pub use pace::{paced, paced_timeout, while_connecting};
 
 use crate::tasks::LocalBoxFuture;
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -58,6 +63,11 @@ pub trait System {
     /// The addresses of a host and a port. There are none for an unknown name.
     fn resolve(&self, _address: &str) -> Vec<SocketAddr> {
         Vec::new()
+    }
+
+    /// How long the next name lookup takes.
+    fn lookup_time(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Connects to a host and a port. The connection breaks when data stays unacknowledged for `user_timeout`.

@@ -56,14 +56,6 @@ thread_local! {
     static DETACHED: RefCell<BTreeMap<usize, Weak<Detached>>> = RefCell::default();
 }
 
-/// The addresses of a host and a port.
-pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
-    match simulated() {
-        Some(system) => Ok(system.resolve(address)),
-        None => Ok(tokio::net::lookup_host(address).await?.collect()),
-    }
-}
-
 impl From<TcpListener> for Listener {
     fn from(listener: TcpListener) -> Self {
         Self(Real(listener))
@@ -115,7 +107,8 @@ impl Listener {
 }
 
 impl Stream {
-    /// Connects to a host and a port. The connection breaks when data stays unacknowledged for `user_timeout`.
+    /// Connects to a host and a port. The connection breaks when data stays unacknowledged for `user_timeout` and
+    /// four round trips, in which a lost packet is sent again.
     ///
     /// # Errors
     /// When the host is unknown or does not accept the connection.
@@ -123,11 +116,14 @@ impl Stream {
         if let Some(system) = simulated() {
             return Ok(Self(Simulated(system.connect(address, user_timeout).await?)));
         }
+        #[cfg(target_os = "linux")]
+        let began = tokio::time::Instant::now();
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         // Other systems notice a dead connection only by their own, longer timeout.
         #[cfg(target_os = "linux")]
         if let Some(timeout) = user_timeout {
+            let timeout = timeout + 4 * began.elapsed();
             let timeout_ms = timeout.as_millis().try_into().unwrap_or(u32::MAX);
             rustix::net::sockopt::set_tcp_user_timeout(&stream, timeout_ms)?;
         }

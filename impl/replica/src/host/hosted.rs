@@ -9,17 +9,22 @@ use crate::replica::Replica;
 use crate::state::ReplicatedState;
 use crate::timers::Timers;
 use ringleader_core::group::{Message, Timer};
-use ringleader_core::host::{GroupId, Record};
+use ringleader_core::host::{GroupId, NodeId, Record};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_wire::Command;
 use ringleader_wire::packet::{Envelope, Packet};
+use std::collections::BTreeMap;
 
 /// The terms without a leader that have the plain election timeout: the one at a start, and one with a split vote.
 const PLAIN_ELECTIONS: u32 = 2;
 
 /// How often each further term doubles that timeout.
 const DOUBLINGS_MAX: u32 = 4;
+
+/// An election timeout lasts at least this many round trips. A voter hears from the winner one round trip after its vote,
+/// and the jitter must be several times longer than a message takes, or most votes are split.
+const ELECTION_ROUND_TRIPS: u64 = 4;
 
 /// What [`HostAction::Changed`] is about. The last field is the peer list's version.
 type Summary = (Term, Role, Option<ReplicaId>, ReplicaSet, u64);
@@ -48,6 +53,8 @@ pub(super) struct HostedReplica<S: ReplicatedState> {
     pub(super) first_campaigns: u8,
     /// The last term in which it has armed a timer, and how many terms in a row have had no established leader.
     leaderless: (Term, u32),
+    /// The longest round trip to another member, if that is slow.
+    round_trip: Tick,
     /// A relocation that follows its next actions.
     pub(super) relocation: Option<Released>,
     reported: Option<Summary>,
@@ -69,6 +76,7 @@ impl<S: ReplicatedState> HostedReplica<S> {
             peer_list_due: Tick(0),
             first_campaigns: 0,
             leaderless: (Term(0), 0),
+            round_trip: Tick(0),
             relocation: None,
             reported: None,
         }
@@ -90,6 +98,13 @@ impl<S: ReplicatedState> HostedReplica<S> {
         Some(HostAction::Send { to: holder.node, packet: Packet::Raft(envelope, message) })
     }
 
+    /// Takes the longest of these round trips to its members for its next timers.
+    pub(super) fn follow_links(&mut self, round_trips: &BTreeMap<NodeId, Tick>) {
+        let members = self.record.roster.members.iter();
+        let longest = members.filter_map(|it| round_trips.get(&it.node)).max();
+        self.round_trip = longest.copied().unwrap_or(Tick(0));
+    }
+
     /// Arms a timer. Raft is safe whenever a timer fires, so a new group need not wait for a timeout.
     pub(super) fn arm(&mut self, timer: Timer, delay: Tick, jitter: Tick, now: Tick) {
         if self.is_asleep {
@@ -99,7 +114,8 @@ impl<S: ReplicatedState> HostedReplica<S> {
         // A forked log begins in term 1, so a higher term means that an election has begun.
         if timer == Timer::Election && self.first_campaigns > 0 && raft.term() == Term(1) {
             self.first_campaigns -= 1;
-            let delay = if raft.is_asking() { FIRST_CAMPAIGN_INTERVAL } else { Tick(0) };
+            let interval = FIRST_CAMPAIGN_INTERVAL.max(Tick(self.round_trip.0.saturating_mul(2)));
+            let delay = if raft.is_asking() { interval } else { Tick(0) };
             return self.timers.arm(timer, delay, Tick(0), now);
         }
         let (term, count) = self.leaderless;
@@ -120,7 +136,16 @@ impl<S: ReplicatedState> HostedReplica<S> {
         } else {
             0
         };
-        let [delay, jitter] = [delay, jitter].map(|it| Tick(it.0.saturating_mul(1 << doublings)));
+        let round_trips = match timer {
+            Timer::Heartbeat => 0,
+            Timer::Election | Timer::Transfer => ELECTION_ROUND_TRIPS,
+            Timer::Quorum => 2 * ELECTION_ROUND_TRIPS,
+        };
+        let least = self.round_trip.0.saturating_mul(round_trips);
+        let [delay, jitter] = [delay, jitter].map(|Tick(span)| match span {
+            0 => Tick(0),
+            _ => Tick(span.saturating_mul(1 << doublings).max(least)),
+        });
         self.timers.arm(timer, delay, jitter, now);
     }
 

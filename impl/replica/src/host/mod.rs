@@ -102,6 +102,8 @@ pub struct Host<S: ReplicatedState> {
     config: HostConfig,
     level: FeatureLevel,
     peers: BTreeSet<NodeId>,
+    /// The round trips to the peers whose links are slow.
+    round_trips: BTreeMap<NodeId, Tick>,
     /// `None` with [`States::Fixed`].
     store: Option<Store>,
     replicas: BTreeMap<GroupId, Box<HostedReplica<S>>>,
@@ -140,6 +142,16 @@ impl<S: ReplicatedState> Host<S> {
     pub fn set_peers(&mut self, peers: impl IntoIterator<Item = NodeId>) {
         self.peers = peers.into_iter().filter(|&peer| peer != self.config.node).collect();
         self.sleeping.neighbors = None;
+    }
+
+    /// Sets the round trips to the peers whose links are slow. The groups with a member there get election timeouts of
+    /// several round trips, if the configured one is shorter. Leases keep their length, so safety does not rest on this.
+    pub fn set_round_trips(&mut self, round_trips: impl IntoIterator<Item = (NodeId, Tick)>) {
+        let round_trips: BTreeMap<_, _> = round_trips.into_iter().collect();
+        if round_trips != self.round_trips {
+            self.round_trips = round_trips;
+            self.replicas.values_mut().for_each(|it| it.follow_links(&self.round_trips));
+        }
     }
 
     /// Passes a request to this node's replica of a group; a [`HostAction::Reply`] ends it. Returns false if
@@ -420,6 +432,10 @@ impl<S: ReplicatedState> Host<S> {
         hosted.replica.take_actions(now.clock, &mut self.scratch)?;
         if let Some(released) = hosted.relocation.take() {
             hosted.replica.relocate(released, &mut self.scratch);
+        }
+        if !self.round_trips.is_empty() {
+            // The replica may be new, or have new members.
+            hosted.follow_links(&self.round_trips);
         }
         let stream = hosted.stream;
         let mut sender = Sender::new(group, hosted, &mut self.flow);

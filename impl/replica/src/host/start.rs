@@ -121,6 +121,7 @@ impl<S: ReplicatedState> Host<S> {
             config,
             level: FeatureLevel::FIRST,
             peers: BTreeSet::new(),
+            round_trips: BTreeMap::new(),
             store,
             replicas: BTreeMap::new(),
             streams: BTreeMap::new(),

@@ -4,6 +4,7 @@ use super::cached::Cached;
 use crate::policy::{Owner, Policy};
 use crate::router::Consistency;
 use crate::service::Service;
+use crate::system::paced_timeout;
 use futures_util::FutureExt as _;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::options::Security;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 pub(super) const CACHED_MAX: usize = 4_096;
 
@@ -67,7 +68,7 @@ async fn read_for_root(
     if !asks_leader && let Some(table) = service.table_here(name) {
         return Ok(table);
     }
-    match timeout(LEADER_MAX, service.table(name, Consistency::Strong)).await {
+    match paced_timeout(LEADER_MAX, service.table(name, Consistency::Strong)).await {
         Ok(Ok(table)) => Ok(table),
         Ok(Err(error)) if error.status() < 500 => Err(error),
         Ok(Err(_)) | Err(_) => service.table_from_any_group(name, Consistency::Eventual).await,

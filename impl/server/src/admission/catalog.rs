@@ -9,6 +9,7 @@ use super::{Access, Admission, BudgetId, encode};
 use crate::clock::unix_ms;
 use crate::config::admission::PARTITIONS_MAX;
 use crate::peer_service::PeerService;
+use crate::system::paced_timeout;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::admission::budget::{Plan, covers, divide};
 use ringleader_core::admission::fleet::position_of;
@@ -23,7 +24,7 @@ use ringleader_table::partition;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// A request reloads a table that is older than this. The background task reloads sooner.
 const AGE_MAX: Duration = Duration::from_secs(3);
@@ -161,15 +162,17 @@ impl Admission {
         let needs_latest = self.cached(name).is_none_or(|it| it.loaded.get().is_none());
         let mut details = None;
         if needs_latest {
-            let latest = timeout(WAIT_MAX, self.definition(name, true)).await;
+            let latest = paced_timeout(WAIT_MAX, self.definition(name, true)).await;
             details = latest.ok().filter(|it| !it.as_ref().is_err_and(|it| it.status() >= 500));
         }
         let details = match details {
             Some(details) => details,
             None if self.cached(name).is_none() => self.definition(name, false).await,
-            None => timeout(WAIT_MAX, self.definition(name, false)).await.unwrap_or_else(|_| {
-                Err(ApiError::new(ErrorKind::ServiceUnavailable, "The table cannot be read"))
-            }),
+            None => {
+                paced_timeout(WAIT_MAX, self.definition(name, false)).await.unwrap_or_else(|_| {
+                    Err(ApiError::new(ErrorKind::ServiceUnavailable, "The table cannot be read"))
+                })
+            }
         };
         let TableDetails { report, options, .. } = match details {
             Ok(details) => details,

@@ -4,6 +4,7 @@ use super::catalog::Partition;
 use super::server::{LeaseAnswer, LeaseRequest, NodeAnswer, NodeRequest};
 use super::{Admission, BudgetId, decode, encode};
 use crate::peer_service::PeerService;
+use crate::system::paced_timeout;
 use crate::system::task::spawn;
 use ringleader_core::admission::fleet::position_of;
 use ringleader_core::admission::lease::{Decision, Lease};
@@ -16,7 +17,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// How long one call may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -101,7 +102,7 @@ impl Admission {
     fn refill(self: &Rc<Self>, slot: &Rc<Slot>, ask: Ask) {
         let (this, slot) = (Rc::clone(self), Rc::clone(slot));
         spawn(async move {
-            match timeout(this.wait_max(), this.ask_server(&slot, ask)).await {
+            match paced_timeout(this.wait_max(), this.ask_server(&slot, ask)).await {
                 Ok(mut grant) => {
                     if grant.burst > 0 {
                         grant = this.tell_leader(&slot, ask.debt, grant).await;
@@ -198,7 +199,10 @@ impl Admission {
             return decode(&answer.await.ok()?);
         }
         decode(
-            &timeout(CALL_TIMEOUT, self.node.call(to, service.into(), request)).await.ok()?.ok()?,
+            &paced_timeout(CALL_TIMEOUT, self.node.call(to, service.into(), request))
+                .await
+                .ok()?
+                .ok()?,
         )
     }
 }

@@ -6,6 +6,7 @@
 
 use super::catalog::{Source, Table, warm_units};
 use super::{Access, Admission, BudgetId};
+use crate::system::paced_timeout;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::admission::billing::PeakMeter;
 use ringleader_core::admission::scaling::{Policy, Scaler};
@@ -17,7 +18,6 @@ use ringleader_table::global::{Replica, Step};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// A policy's tag is this, `read` or `write`, and for a global index a colon and its name.
 const TAG_PREFIX: &str = "ringleader:autoscaling:";
@@ -90,7 +90,7 @@ impl Controllers {
                 }
                 let (name, index) =
                     (source.table.as_str(), source.index.as_ref().map(IndexName::as_str));
-                match timeout(CHANGE_TIMEOUT, apply(admission, source, wanted)).await {
+                match paced_timeout(CHANGE_TIMEOUT, apply(admission, source, wanted)).await {
                     Ok(Ok(())) => tracing::info!(table = name, index, ?wanted, "capacity changed"),
                     Ok(Err(error)) => {
                         tracing::debug!(table = name, index, %error, "capacity not changed");

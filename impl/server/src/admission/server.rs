@@ -3,6 +3,7 @@
 use super::scaling::Controllers;
 use super::{Admission, BudgetId, HEAT_LIFETIME, decode, encode};
 use crate::peer_service::PeerService;
+use crate::system::paced_timeout;
 use crate::system::task::spawn;
 use ringleader_api::ErrorKind;
 use ringleader_core::admission::fleet::{Heartbeat, position_of};
@@ -222,7 +223,7 @@ impl Admission {
             sleep(RELOAD_INTERVAL).await;
             let mut due = BTreeSet::new();
             if listed.is_none_or(|at| at.elapsed() > LIST_INTERVAL)
-                && let Ok(Ok(names)) = timeout(RELOAD_TIMEOUT, self.table_names()).await
+                && let Ok(Ok(names)) = paced_timeout(RELOAD_TIMEOUT, self.table_names()).await
             {
                 listed = Some(Instant::now());
                 due.extend(names.into_iter().chain(self.tables.borrow().keys().cloned()));
@@ -254,7 +255,7 @@ impl Admission {
             )
             .await;
         }
-        let Ok(Ok(table)) = timeout(RELOAD_TIMEOUT, self.load(name)).await else { return };
+        let Ok(Ok(table)) = paced_timeout(RELOAD_TIMEOUT, self.load(name)).await else { return };
         let mut server = self.server.borrow_mut();
         for source in table.sources.iter().filter(|_| !self.node.is_client()) {
             for access in super::Access::BOTH {

@@ -4,6 +4,7 @@ use super::upload::Upload;
 use super::{Backups, LEDGER_GROUP, Revival, keys, unavailable};
 use crate::peer_service::PeerService;
 use crate::router::{Consistency, Retries};
+use crate::system::paced_timeout;
 use bytes::Bytes;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::{GroupId, NodeId};
@@ -12,7 +13,6 @@ use ringleader_node::CallError;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// No request of these operations needs more. The ledger keeps parts of it.
 const BODY_BYTES_MAX: usize = 128 << 10;
@@ -132,7 +132,7 @@ impl Backups {
             self.ask_coordinator(&Request::Deleting(table, name.clone())).await.ok()
         };
         if self.is_supported() {
-            let _ = timeout(DELETION_MAX, wait).await;
+            let _ = paced_timeout(DELETION_MAX, wait).await;
         }
     }
 

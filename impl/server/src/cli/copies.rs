@@ -11,14 +11,9 @@ use crate::store;
 use crate::system::files;
 use ringleader_core::host::NodeId;
 use ringleader_node::founding::node_at;
-use std::time::Duration;
-use tokio::time::timeout;
 
 /// The file with the peer address of the last start.
 const FILE: &str = "address.txt";
-
-/// How long a start may wait for an address at which nothing answers.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The error for a directory whose node runs at another place.
 pub(super) fn refusal(config: &Config, node: NodeId, address: &str) -> Failure {
@@ -37,7 +32,7 @@ pub(super) async fn find_original(config: &Config) -> Option<Failure> {
         files().read_text(&config.data_dir.join(FILE)).unwrap_or_else(|_| config.advertised());
     let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose().ok()?;
     let cluster = config.cluster(identity).ok()?;
-    let found = timeout(PROBE_TIMEOUT, node_at(&address, &cluster, tls.as_ref())).await.ok()?;
+    let found = node_at(&address, &cluster, tls.as_ref()).await;
     (found == Some(own)).then(|| refusal(config, own, &address))
 }
 

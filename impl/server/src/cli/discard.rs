@@ -5,6 +5,7 @@ use crate::control::messages::{Request, Response, decode};
 use crate::control::{ASK_TIMEOUT, Registry};
 use crate::peer_service::PeerService;
 use crate::system::task::concurrently;
+use crate::system::while_connecting;
 use bytes::Bytes;
 use ringleader_core::history::{Ground, may_discard};
 use ringleader_core::host::NodeId;
@@ -13,7 +14,7 @@ use ringleader_state::NodeState;
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// How long a node may take to accept a connection and to answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +39,7 @@ pub(super) async fn probe(client: Node<NodeState>, node: NodeId) -> Option<(Node
         }
         client.call(node, PeerService::StoreId.into(), Bytes::new()).await.ok()
     };
-    let answer = timeout(PROBE_TIMEOUT, asking).await.ok()??;
+    let answer = while_connecting(PROBE_TIMEOUT, asking).await??;
     Some((node, decode::<Option<u64>>(&answer)??))
 }
 

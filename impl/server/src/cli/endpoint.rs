@@ -4,7 +4,7 @@ use crate::auth::credentials::Secret;
 use crate::auth::signature;
 use crate::clock::unix_ms;
 use crate::config::tls::{self, host_of};
-use crate::system::Stream;
+use crate::system::{self, too_slow};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue};
@@ -22,7 +22,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 const STATUS: &str = "/ringleader/status";
 
-/// A running node accepts a connection and reports its status within milliseconds.
+/// The limit for one round trip: to connect, for the TLS handshake, or for a node to report its status.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Longer than a node waits for the control plane.
@@ -61,8 +61,8 @@ pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Value> {
 pub(super) async fn plain_status(endpoint: &str) -> io::Result<Value> {
     let authority = endpoint.strip_prefix("http://").unwrap_or(endpoint).trim_end_matches('/');
     let request = build(authority, (Method::GET, STATUS, b""), None)?;
-    let asking = async { send(Stream::connect(authority, None).await?, request).await };
-    match within(2 * TIMEOUT, asking).await? {
+    let stream = system::connect(authority, TIMEOUT, None).await?;
+    match within(2 * TIMEOUT, send(stream, request)).await? {
         (200, document) => Ok(document),
         _ => Err(no_node()),
     }
@@ -128,14 +128,17 @@ pub(super) fn exchange_body(
     stream.set_nonblocking(true)?;
     let asking = async move {
         let stream = TcpStream::from_std(stream)?;
-        let Some(tls) = tls else { return send(stream, request).await };
+        let Some(tls) = tls else { return within(timeout, send(stream, request)).await };
         let name = ServerName::try_from(host_of(authority).to_owned()).map_err(io::Error::other)?;
-        send(tls.connect(name, stream).await?, request).await
+        let limit = timeout.max(TIMEOUT);
+        let stream = tokio::time::timeout(limit, tls.connect(name, stream)).await;
+        let stream = stream.map_err(|_| too_slow("the TLS handshake", limit))?;
+        within(timeout, send(stream?, request)).await
     };
     // The request gets a thread of its own, because the caller's thread may already run a runtime.
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(within(timeout, asking))
+        runtime.block_on(asking)
     };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, run)?;
@@ -163,10 +166,13 @@ fn build(
 /// Tries each address of the host: a node on `localhost` listens on only one of them.
 fn connect(authority: &str) -> io::Result<std::net::TcpStream> {
     let mut stream = Err(io::Error::other("the name has no address"));
-    for address in authority.to_socket_addrs()? {
+    let failed =
+        |it: io::Error| io::Error::new(it.kind(), format!("the name lookup has failed: {it}"));
+    for address in authority.to_socket_addrs().map_err(failed)? {
         stream = stream.or_else(|_| std::net::TcpStream::connect_timeout(&address, TIMEOUT));
     }
-    stream
+    let is_slow = |error: &io::Error| error.kind() == io::ErrorKind::TimedOut;
+    stream.map_err(|it| if is_slow(&it) { too_slow("the TCP connection", TIMEOUT) } else { it })
 }
 
 /// Sends a request, and returns the status and the JSON document of its answer.

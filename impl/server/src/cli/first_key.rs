@@ -12,11 +12,12 @@ use crate::node::cluster_settings;
 use crate::settings::Report;
 use crate::store;
 use crate::system::task::concurrently;
+use crate::system::while_connecting;
 use ringleader_core::host::NodeId;
 use ringleader_node::Node;
 use ringleader_state::NodeState;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// How long a start waits for the first connection, and then for the answers.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -75,5 +76,5 @@ async fn ask(client: Node<NodeState>, peer: NodeId) -> Option<Report> {
         }
         cluster_settings::ask(&client, peer).await
     };
-    Some(timeout(WAIT_MAX, asking).await.ok()??.report)
+    Some(while_connecting(WAIT_MAX, asking).await??.report)
 }

@@ -17,7 +17,7 @@ use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::node::{cluster_settings, epoch};
 use crate::store::{self, Renewal, Store};
 use crate::system::process::{create_private_files, print, print_progress};
-use crate::system::{Listener, Random, files};
+use crate::system::{Listener, Random, files, while_connecting};
 use ringleader_core::group::SnapshotMark;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::ReplicaId;
@@ -37,7 +37,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 use tokio::task::LocalSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// Wait before the peers are asked again: an election.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
@@ -319,7 +319,7 @@ impl Peers<'_> {
         let asking = async {
             cluster_settings::ask(node, node.connected(CONTROL_TIMEOUT).await.ok()?).await
         };
-        match timeout(CONTROL_TIMEOUT, asking).await.ok().flatten() {
+        match while_connecting(CONTROL_TIMEOUT, asking).await.flatten() {
             Some(settings) => {
                 settings.check_encryption(self.config)?;
                 first_key::check_new_store(self.config, node, Some(self.id), &settings.report)
@@ -354,7 +354,7 @@ impl Peers<'_> {
     /// Whether the control plane runs, and decides about this node's replica of a home group.
     async fn is_left_to_control_plane(&self, home: u32) -> Result<bool, Failure> {
         let registry = self.registry()?;
-        if timeout(CONTROL_TIMEOUT, registry.refresh()).await != Ok(true) {
+        if while_connecting(CONTROL_TIMEOUT, registry.refresh()).await != Some(true) {
             return Ok(false);
         }
         // A store that has lost its cluster id takes that of a cluster which lists this node at its address.

@@ -5,8 +5,8 @@ use super::{
     note_release, offset_ms, offsets, own_ms, pending_step, saved, set_checked, set_clock, unix_ms,
 };
 use crate::peer_service::{PeerService, has_few_services};
-use crate::system::since_boot_ms;
 use crate::system::task::spawn_until_stopped;
+use crate::system::{paced_timeout, since_boot_ms};
 use bytes::Bytes;
 use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS, agree};
 use ringleader_core::host::{GroupId, NodeId};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// Peers that one comparison asks.
 const PEERS_MAX: usize = 4;
@@ -249,16 +249,17 @@ fn observe(shown: i64, votes: &[Vote]) {
 
 async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
     let sent = since_boot_ms();
-    let answer = match timeout(ANSWER_MAX, node.call(peer, PeerService::Clock.into(), Bytes::new()))
-        .await
-        .ok()?
-    {
-        Err(CallError::NotSent) if has_few_services(&node, peer) && node.answers(peer) => {
-            note_release(peer, true);
-            return Some(Answer::EarlierRelease);
-        }
-        answer => answer.ok()?,
-    };
+    let answer =
+        match paced_timeout(ANSWER_MAX, node.call(peer, PeerService::Clock.into(), Bytes::new()))
+            .await
+            .ok()?
+        {
+            Err(CallError::NotSent) if has_few_services(&node, peer) && node.answers(peer) => {
+                note_release(peer, true);
+                return Some(Answer::EarlierRelease);
+            }
+            answer => answer.ok()?,
+        };
     note_release(peer, false);
     let Message { own, checked, clock, before_boot, is_disputed } =
         serde_json::from_slice(&answer).ok()?;

@@ -7,6 +7,7 @@ use super::messages::{decode, encode};
 use super::{Node, Registry};
 use crate::clock::unix_ms;
 use crate::peer_service::PeerService;
+use crate::system::paced_timeout;
 use bytes::Bytes;
 use ringleader_core::control::{Orders, Step, child_roster};
 use ringleader_core::host::{Birth, GroupId, Member};
@@ -14,7 +15,7 @@ use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_replica::Role;
 use ringleader_wire::cluster::FeatureLevel;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -60,9 +61,11 @@ async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
     let mut members = Vec::new();
     for slot in expected.voters.iter() {
         let holder = home.roster.clone().unwrap_or_default().in_slot(slot)?.node;
-        let answer =
-            timeout(RETRY_DELAY, node.call(holder, PeerService::StoreId.into(), Bytes::new()))
-                .await;
+        let answer = paced_timeout(
+            RETRY_DELAY,
+            node.call(holder, PeerService::StoreId.into(), Bytes::new()),
+        )
+        .await;
         let store = answer.ok().and_then(Result::ok).and_then(|it| decode(&it)).flatten();
         members.push(Member::new(slot, holder, store.or(is_overdue.then_some(0))?, 0));
     }

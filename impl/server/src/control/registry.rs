@@ -262,7 +262,8 @@ impl Registry {
     /// The answer of the control leader, or `None` if none came in time. A request that a leader may have
     /// seen is not sent again.
     pub(crate) async fn ask(&self, request: &Request, wait: Duration) -> Option<Response> {
-        let (request, deadline) = (self.marked(request), Instant::now() + wait);
+        let (request, deadline) =
+            (self.marked(request), Instant::now() + crate::system::paced(wait));
         let mut candidates = Vec::new();
         let mut hints_left = SEARCH_NODES_MAX;
         loop {

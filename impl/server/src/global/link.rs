@@ -8,7 +8,7 @@ use crate::config::{Config, tls};
 use crate::limits::REGION_CONNECTIONS_MAX;
 use crate::peer_service::PeerService;
 use crate::system::task::spawn;
-use crate::system::{Call, Stream, mishap};
+use crate::system::{Call, connect, mishap, too_slow};
 use crate::workers;
 use bytes::Bytes;
 use http_body_util::Full;
@@ -41,6 +41,7 @@ const FORWARDED_MAX: usize = 2;
 /// How long a region tries to reach another for a third, which waits for [`ANSWER_TIMEOUT`].
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The limit for the TCP connection, and again for the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Longer than the other region waits for a leader.
@@ -148,12 +149,14 @@ impl Links {
     }
 
     async fn dial(&self, url: &str) -> Result<Connection, Error> {
-        let stream = Stream::connect(address(url), None).await?;
+        let stream = connect(address(url), CONNECT_TIMEOUT, None).await?;
         let Some(tls) = self.tls.as_ref().filter(|_| url.starts_with("https:")) else {
             return Connection::over(url, stream).await;
         };
         let name = ServerName::try_from(tls::host_of(address(url)).to_owned())?;
-        Connection::over(url, tls.connect(name, stream).await?).await
+        let stream = timeout(CONNECT_TIMEOUT, tls.connect(name, stream)).await;
+        let stream = stream.map_err(|_| too_slow("the TLS handshake", CONNECT_TIMEOUT))?;
+        Connection::over(url, stream?).await
     }
 
     /// An idle connection, or a new one to the next address that takes one.
@@ -165,10 +168,7 @@ impl Links {
         let (first, mut cause) =
             (region.turn.replace(region.turn.get() + 1) % region.urls.len(), String::new());
         for url in region.urls.iter().cycle().skip(first).take(region.urls.len()) {
-            match timeout(CONNECT_TIMEOUT, self.dial(url))
-                .await
-                .unwrap_or_else(|_| Err("no answer".into()))
-            {
+            match self.dial(url).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => cause = format!("{url}: {error}"),
             }

@@ -4,12 +4,13 @@ use super::Global;
 use super::history::is_of_earlier_release;
 use super::jobs::Running;
 use super::messages::Request;
+use crate::system::paced_timeout;
 use ringleader_api::ApiError;
 use ringleader_core::global::{MemberId, Removal, State, View};
 use ringleader_item::options::Replication;
 use ringleader_table::global::{Replica, Step};
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// A region that has not answered for so long may be lost.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -163,7 +164,7 @@ impl Global {
         if was_invited && known.view.state(own.id) == State::Active {
             let confirming =
                 Box::pin(router.propagate_schemas(router.home(&own.table), Some(&own.table)));
-            if !timeout(PARTITIONS_MAX, confirming).await.is_ok_and(|it| it.is_ok()) {
+            if !paced_timeout(PARTITIONS_MAX, confirming).await.is_ok_and(|it| it.is_ok()) {
                 shown.view = known.view.before_activation();
             }
         }

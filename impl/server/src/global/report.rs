@@ -5,6 +5,7 @@ use super::jobs::{Job, Kind};
 use crate::clock::{dispute, unix_ms};
 use crate::peer_service::PeerService;
 use crate::service::notices::Condition;
+use crate::system::paced_timeout;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringleader_core::control::NodeState;
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::timeout;
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -125,7 +125,7 @@ impl Global {
                 PeerService::RegionLag.into(),
                 vec![0; refreshes.into()].into(),
             );
-            serde_json::from_slice(&timeout(NODE_TIMEOUT, call).await.ok()?.ok()?).ok()
+            serde_json::from_slice(&paced_timeout(NODE_TIMEOUT, call).await.ok()?.ok()?).ok()
         };
         let nodes =
             self.service.registry.nodes().into_iter().filter(|it| it.state != NodeState::Removed);

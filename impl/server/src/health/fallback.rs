@@ -5,6 +5,7 @@ use super::{Monitor, Node, probe};
 use crate::control::census::{Census, Evidence};
 use crate::control::messages::{decode, encode};
 use crate::peer_service::PeerService;
+use crate::system::paced_timeout;
 use crate::system::task::concurrently;
 use bytes::Bytes;
 use ringleader_core::control::{GroupHealth, MemberHealth, PartitionView, ReplicaView, Task};
@@ -12,7 +13,6 @@ use ringleader_core::host::{GroupId, Member, NodeId};
 use ringleader_replica::host::Host;
 use ringleader_state::NodeState;
 use std::collections::BTreeMap;
-use tokio::time::timeout;
 
 type Listing = BTreeMap<GroupId, GroupHealth>;
 
@@ -76,7 +76,7 @@ async fn listings(node: &Node, evidence: &Evidence) -> BTreeMap<NodeId, Listing>
         let node = node.clone();
         async move {
             let call = node.call(to, PeerService::HealthReplicas.into(), Bytes::new());
-            Some((to, decode(&timeout(probe::TIMEOUT, call).await.ok()?.ok()?)?))
+            Some((to, decode(&paced_timeout(probe::TIMEOUT, call).await.ok()?.ok()?)?))
         }
     };
     concurrently(evidence.answered.keys().map(call).collect()).await.into_iter().flatten().collect()

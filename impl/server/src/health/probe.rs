@@ -5,6 +5,7 @@ use crate::control::messages::decode;
 use crate::peer_service::{PeerService, has_few_services};
 use crate::service::notices::Condition;
 use crate::system::task::concurrently;
+use crate::system::{paced, paced_timeout};
 use bytes::Bytes;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{LogIndex, ReplicaId};
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// A node that takes longer to answer is silent.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -130,7 +131,7 @@ impl Follower {
 
 /// Under load some follower is always a little behind, so each gets time to reach the present commit index.
 async fn lagging(node: &Node) -> Vec<(NodeId, GroupId)> {
-    let deadline = Instant::now() + LAG_MAX;
+    let deadline = Instant::now() + paced(LAG_MAX);
     let mut behind = node.with_host(Follower::all).unwrap_or_default();
     loop {
         let is_reachable = |it: &Follower| node.is_reachable(it.node);
@@ -146,7 +147,7 @@ async fn lagging(node: &Node) -> Vec<(NodeId, GroupId)> {
 pub(super) async fn all(node: &Node, asked: &BTreeSet<NodeId>) -> BTreeMap<NodeId, Probe> {
     let call = |&to: &NodeId| {
         let node = node.clone();
-        async move { Some((to, timeout(TIMEOUT, one(&node, to)).await.ok()??)) }
+        async move { Some((to, paced_timeout(TIMEOUT, one(&node, to)).await.ok()??)) }
     };
     let answers = concurrently(asked.iter().map(call).collect()).await;
     answers.into_iter().flatten().filter(|(_, probe)| !probe.is_stopping).collect()

@@ -7,13 +7,14 @@ use crate::control::census::{Census, Evidence, Obstacle};
 use crate::control::history::Finding;
 use crate::control::messages::{Request, Response};
 use crate::service::notices::Condition;
+use crate::system::paced_timeout;
 use ringleader_core::control::{NodeRecord, NodeState};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::quorum::Quorum;
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// How long a survey waits for the control plane: for an election, and for the reports to the new leader.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(4);
@@ -71,7 +72,7 @@ impl Monitor {
             || is_quorum(Quorum::Commit, &members, |it| evidence.answered.contains_key(&it));
         let wait = if is_likely { CONTROL_TIMEOUT } else { UNLIKELY_CONTROL_TIMEOUT };
         if confirm {
-            timeout(wait, self.registry.refresh()).await.ok()?.then_some(())?;
+            paced_timeout(wait, self.registry.refresh()).await.ok()?.then_some(())?;
         }
         let request = Request::Outlook(evidence.clone(), evidence.full.clone());
         if let Response::Outlook(census, outlook) = self.registry.ask(&request, wait).await? {

@@ -8,7 +8,7 @@ use crate::control::PutError;
 use crate::control::messages::{Request, Response};
 use crate::peer_service::PeerService;
 use crate::system::task::concurrently;
-use crate::system::{Work, blocking};
+use crate::system::{Work, blocking, paced_timeout};
 use bytes::Bytes;
 use ringleader_core::control::{Health, NodeState};
 use ringleader_core::dynamo::{Layout, Member, Progress, Ring, Table};
@@ -18,7 +18,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// The name of the layout among the control plane's values.
 const LAYOUT: &str = "kv/layout";
@@ -123,10 +123,11 @@ impl Kv {
         for &to in nodes {
             let (node, layout) = (self.node.clone(), layout.clone());
             calls.push(async move {
-                let answer = timeout(LOOKUP, node.call(to, PeerService::KvProgress.into(), layout))
-                    .await
-                    .ok()?
-                    .ok()?;
+                let answer =
+                    paced_timeout(LOOKUP, node.call(to, PeerService::KvProgress.into(), layout))
+                        .await
+                        .ok()?
+                        .ok()?;
                 Some((to, codec::decode(&answer)?))
             });
         }
@@ -135,7 +136,7 @@ impl Kv {
 
     /// Brings this node's layout up to date. Returns false if the control plane does not answer.
     pub(super) async fn refresh(&self, local: &Local) -> bool {
-        let is_fresh = timeout(LOOKUP, self.registry.refresh()).await.unwrap_or(false);
+        let is_fresh = paced_timeout(LOOKUP, self.registry.refresh()).await.unwrap_or(false);
         local.has_asked.set(true);
         if let (_, Some(layout)) = self.stored_layout() {
             local.adopt(layout);

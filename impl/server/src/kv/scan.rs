@@ -10,6 +10,7 @@ use super::{Kv, Node};
 use crate::archive::file_bytes;
 use crate::archive::kv::Row;
 use crate::peer_service::PeerService;
+use crate::system::paced_timeout;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringleader_core::dynamo::{Area, Blob, Key, Layout, Object, Pending, Table};
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// Where an owner's answer ends. Its other work waits while it reads.
 const BATCH_KEYS_MAX: usize = 256;
@@ -102,7 +103,9 @@ pub(super) fn serve(node: &Node, local: &Rc<Local>) {
                 }
             }
         };
-        Box::pin(async { timeout(OWNER_TIMEOUT, answer).await.ok().flatten().unwrap_or_default() })
+        Box::pin(async {
+            paced_timeout(OWNER_TIMEOUT, answer).await.ok().flatten().unwrap_or_default()
+        })
     });
 }
 
@@ -165,7 +168,7 @@ impl Kv {
         }
         let answers = join_all(asked.iter().map(|&owner| async move {
             let call = self.node.call(owner, PeerService::KvScan.into(), range.clone());
-            let answer = timeout(OWNER_TIMEOUT, call).await.ok().and_then(Result::ok);
+            let answer = paced_timeout(OWNER_TIMEOUT, call).await.ok().and_then(Result::ok);
             codec::decode::<Batch>(&answer.unwrap_or_default()).ok_or(owner)
         }))
         .await;

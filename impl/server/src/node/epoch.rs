@@ -4,12 +4,13 @@
 use crate::clock::unix_ms;
 use crate::peer_service::PeerService;
 use crate::system::process::print_progress;
+use crate::system::while_connecting;
 use ringleader_core::host::NodeId;
 use ringleader_node::Node;
 use ringleader_state::NodeState;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// How long a repair waits for its first connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,7 +35,10 @@ pub(crate) async fn ask(client: Node<NodeState>, repaired: NodeId) -> u64 {
     let _ = client.connected(CONNECT_TIMEOUT).await;
     let mut asking = JoinSet::new();
     for peer in client.peers().into_iter().filter(|&it| it != repaired) {
-        asking.spawn_local(timeout(ANSWER_TIMEOUT, ask_peer(client.clone(), peer, repaired)));
+        asking.spawn_local(while_connecting(
+            ANSWER_TIMEOUT,
+            ask_peer(client.clone(), peer, repaired),
+        ));
     }
     let highest = asking.join_all().await.into_iter().flatten().flatten().max();
     client.stop().await;

@@ -15,7 +15,7 @@ use crate::router::Router;
 use crate::service::notices::{Condition, Notice, Notices};
 use crate::store::aside;
 use crate::system::task::{concurrently, spawn_until_stopped};
-use crate::system::{Work, blocking, files};
+use crate::system::{Work, blocking, files, paced_timeout};
 use bytes::Bytes;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::Outcome;
@@ -30,7 +30,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// The store's record of the last [`Attempt`].
 const RECORD: &[u8] = b"crecovery";
@@ -228,7 +227,7 @@ impl Participant {
             let node = self.node.clone();
             async move {
                 let call = node.call(other, PeerService::StoreId.into(), Bytes::new());
-                timeout(PROBE_TIMEOUT, call).await.ok()?.ok().map(|_| other)
+                paced_timeout(PROBE_TIMEOUT, call).await.ok()?.ok().map(|_| other)
             }
         };
         let answering = concurrently(lost.into_iter().map(probe).collect()).await;

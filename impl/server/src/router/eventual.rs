@@ -26,7 +26,7 @@ pub(super) async fn confirm(
     if matches!(found, Found::Rejected(_) | Found::Moved(_)) {
         return Ok(found);
     }
-    let deadline = Instant::now() + LEARN_MAX;
+    let deadline = Instant::now() + crate::system::paced(LEARN_MAX);
     while Instant::now() < deadline {
         let found = here().await?;
         if !is_rejection(&found) {

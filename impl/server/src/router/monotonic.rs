@@ -6,12 +6,13 @@
 use super::link::Link;
 use super::read::Unread;
 use super::{Consistency, Router, tracking};
+use crate::system::paced_timeout;
 use ringleader_core::ids::LogIndex;
 use ringleader_table::partition;
 use ringleader_table::request::{Found, Read};
 use std::cell::Cell;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// How long a replica may take to reach the floor, which is two heartbeats. Asking the leader at once would raise the
 /// floor again, and a follower of a busy group would never reach it.
@@ -80,7 +81,7 @@ impl Router {
         let deadline = Instant::now() + CATCH_UP_MAX;
         while is_behind(&answer) {
             if Instant::now() >= deadline {
-                match timeout(LEADER_MAX, ask(read, Consistency::Strong)).await {
+                match paced_timeout(LEADER_MAX, ask(read, Consistency::Strong)).await {
                     Ok(Ok(at_leader)) => answer = at_leader,
                     Ok(Err(Unread::Gone)) => return Err(Unread::Gone),
                     Ok(Err(Unread::Failed(_))) | Err(_) => {}
@@ -134,7 +135,7 @@ impl Router {
             positions.into_iter().flatten().for_each(|it| link.floor.raise(it.applied));
             Ok(found)
         };
-        let found = timeout(CONFIRM_MAX, asking).await.ok().and_then(Result::ok);
+        let found = paced_timeout(CONFIRM_MAX, asking).await.ok().and_then(Result::ok);
         if found.is_none() {
             log_lapse("no leader has confirmed the map of a table");
         }

@@ -4,7 +4,7 @@ use super::Router;
 use super::encoding;
 use super::link::Link;
 use crate::clock;
-use crate::system::{Hint, loses};
+use crate::system::{Hint, loses, paced};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_node::RefusedBecause;
 use ringleader_replica::Refusal;
@@ -38,7 +38,7 @@ pub(crate) struct Retries {
 impl Retries {
     /// Whether the time for attempts has run out. The first call starts that time.
     fn is_exhausted(&mut self) -> bool {
-        self.first_failure.get_or_insert_with(Instant::now).elapsed() >= RETRY_MAX
+        self.first_failure.get_or_insert_with(Instant::now).elapsed() >= paced(RETRY_MAX)
     }
 
     /// Waits before the next attempt. False if there is to be none.
@@ -125,7 +125,7 @@ impl Router {
         // request fails, and the next one learns the map anew.
         if let Some(table) = link.table.as_ref().filter(|_| !is_gone && !link.group.is_home())
             && matches!(because, RefusedBecause::NoReplica)
-            && retries.first_failure.is_some_and(|first| first.elapsed() >= RETRY_MAX)
+            && retries.first_failure.is_some_and(|first| first.elapsed() >= paced(RETRY_MAX))
         {
             self.forget(table);
         }

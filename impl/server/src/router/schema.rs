@@ -5,6 +5,7 @@
 
 use super::encoding::not_understood;
 use super::{Consistency, Key, Router, Target};
+use crate::system::paced_timeout;
 use ringleader_api::ApiError;
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
@@ -12,7 +13,6 @@ use ringleader_item::{Refusal, TableName};
 use ringleader_table::partition::{Redirect, Schema};
 use ringleader_table::request::{Found, Read};
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// How long a partition has to answer before the home group is asked.
 const PARTITION_MAX: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ impl Router {
         if group.is_home() {
             return None;
         }
-        let schema = timeout(PARTITION_MAX, self.schema_at(group, table, consistency)).await;
+        let schema = paced_timeout(PARTITION_MAX, self.schema_at(group, table, consistency)).await;
         let schema = schema.ok()?.ok()?;
         if schema.is_none() {
             self.table_gone(group, table);

@@ -3,6 +3,7 @@
 use super::link::Link;
 use super::read::Unread;
 use super::{Consistency, Key, Router, Target};
+use crate::system::paced_timeout;
 use crate::system::task::concurrently;
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
@@ -14,7 +15,6 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// How long the answer to a write waits for the leaders' positions. Its tables become untracked after that.
 const LOCATE_MAX: Duration = Duration::from_millis(500);
@@ -149,7 +149,7 @@ impl Router {
     ) {
         let (link, tables) = (self.link(group), keys.keys().cloned().collect::<Vec<_>>());
         let asking = self.ask_group(&link, &Read::Applied, &tables, Consistency::Strong);
-        let answer = timeout(LOCATE_MAX, asking).await.ok().and_then(Result::ok);
+        let answer = paced_timeout(LOCATE_MAX, asking).await.ok().and_then(Result::ok);
         let mut positions = answer.into_iter().flat_map(|it| it.1);
         for (table, keys) in keys {
             // The map may be stale by now.

@@ -8,6 +8,7 @@ use super::link::Link;
 use super::read::{Consistency, Unread};
 use super::{Retries, Router};
 use crate::clock::unix_ms;
+use crate::system::paced_timeout;
 use crate::system::task::concurrently;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
@@ -20,7 +21,6 @@ use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, 
 use ringleader_table::request::{Answer, Found, Read};
 use ringleader_table::restore::Restore;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// Partitions that a walk asks at once.
 const FAN_OUT_MAX: usize = 32;
@@ -98,8 +98,9 @@ impl Router {
         source: (TableName, Option<IndexName>),
         is_strong: bool,
     ) -> Result<(Schema, PartitionInfo), ApiError> {
-        let ask =
-            |consistency| timeout(DESCRIBE_MAX, self.describe(group, source.clone(), consistency));
+        let ask = |consistency| {
+            paced_timeout(DESCRIBE_MAX, self.describe(group, source.clone(), consistency))
+        };
         let mut answer = ask(Consistency::of(is_strong)).await;
         if is_strong && !matches!(answer, Ok(Ok(_))) {
             answer = ask(Consistency::Eventual).await;
@@ -197,7 +198,7 @@ impl Router {
         for (index, root) in roots.into_iter().flatten() {
             let asking =
                 self.describe(self.home(table), (table.clone(), index), Consistency::Strong);
-            let Ok(Ok(described)) = timeout(REVALIDATION_MAX, asking).await else { return };
+            let Ok(Ok(described)) = paced_timeout(REVALIDATION_MAX, asking).await else { return };
             let is_root = |child: &Child| child.group == root;
             if !described.is_some_and(|(_, it)| it.placement.children.first().is_some_and(is_root))
             {

@@ -4,6 +4,7 @@ use super::{Service, fingerprint};
 use crate::clock::unix_ms;
 use crate::router::Consistency;
 use crate::router::encoding::{self, not_understood};
+use crate::system::paced_timeout;
 use ringleader_api::answer::{encode_changed_table, encode_table};
 use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
@@ -15,7 +16,7 @@ use ringleader_item::{
 use ringleader_table::partition::PartitionInfo;
 use ringleader_table::request::{self, Found, Operation, Read};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// How long a creation of unknown outcome waits for a leader that can tell: a few elections.
 const RECOVERY_MAX: Duration = Duration::from_secs(2);
@@ -53,7 +54,7 @@ impl Service {
             TableDescription { definition, id, created_unix_ms: unix_ms(), expiry_attribute: None };
         let changed = self.change(&name, Operation::CreateTable(Box::new((table, options)))).await;
         if changed.as_ref().is_err_and(|error| error.kind() == ErrorKind::InternalServer)
-            && let Ok(Some(table)) = timeout(RECOVERY_MAX, self.created(&name, id)).await
+            && let Ok(Some(table)) = paced_timeout(RECOVERY_MAX, self.created(&name, id)).await
         {
             return Ok(encode_changed_table(&table, &self.place, unix_ms()));
         }
@@ -201,7 +202,8 @@ impl Service {
         let answer =
             self.router.write_in(home, operation).await?.ok_or_else(ApiError::outcome_unknown)?;
         if !is_new && self.router.encoder().has_version_3() {
-            let _ = timeout(PARTITIONS_MAX, self.router.propagate_schemas(home, Some(name))).await;
+            let _ = paced_timeout(PARTITIONS_MAX, self.router.propagate_schemas(home, Some(name)))
+                .await;
         }
         Ok(answer)
     }
@@ -272,7 +274,7 @@ impl Service {
         consistency: Consistency,
     ) -> Result<TableDetails, ApiError> {
         if self.router.cached_schema(name).is_some() {
-            match timeout(HOME_GROUP_MAX, self.table(name, consistency)).await {
+            match paced_timeout(HOME_GROUP_MAX, self.table(name, consistency)).await {
                 Ok(Ok(table)) => return Ok(table),
                 Ok(Err(error)) if error.status() < 500 => return Err(error),
                 Ok(Err(_)) | Err(_) => {}

@@ -204,11 +204,17 @@ impl Network {
         Ok(Box::new(Port { address, backlog }))
     }
 
-    /// The addresses of [`SERVICE_NAME`]. [`Network::connect`] resolves the other names.
+    /// The addresses of [`SERVICE_NAME`], or that of a machine which has power.
     pub(super) fn resolve(&self, address: &str) -> Vec<SocketAddr> {
         let (addresses, ports) = (self.addresses.borrow(), self.ports.borrow());
-        let meant = ports.keys().filter(|(_, port)| address == format!("{SERVICE_NAME}:{port}"));
-        meant.filter_map(|(machine, port)| Some((*addresses.get(machine)?, *port).into())).collect()
+        let Some((host, Ok(port))) = address.rsplit_once(':').map(|it| (it.0, it.1.parse())) else {
+            return Vec::new();
+        };
+        let is_meant = |machine: usize| {
+            host == host_name(machine)
+                || host == SERVICE_NAME && ports.contains_key(&(machine, port))
+        };
+        addresses.iter().filter(|it| is_meant(*it.0)).map(|(_, &ip)| (ip, port).into()).collect()
     }
 
     /// Never returns if the machine cannot be reached.

@@ -110,6 +110,8 @@ pub(super) struct Setup {
     /// The longest usual delay of the network, and of the disk.
     pub(super) network_ms: u64,
     pub(super) disk_ms: u64,
+    /// From when on every name lookup is slow, and how long it then takes.
+    pub(super) slow_lookups: Option<(u64, u64)>,
     /// How far a clock may be from the true time at the start.
     pub(super) skew_ms: u64,
     /// The bound of a journal, if the cluster has an archive.
@@ -269,6 +271,7 @@ impl Plan {
         }
         plan.setup.fit_segments();
         plan.setup.choose_founding();
+        plan.setup.choose_lookups();
         plan.setup.choose_guarantees();
         plan.with_keys(false)
     }
@@ -467,6 +470,13 @@ impl Setup {
         self.is_initialized = !self.has_log_replica && Random::fork(self.seed, 61).below(5) == 0;
     }
 
+    /// Makes the name server of some clusters slow for good, once they have formed.
+    fn choose_lookups(&mut self) {
+        let random = &mut Random::fork(self.seed, 107);
+        self.slow_lookups =
+            (random.below(4) == 0).then(|| (FIRST_OPERATION_MS, random.pick(&[600, 600, 1_200])));
+    }
+
     /// Gives some runs a cache, sessions, or both. Both would refresh the maps that a run spares its nodes for.
     fn choose_guarantees(&mut self) {
         let random = &mut Random::fork(self.seed, 60);
@@ -539,6 +549,7 @@ impl Setup {
             frontend_threads: Random::fork(seed, 50).pick(&[0, 0, 1, 2]),
             exact_count_items: Random::fork(seed, 51).pick(&[1, 250_000]),
             limits: limits.into(),
+            slow_lookups: None,
             network_ms: random.pick(&[1, 2, 6]),
             disk_ms: random.pick(&[1, 2, 8]),
             skew_ms: 200,

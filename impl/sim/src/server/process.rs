@@ -175,6 +175,13 @@ impl System for Process {
         self.world.network.resolve(address)
     }
 
+    fn lookup_time(&self) -> Duration {
+        let (from_ms, lookup_ms) = self.world.setup.slow_lookups.unwrap_or_default();
+        let is_slow = lookup_ms > 0 && self.world.record.now_ms() >= from_ms;
+        self.world.record.add("network: a slow name lookup", is_slow.into());
+        Duration::from_millis(if is_slow { lookup_ms } else { 0 })
+    }
+
     fn connect(
         &self,
         address: &str,

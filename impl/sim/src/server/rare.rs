@@ -51,6 +51,7 @@ const OTHERS: &[&str] = &[
     "message: Trim",
     "network: a large packet is lost",
     "network: a stuck connection",
+    "network: a slow name lookup",
     "network: user timeout",
     "operator: finished drain",
     "operator: init",

@@ -3,11 +3,11 @@
 use super::{Answer, Input, invalid, merged, pick, seconds};
 use crate::backup::coordinator::Coordinator;
 use crate::backup::records::{Archived, Job, Kind, Source, Stage, schema_of};
+use crate::system::paced_timeout;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::backup::deletion::may_confirm;
 use serde_json::{Value, json};
 use std::time::Duration;
-use tokio::time::timeout;
 
 const PAGE_LENGTH: usize = 1_000;
 
@@ -52,7 +52,8 @@ impl Coordinator {
         let has_time = |job: &Job| !matches!(job.source, Source::NextRound);
         if let Some(job) = self.ledger.job(&job.id).filter(|it| it.failure.is_none())
             && let has_journal = !has_time(&job)
-            && timeout(GUARD_READ_MAX, self.is_guarded(&job.table.description)).await == Ok(true)
+            && paced_timeout(GUARD_READ_MAX, self.is_guarded(&job.table.description)).await
+                == Ok(true)
             && may_confirm(has_time(&job), has_journal)
         {
             return Ok(job.started_ms);
