@@ -73,7 +73,7 @@ fn clients_find_out_whom_they_speak_to() {
     let _node = cluster.start(0, &["--bootstrap"]);
     for (scheme, arguments, code, words) in [
         ("https", " --authority ours.pem", 0, ""),
-        ("http", "", 3, "no answer"),
+        ("http", "", 3, "the port speaks TLS: use https://"),
         ("https", "", 3, "https needs --authority FILE"),
         ("https", " --authority theirs.pem", 3, "invalid peer certificate"),
         ("https", " --authority 0.toml", 3, "it holds no certificate"),
@@ -87,7 +87,7 @@ fn a_key_of_another_certificate_is_noticed_before_the_start() {
     let cluster = encrypted();
     let text = std::fs::read_to_string(cluster.path("0.toml")).unwrap();
     for (key, complaint) in [
-        ("theirs-node.key", "theirs-node.key: keys may not be consistent"),
+        ("theirs-node.key", "theirs-node.key: the key does not belong to the certificate"),
         ("nobody.key", "nobody.key: "),
         ("ours-node.pem", "ours-node.pem: "),
     ] {
@@ -132,4 +132,98 @@ fn nodes_that_disagree_on_tls_name_the_setting() {
     let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
     until(|| cluster.log(0).contains("this end uses TLS and the other one does not"));
     until(|| cluster.log(1).contains("the other end uses TLS and this one does not"));
+}
+
+/// Writes `NAME.pem` and `NAME.key` as `openssl req -x509` does: the certificate is that of an authority.
+fn sign_itself(cluster: &Cluster, name: &str, last_year: i32) {
+    let mut own = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    own.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+    let key = KeyPair::generate().unwrap();
+    // Some editors begin a file with a byte order mark.
+    let write = |end, text| {
+        std::fs::write(cluster.path(format!("{name}.{end}")), format!("\u{feff}{text}"))
+    };
+    write("pem", own.self_signed(&key).unwrap().pem()).unwrap();
+    write("key", key.serialize_pem()).unwrap();
+}
+
+#[test]
+fn a_certificate_that_is_its_own_authority_serves_commands_clients_and_peers() {
+    let files = "certificate = 'own.pem', key = 'own.key'";
+    let cluster = Cluster::new(
+        2,
+        &format!("api_tls = {{ {files} }}\npeer_tls = {{ {files}, authority = 'own.pem' }}"),
+    );
+    for name in ["own", "other"] {
+        sign_itself(&cluster, name, 2999);
+    }
+    cluster.expect("config check --config 0.toml", 0, "");
+    let [first, _second] = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let ask = |authority| {
+        format!("status --check --endpoint https://{} --authority {authority}", cluster.endpoint(0))
+    };
+    until(|| cluster.run(&ask("own.pem")).0 == 0);
+    cluster.expect(&ask("other.pem"), 3, "it must itself be in the file of trusted certificates");
+    cluster.expect(
+        &(status(&cluster, "https", 0) + " --authority own.pem"),
+        3,
+        "not valid for name",
+    );
+    assert!(cluster.text(0, "GET /readyz").contains("This port speaks TLS"));
+
+    let trusted = std::fs::read(cluster.path("own.pem")).unwrap();
+    let access = ringleader_client::Access::default().encrypted(&trusted, None).unwrap();
+    let limit = std::time::Duration::from_mins(1);
+    let connecting = ringleader_client::Native::connect_with(cluster.address(0), &access, limit);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(connecting).unwrap();
+
+    drop(first);
+    sign_itself(&cluster, "own", 2020);
+    let _first = cluster.start(0, &[]);
+    cluster.expect(&ask("own.pem"), 3, "expired");
+}
+
+#[test]
+fn errors_name_what_is_wrong_with_a_certificate_or_a_key() {
+    let cluster = encrypted();
+    let read = |name| std::fs::read(cluster.path(name)).unwrap();
+    let pem = |label, content| {
+        format!("-----BEGIN {label}-----\n{content}\n-----END {label}-----\n").into_bytes()
+    };
+    for (file, bytes, words) in [
+        ("ours-node.key", pem("ENCRYPTED PRIVATE KEY", "AAAA"), "the key has a passphrase"),
+        (
+            "ours-node.key",
+            pem("RSA PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\n\nAAAA"),
+            "the key has a passphrase",
+        ),
+        // The beginning of such a key, up to the name of its curve.
+        (
+            "ours-node.key",
+            pem("PRIVATE KEY", "MIHuAgEAMBAGByqGSM49AgEGBSuBBAAj"),
+            "the curve P-521 is not supported",
+        ),
+        ("ours-node.key", pem("PRIVATE KEY", "AAAA"), "use RSA with 2048 to 4096 bits"),
+        (
+            "ours-node.pem",
+            [read("ours.pem"), read("ours-node.pem")].concat(),
+            "the chain is in the wrong order",
+        ),
+        ("ours-node.pem", vec![0xff, 0xfe, b'-', 0], "it is UTF-16"),
+        ("ours.pem", vec![0x30, 0x82, 1, 0], "convert it to PEM"),
+    ] {
+        let before = read(file);
+        std::fs::write(cluster.path(file), bytes).unwrap();
+        cluster.expect("config check --config 0.toml", 2, words);
+        std::fs::write(cluster.path(file), before).unwrap();
+    }
+    let plain = Cluster::new(1, "");
+    let _node = plain.start(0, &["--bootstrap"]);
+    cluster.expect(
+        &(status(&plain, "https", 0) + " --authority ours.pem"),
+        3,
+        "the port does not speak TLS",
+    );
 }

@@ -25,6 +25,7 @@ mod kv;
 mod local;
 mod machine;
 mod members;
+mod next_start;
 mod rebuild;
 mod recovery;
 mod regions;

@@ -240,3 +240,48 @@ fn dev_refuses_regions_that_it_cannot_run() {
         here.expect(&format!("dev {flags}"), 2, words);
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_authority_and_the_secret_between_regions_change_without_a_restart() {
+    let files = "replication_authority = 'it.pem'\napi_tls = { certificate = 'it-node.pem', key = 'it-node.key' }";
+    let [east, west] = configure("https", files);
+    let renew = |secret: &str| {
+        issue(&east, "it", |_| ());
+        for name in ["it.pem", "it-node.pem", "it-node.key"] {
+            fs::copy(east.path(name), west.path(name)).unwrap();
+        }
+        for region in [&east, &west] {
+            fs::write(region.path("secret"), secret.repeat(32)).unwrap();
+        }
+    };
+    renew("a");
+    let _east = east.start(0, &["--bootstrap"]);
+    // The west starts with other keys, which the east knows only from its files.
+    renew("b");
+    let _west = west.start(0, &["--bootstrap"]);
+    let (runtime, trusted) = (
+        Builder::new_current_thread().enable_all().build().unwrap(),
+        fs::read(east.path("it.pem")).unwrap(),
+    );
+    let access = Access::default().encrypted(&trusted, None).unwrap();
+    let call = |region: &Cluster, operation, body: Value| {
+        let client = ringleader_client::Cluster::new([region.address(0)], Duration::from_secs(5));
+        let outcome = runtime.block_on(client.with_access(access.clone()).call(operation, &body));
+        if let Outcome::Ok(answer) = outcome { Ok(answer) } else { Err(format!("{outcome:?}")) }
+    };
+    let create = json!({
+        "TableName": "songs",
+        "BillingMode": "PAY_PER_REQUEST",
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+    });
+    eventually(|| {
+        drop(call(&east, "CreateTable", create.clone()));
+        call(&east, "PutItem", song("a"))
+    });
+    eventually(|| {
+        drop(call(&east, "UpdateTable", update("Create")));
+        call(&west, "GetItem", key("a"))?.get("Item").map(drop).ok_or(String::new())
+    });
+}

@@ -83,8 +83,9 @@ fn a_cluster_restarts_with_lookups_of_five_seconds_and_outlives_its_name_server(
     serves(&cluster, &[0, 1, 2], "slow");
     cluster.await_health(0, r#""status":"healthy""#);
 
-    // Node 2 gets addresses that need no lookup, and the others must find it by its last good one.
+    // Without a name server, a node that restarts finds nobody. Once it does, the others use its last good address.
     lookups_take("-1");
+    cluster.await_health(0, "the name lookup fails");
     drop(third);
     let isolated = cluster.start_after(setup, 2, &[]);
     assert!(cluster.log(2).contains("the name lookup has failed"), "{}", cluster.log(2));

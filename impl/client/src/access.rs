@@ -9,10 +9,12 @@ use ringleader_api::native::{Challenge, NativeRequest, TLS_PROTOCOL, proof};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use crate::trust::{Trusted, without_byte_order_marks};
 
 /// What a node wants of those who ask it. The default is that of `ringleader dev`: nothing.
 ///
@@ -67,11 +69,10 @@ impl Access {
     /// # Errors
     /// When there is no certificate, or `host` is no name.
     pub fn encrypted(mut self, authorities: &[u8], host: Option<&str>) -> io::Result<Self> {
-        let mut trusted = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(authorities) {
-            let certificate = certificate.map_err(invalid)?;
-            trusted.add(certificate).map_err(invalid)?;
-        }
+        let authorities = without_byte_order_marks(authorities);
+        let trusted: Vec<_> = CertificateDer::pem_slice_iter(&authorities)
+            .collect::<Result<_, _>>()
+            .map_err(invalid)?;
         if trusted.is_empty() {
             return Err(invalid("there is no certificate of an authority"));
         }
@@ -79,7 +80,8 @@ impl Access {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(invalid)?
-            .with_root_certificates(trusted)
+            .dangerous()
+            .with_custom_certificate_verifier(Trusted::new(trusted, &provider()).map_err(invalid)?)
             .with_no_client_auth();
         config.alpn_protocols = vec![TLS_PROTOCOL.to_vec()];
         let connector = TlsConnector::from(Arc::new(config));

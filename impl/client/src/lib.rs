@@ -32,6 +32,8 @@ mod connection;
 #[doc(hidden)]
 pub mod http;
 mod native;
+#[doc(hidden)]
+pub mod trust;
 
 mod cluster;
 mod regions;

@@ -185,6 +185,23 @@ pub async fn node_at(address: &str, cluster: &Cluster, tls: Option<&PeerTls>) ->
     identify(cluster, tls, &Target::named(address)).await.ok().map(|it| it.node)
 }
 
+/// Says why a new process with these keys could not connect to a node that runs at an address. Failures that pass by
+/// themselves do not count. Without `keys`, only the name is looked up.
+#[doc(hidden)]
+pub async fn obstacle_at(
+    address: &str,
+    keys: Option<(&Cluster, Option<&PeerTls>)>,
+) -> Option<String> {
+    if crate::system::is_unresolved(address).await {
+        return Some("the name lookup fails".to_owned());
+    }
+    let (cluster, tls) = keys?;
+    let error = identify(cluster, tls, &Target::named(address)).await.err()?;
+    let is_of_keys =
+        matches!(error, HandshakeError::Io(_) | HandshakeError::Rejected(_, Rejection::Secret));
+    (is_of_keys && error.is_misconfiguration()).then(|| error.to_string())
+}
+
 struct Initiator {
     peers: Peers,
     cluster: Cluster,

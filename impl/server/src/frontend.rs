@@ -113,7 +113,8 @@ pub(crate) async fn run(
     Backend { service, admission, kv, backups, global, health, settings }: Backend,
     stop: impl Future<Output = ()>,
 ) {
-    spawn(Rc::clone(&keys).watch(service.node.cluster().clone()));
+    let (cluster, regions) = (service.node.cluster().clone(), Rc::clone(&global));
+    spawn(Rc::clone(&keys).watch(cluster, move |it| regions.reload_keys(it)));
     let metrics = Metrics::new(service.homes.len());
     spawn(sum_up(metrics.handle()));
     health.set_admission(admission.is_some());

@@ -6,11 +6,13 @@
 //! | [`survey`] | combines the probes with the control plane's census of the groups |
 //! | [`fallback`] | counts the groups when the control leader gives no census |
 //! | [`ring`] | judges the ring of Dynamo mode |
+//! | [`next_start`] | rehearses a restart and new connections |
 //! | [`report`] | turns a survey into problems, JSON and metrics |
 //! | [`readiness`] | decides `/readyz` |
 //! | [`warnings`] | logs the problems that last |
 
 mod fallback;
+mod next_start;
 mod probe;
 mod readiness;
 mod report;
@@ -18,6 +20,7 @@ mod ring;
 mod survey;
 mod warnings;
 
+pub(crate) use next_start::Load;
 pub(crate) use readiness::NEW_STORE;
 
 use crate::control::Registry;
@@ -62,6 +65,7 @@ pub(crate) struct Monitor {
     is_stopping: Cell<bool>,
     /// Whether this process throttles requests, once its API port runs.
     has_admission: Cell<Option<bool>>,
+    rehearsals: Rc<next_start::Rehearsals>,
 }
 
 impl Monitor {
@@ -81,6 +85,7 @@ impl Monitor {
             had_leaders: Cell::default(),
             is_stopping: Cell::default(),
             has_admission: Cell::default(),
+            rehearsals: Rc::default(),
         });
         monitor.mark_new_store();
         probe::serve(&monitor);
@@ -108,6 +113,10 @@ impl Monitor {
             return Rc::clone(survey);
         }
         self.begun.update(|it| it + 1);
+        if self.node.is_client() {
+            // No probe reaches a router.
+            self.rehearsals.refresh().await;
+        }
         let survey = self.take_survey(true).await;
         *requested = Some((self.begun.get(), Rc::clone(&survey)));
         survey

@@ -1,4 +1,4 @@
-//! Reloads certificates, peer secrets and access keys when their files change.
+//! Reloads certificates, authorities, secrets and access keys when their files change.
 //!
 //! Files are compared by content, so it does not matter whether they are rewritten, renamed or reached through a new
 //! symbolic link. A change counts once two successive reads agree, which skips files that are being written.
@@ -50,10 +50,10 @@ pub(crate) struct Keys {
 }
 
 /// The files of one setting, which are loaded together.
-struct Watched {
+struct Watched<'a> {
     setting: &'static str,
     paths: Vec<PathBuf>,
-    load: fn(&Keys, &Cluster) -> Result<(), Failure>,
+    load: &'a dyn Fn() -> Result<(), Failure>,
     /// What the files held at the last read, and at the last attempt to load them.
     seen: Vec<Option<Vec<u8>>>,
     tried: Vec<Option<Vec<u8>>>,
@@ -76,10 +76,31 @@ impl Keys {
         })
     }
 
-    /// Runs for as long as the process, unless it has no such files.
-    pub(crate) async fn watch(self: Rc<Self>, cluster: Cluster) {
+    /// Runs for as long as the process, unless it has no such files. `load_regions` reads those for other regions.
+    pub(crate) async fn watch(
+        self: Rc<Self>,
+        cluster: Cluster,
+        load_regions: impl Fn(&Config) -> Result<(), String>,
+    ) {
         let config = &self.config;
-        let watch = |setting, paths: Vec<PathBuf>, load| Watched {
+        let credentials = config.credentials.iter().chain(&config.access_secret_file).cloned();
+        let secrets = config.peer_secret_file.iter().cloned().chain(config.accepted_secrets_file());
+        let regions = config.replication_authority.iter().chain(&config.replication_secret_file);
+        let loads: [&dyn Fn() -> Result<(), Failure>; 5] = [
+            &|| self.load_credentials(),
+            &|| config.load_secrets(&cluster),
+            &|| self.load_api_tls(),
+            &|| self.load_peer_tls(&cluster),
+            &|| load_regions(config).map_err(Failure::Configuration),
+        ];
+        let files: [(_, Vec<_>); 5] = [
+            ("credentials", credentials.collect()),
+            ("peer_secret_file", secrets.collect()),
+            ("api_tls", config.api_tls.iter().flat_map(ApiTls::files).collect()),
+            ("peer_tls", config.peer_tls.iter().flat_map(NodeTls::files).collect()),
+            ("regions", regions.cloned().collect()),
+        ];
+        let watch = |((setting, paths), load)| Watched {
             setting,
             paths,
             load,
@@ -87,35 +108,17 @@ impl Keys {
             tried: Vec::new(),
             failed: None,
         };
-        let secrets = config.peer_secret_file.iter().cloned().chain(config.accepted_secrets_file());
-        let mut all = vec![
-            watch(
-                "credentials",
-                config.credentials.iter().chain(&config.access_secret_file).cloned().collect(),
-                Self::load_credentials,
-            ),
-            watch("peer_secret_file", secrets.collect(), |keys, it| keys.config.load_secrets(it)),
-            watch(
-                "api_tls",
-                config.api_tls.iter().flat_map(ApiTls::files).collect(),
-                Self::load_api_tls,
-            ),
-            watch(
-                "peer_tls",
-                config.peer_tls.iter().flat_map(NodeTls::files).collect(),
-                Self::load_peer_tls,
-            ),
-        ];
+        let mut all: Vec<_> = files.into_iter().zip(loads).map(watch).collect();
         all.retain(|it| !it.paths.is_empty());
         while !all.is_empty() {
             for watched in &mut all {
-                self.poll(watched, &cluster).await;
+                self.poll(watched).await;
             }
             sleep(INTERVAL).await;
         }
     }
 
-    async fn poll(&self, watched: &mut Watched, cluster: &Cluster) {
+    async fn poll(&self, watched: &mut Watched<'_>) {
         let (setting, paths) = (watched.setting, watched.paths.clone());
         let read = move || paths.iter().map(|it| files().read(it).ok()).collect();
         let before = std::mem::replace(&mut watched.seen, blocking(Work::Read, read).await);
@@ -126,7 +129,7 @@ impl Keys {
         // The files are loaded once in any case: they may have changed while the process started.
         watched.tried = before;
         watched.failed = None;
-        match (watched.load)(self, cluster) {
+        match (watched.load)() {
             Ok(()) => tracing::info!(setting, "loaded the files"),
             Err(error) => {
                 tracing::warn!(setting, %error, "cannot reload; the previous keys stay in use");
@@ -136,15 +139,16 @@ impl Keys {
         }
     }
 
-    fn load_credentials(&self, _: &Cluster) -> Result<(), Failure> {
+    fn load_credentials(&self) -> Result<(), Failure> {
         self.verifier.set(self.config.verifier()?);
         Ok(())
     }
 
-    fn load_api_tls(&self, _: &Cluster) -> Result<(), Failure> {
+    fn load_api_tls(&self) -> Result<(), Failure> {
         if let Some(tls) = &self.config.api_tls {
+            let loaded = tls.load()?;
             tls.check_dates()?;
-            self.tls.replace(Some(tls.load()?));
+            self.tls.replace(Some(loaded));
             self.api_expiry.set(tls.expiry());
         }
         Ok(())
@@ -166,7 +170,7 @@ impl Keys {
         let mut text = format!(
             "# HELP {failures} Failed reloads of certificates, secrets or credentials.\n\
              # TYPE {failures} counter\n{failures} {}\n\
-             # HELP {expiry} When the certificate in use expires, in Unix time.\n# TYPE {expiry} gauge\n",
+             # HELP {expiry} When the chain of certificates in use expires, in Unix time.\n# TYPE {expiry} gauge\n",
             self.failures.get()
         );
         for (port, seconds) in [("api", &self.api_expiry), ("peer", &self.peer_expiry)] {

@@ -140,6 +140,18 @@ fn wal_options(owner: u8) -> wal::Options {
     wal::Options { segment_length: limit(Limit::Segment, length) as u64, ..usual }
 }
 
+/// Checks the small files that a start reads beside the log and the tables. It writes nothing, so the node may be running.
+pub(crate) fn check_records(config: &Config) -> Result<(), Failure> {
+    let directory = Directory(&config.data_dir);
+    if !exists(directory.0) {
+        return Err(directory.failed("node.toml", "is missing"));
+    }
+    directory.check_identity(&Marker::of(config), None)?;
+    directory.read_key(encryption::master_keys(config)?.as_ref())?;
+    encryption::check_old_stores(config)?;
+    runs::read(directory.0).map(drop)
+}
+
 /// Whether a directory holds the store of a node, finished, or a part of one.
 pub(crate) fn exists(data_dir: &Path) -> bool {
     files().exists(&Directory(data_dir).identity())

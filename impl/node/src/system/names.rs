@@ -33,6 +33,8 @@ struct Host {
     /// The lookup in progress. All callers share it, because a lookup cannot be cancelled and occupies a thread.
     running: Mutex<Option<Lookup>>,
     ended_lookups: Cell<u64>,
+    /// Whether the last lookup that has ended gave no address.
+    has_failed: Cell<bool>,
     /// How long the last connection took to open, and how many have timed out since.
     connect_time: Cell<Duration>,
     timeouts: Cell<u32>,
@@ -82,6 +84,7 @@ impl Host {
         let found = running.get_or_insert_with(|| look_up(name)).await;
         *running = None;
         self.ended_lookups.set(before + 1);
+        self.has_failed.set(!found.as_ref().is_ok_and(|it| !it.is_empty()));
         let mut known = self.known.borrow_mut();
         match found {
             Ok(addresses) if !addresses.is_empty() => *known = Some(Ok(addresses)),
@@ -120,6 +123,12 @@ fn look_up(name: &str) -> Lookup {
 /// The addresses of a host and a port. If the name server is slow or fails, they are the last ones that it has given.
 pub(crate) async fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
     Host::named(name).addresses(name, look_up).await
+}
+
+/// Looks a name up, and returns whether the last lookup that has ended gave no address.
+pub(crate) async fn is_unresolved(name: &str) -> bool {
+    let host = Host::named(name);
+    host.addresses(name, look_up).await.is_err() || host.has_failed.get()
 }
 
 /// Connects to a host and a port. The lookup of its name does not count against `longest`. The connection breaks when

@@ -1,8 +1,17 @@
-//! The end of an X.509 certificate's validity (RFC 5280, section 4.1), which the TLS library does not expose.
+//! The names and the validity of an X.509 certificate (RFC 5280, section 4.1), which the TLS library does not expose.
 
 use super::time::unix_seconds;
 
 const VERSION_TAG: u8 = 0xa0;
+
+/// What a certificate says about itself. Names are in DER, and times are seconds since 1970.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Validity<'a> {
+    pub(crate) issuer: &'a [u8],
+    pub(crate) subject: &'a [u8],
+    pub(crate) not_before: u64,
+    pub(crate) not_after: u64,
+}
 
 /// The content of the first DER element, and the bytes after it.
 fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -14,15 +23,8 @@ fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(digits.iter().fold(0, |sum, it| (sum << 8) | usize::from(*it)))
 }
 
-/// `notAfter` in seconds since 1970.
-pub(crate) fn of_certificate(der: &[u8]) -> Option<u64> {
-    let mut fields = element(element(der)?.0)?.0;
-    // The version is optional. The serial number, the algorithm and the issuer follow.
-    for _ in 0..3 + u8::from(fields.first() == Some(&VERSION_TAG)) {
-        fields = element(fields)?.1;
-    }
-    let (_not_before, rest) = element(element(fields)?.0)?;
-    let text = str::from_utf8(element(rest)?.0).ok()?;
+fn time(text: &[u8]) -> Option<u64> {
+    let text = str::from_utf8(text).ok()?;
     let (date, time) = text.split_at_checked(text.len().checked_sub("HHMMSSZ".len())?)?;
     let century = match date.len() {
         6 if date < "50" => "20",
@@ -30,4 +32,19 @@ pub(crate) fn of_certificate(der: &[u8]) -> Option<u64> {
         _ => "",
     };
     unix_seconds(&format!("{century}{date}T{time}"))
+}
+
+impl<'a> Validity<'a> {
+    pub(crate) fn of(der: &'a [u8]) -> Option<Self> {
+        let mut fields = element(element(der)?.0)?.0;
+        // The version is optional. The serial number and the algorithm follow.
+        for _ in 0..2 + u8::from(fields.first() == Some(&VERSION_TAG)) {
+            fields = element(fields)?.1;
+        }
+        let (issuer, fields) = element(fields)?;
+        let (dates, fields) = element(fields)?;
+        let (not_before, rest) = element(dates)?;
+        let (not_before, not_after) = (time(not_before).unwrap_or(0), time(element(rest)?.0)?);
+        Some(Self { issuer, subject: element(fields)?.0, not_before, not_after })
+    }
 }

@@ -1,10 +1,12 @@
 //! `ringleader config`: checks a node's configuration and prints it.
 
+use super::join::Joined;
 use crate::backup::Backups;
 use crate::config::flags::Flags;
 use crate::config::placement::{JOINED, has_joined};
 use crate::config::{Config, tls};
 use crate::exit::Failure;
+use crate::store;
 use crate::system::files;
 use std::path::PathBuf;
 
@@ -30,17 +32,7 @@ pub(crate) struct Arguments {
 /// Prints the command line, the environment, the file and the defaults as one file.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load_optional(arguments.config.as_deref(), &arguments.flags)?;
-    config.api_address.resolve("api_address")?;
-    config.peer_address.resolve("peer_address")?;
-    crate::store::encryption::check_key(&config)?;
-    if config.encryption_key_file.is_none() {
-        crate::config::Engine::of(&config)?;
-    }
-    Backups::locations(&config).map_err(Failure::Configuration)?;
-    let problems = tls::problems(&config)?;
-    if !problems.is_empty() {
-        return Err(Failure::Configuration(problems.join("; ")));
-    }
+    check(&config)?;
     for warning in config.open_peer_port().into_iter().chain(tls::doubt(&config)?) {
         eprintln!("ringleader: warning: {warning}");
     }
@@ -56,6 +48,32 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         print!("{}", toml::to_string(&config).expect("a configuration is TOML"));
     }
     Ok(())
+}
+
+/// Makes the checks of a start that go beyond loading the configuration, and need no store.
+fn check(config: &Config) -> Result<(), Failure> {
+    config.api_address.resolve("api_address")?;
+    config.peer_address.resolve("peer_address")?;
+    store::encryption::check_key(config)?;
+    if config.encryption_key_file.is_none() {
+        crate::config::Engine::of(config)?;
+    }
+    Backups::locations(config).map_err(Failure::Configuration)?;
+    check_certificates(config)
+}
+
+/// Fails if peers or clients would refuse the certificates of a node or a router.
+pub(super) fn check_certificates(config: &Config) -> Result<(), Failure> {
+    let problems = tls::problems(config)?;
+    if problems.is_empty() { Ok(()) } else { Err(Failure::Configuration(problems.join("; "))) }
+}
+
+/// Fails if a node that runs could not start again with this configuration. It changes nothing.
+pub(super) fn check_restart(config: Config) -> Result<Config, Failure> {
+    check(&config)?;
+    let groups = Joined::read(&config)?.map_or(config.groups, |it| it.groups);
+    let config = Config { groups, ..config };
+    store::check_records(&config).map(|()| config)
 }
 
 /// The settings that the cluster has assigned to the node, if it has joined.

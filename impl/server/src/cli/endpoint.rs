@@ -7,7 +7,7 @@ use crate::config::tls::{self, host_of};
 use crate::system::{self, too_slow};
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue};
+use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue, UPGRADE};
 use hyper::{Method, Request};
 use ringleader_client::http;
 use serde_json::Value;
@@ -133,7 +133,7 @@ pub(super) fn exchange_body(
         let limit = timeout.max(TIMEOUT);
         let stream = tokio::time::timeout(limit, tls.connect(name, stream)).await;
         let stream = stream.map_err(|_| too_slow("the TLS handshake", limit))?;
-        within(timeout, send(stream?, request)).await
+        Box::pin(within(timeout, send(stream.map_err(tls::explain)?, request))).await
     };
     // The request gets a thread of its own, because the caller's thread may already run a runtime.
     let run = || {
@@ -183,6 +183,9 @@ async fn send(
     let answer = http::send_once(stream, request, ANSWER_LENGTH_MAX).await.map_err(|failure| {
         failure.of_stream().map_or_else(no_node, |it| io::Error::new(it.kind(), it.to_string()))
     })?;
+    if answer.status() == 400 && answer.headers().get(UPGRADE).is_some_and(|it| it == "TLS/1.3") {
+        return Err(io::Error::other("the port speaks TLS: use https:// and --authority FILE"));
+    }
     Ok((answer.status().as_u16(), serde_json::from_slice(answer.body()).map_err(|_| no_node())?))
 }
 

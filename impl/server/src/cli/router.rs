@@ -30,7 +30,7 @@ const ATTEMPT: Duration = Duration::from_secs(1);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Serve the API in front of a cluster, without storing anything.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader router --join 10.0.0.1:7000,10.0.0.2:7000 --api-address 127.0.0.1:8000
   ringleader router --join 10.0.0.1:7000 --api-address 127.0.0.1:8000 --cache-bytes 1000000000
@@ -50,7 +50,7 @@ pub(crate) struct Arguments {
 }
 
 /// Each is absent unless it was given.
-#[derive(Debug, Default, clap::Args, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[command(
     next_help_heading = "Settings (flags override the environment, which overrides the file)"
@@ -127,7 +127,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let ready = Box::new(move || stop_request(with_stdin));
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
     let runtime = ManuallyDrop::new(runtime()?);
-    let ended = LocalSet::new().block_on(&runtime, route(config, seeds, connections, ready));
+    let ended =
+        LocalSet::new().block_on(&runtime, route(arguments, (config, seeds), connections, ready));
     ManuallyDrop::into_inner(runtime).shutdown_background();
     ended
 }
@@ -180,8 +181,8 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
 
 /// Runs a router that takes so many client connections. `ready` is called when it has reached its cluster.
 pub(super) async fn route(
-    mut config: Config,
-    seeds: Vec<String>,
+    arguments: &Arguments,
+    (mut config, seeds): (Config, Vec<String>),
     connections: usize,
     ready: Box<dyn FnOnce() -> Result<StopRequest, Failure>>,
 ) -> Result<(), Failure> {
@@ -193,6 +194,7 @@ pub(super) async fn route(
     shared.apply_to(&mut config)?;
     let settings = frontend::Settings::of(&config, connections)?;
     let backend = node::start_router(&config, node)?;
+    backend.health.rehearse_starts(&config, next_start(arguments, &config));
     let stop_requested = ready()?;
     let address =
         api.local_addr().map_or_else(|_| config.api_address.to_string(), |it| it.to_string());
@@ -203,6 +205,17 @@ pub(super) async fn route(
     };
     frontend::run(api, settings, backend, stop).await;
     Ok(())
+}
+
+/// What the next start of a router with this configuration would load.
+fn next_start(arguments: &Arguments, running: &Config) -> crate::health::Load {
+    let (arguments, running) = (arguments.clone(), running.clone());
+    let is_piped = super::serve::is_piped(arguments.config.as_deref());
+    std::sync::Arc::new(move || {
+        let config = if is_piped { running.clone() } else { configuration(&arguments)?.0 };
+        config.api_tls.as_ref().map(ApiTls::load).transpose()?;
+        super::config::check_certificates(&config).map(|()| config)
+    })
 }
 
 /// Waits until a node has reported the cluster's settings, and the cluster can serve a router.

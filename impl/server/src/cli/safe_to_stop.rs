@@ -17,7 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
   ringleader safe-to-stop --node 2 --timeout 600              # another node; wait up to ten minutes
 
 A node may stop if all its replication groups keep a majority of up-to-date replicas, and all its keys of
-Dynamo mode keep their quorums. The answer reserves nothing, so stop one node at a time.
+Dynamo mode keep their quorums, and if it would come back with the files that it has now. The answer
+reserves nothing, so stop one node at a time.
 
 Exit codes: 0 it may stop, 1 it may not, 2 arguments or no such node, 3 no answer.")]
 pub(crate) struct Arguments {

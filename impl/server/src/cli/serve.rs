@@ -1,5 +1,6 @@
 //! `ringleader serve`: one node, until it is asked to stop or its storage fails.
 
+use super::config::check_restart;
 use super::copies;
 use super::rejoin::{Forgotten, contradicted};
 use super::waiting::refusing_clients;
@@ -9,6 +10,7 @@ use crate::config::flags::Flags;
 use crate::config::{Config, tls};
 use crate::exit::Failure;
 use crate::faults::Injected;
+use crate::health::Load;
 use crate::store::{Start, Store};
 use crate::system::task::{spawn, spawn_until_stopped};
 use crate::system::{Listener, files, process};
@@ -20,14 +22,15 @@ use ringleader_state::NodeState;
 use std::convert::Infallible;
 use std::mem::ManuallyDrop;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
 /// Run one node of a cluster.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 #[command(after_help = "Examples:
   ringleader serve --config node.toml   # an empty node joins its cluster, or waits for `ringleader init`
   ringleader serve --config node.toml --api-address 127.0.0.1:9000
@@ -72,6 +75,20 @@ impl Arguments {
         flags.bootstrap = self.bootstrap;
         Config::load_optional(self.config.as_deref(), &flags)
     }
+
+    /// What the next start of a node with this configuration would load.
+    fn next_start(&self, running: &Config) -> Load {
+        let (arguments, running) = (self.clone(), running.clone());
+        let is_piped = is_piped(self.config.as_deref());
+        Arc::new(move || {
+            check_restart(if is_piped { running.clone() } else { arguments.load()? })
+        })
+    }
+}
+
+/// Whether a configuration comes from a pipe, which can be read only once.
+pub(super) fn is_piped(path: Option<&Path>) -> bool {
+    path.is_some_and(process::is_special_file)
 }
 
 /// Ends when the process is asked to stop, and says what asked.
@@ -214,6 +231,7 @@ pub(super) async fn serve(
     }
     let cluster_settings = std::rc::Rc::clone(&backend.settings);
     let health = std::rc::Rc::clone(&backend.health);
+    health.rehearse_starts(config, arguments.next_start(config));
     let settings = frontend::Settings::of(config, connections)?;
     let (stop_serving, stopped_serving) = oneshot::channel::<Infallible>();
     let clients = frontend::run(api, settings, backend, async {

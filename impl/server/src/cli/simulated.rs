@@ -57,8 +57,14 @@ pub fn init(config: PathBuf, timeout_seconds: u64) -> Command {
 #[must_use]
 pub fn router(config: PathBuf, stop: LocalBoxFuture<&'static str>) -> Command {
     Box::pin(async move {
-        let (config, seeds) = router::configuration(&router::Arguments::new(config))?;
-        router::route(config, seeds, CONNECTIONS_MAX, Box::new(|| Ok(stop))).await
+        let arguments = router::Arguments::new(config);
+        router::route(
+            &arguments,
+            router::configuration(&arguments)?,
+            CONNECTIONS_MAX,
+            Box::new(|| Ok(stop)),
+        )
+        .await
     })
 }
 

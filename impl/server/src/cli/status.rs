@@ -90,7 +90,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
 
 /// The first health report. A check looks further for a bad one, because a node may be cut off from another.
 fn health(answers: &[(&str, io::Result<Value>)], arguments: &Arguments) -> io::Result<Value> {
-    let mut found = Err(io::Error::other("no node answers"));
+    let cause = answers.iter().find_map(|(_, answer)| answer.as_ref().err());
+    let cause = cause.filter(|_| arguments.check).map(|it| format!(": {it}")).unwrap_or_default();
+    let mut found = Err(io::Error::other(format!("no node answers{cause}")));
     for (endpoint, _) in answers.iter().filter(|(_, answer)| answer.is_ok()) {
         match endpoint::health(endpoint, &arguments.trust) {
             Ok(health) if !arguments.check || health["status"] != "healthy" => return Ok(health),

@@ -2,24 +2,28 @@
 //!
 //! Files are PEM. They are read when a node starts, and again when they change.
 
+mod dates;
+mod pem;
+
 use super::Config;
 use super::address::Address;
-use crate::auth::expiry;
 use crate::exit::Failure;
+use pem::{certificates, identity};
 use ringleader_api::native::TLS_PROTOCOL;
+use ringleader_client::trust::Trusted;
 use ringleader_node::PeerTls;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;
-use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
+use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier as _;
 use tokio_rustls::rustls::version::TLS13;
-use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// What a node shows to clients of the API.
@@ -50,19 +54,12 @@ impl ApiTls {
     }
 
     pub(crate) fn expiry(&self) -> Option<u64> {
-        expiry::of_certificate(&certificates(&self.certificate).ok()?[0])
+        dates::expiry(&certificates(&self.certificate).ok()?)
     }
 
-    /// Fails if the certificate has expired or is not valid yet.
+    /// Fails if a certificate of the chain has expired or is not valid yet.
     pub(crate) fn check_dates(&self) -> Result<(), Failure> {
-        // Which authority the clients trust is not known here. The dates are checked before the issuer.
-        let (chain, roots) = (certificates(&self.certificate)?, authority(&self.certificate)?);
-        match verify_server(&chain, Arc::new(roots), "localhost", UnixTime::now()) {
-            Err(error) if is_out_of_date(&error) => {
-                Err(Failure::Configuration(problem("api_tls", &self.certificate, &error)))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        check_dates("api_tls", &self.certificate)
     }
 
     /// Reads the files.
@@ -83,7 +80,7 @@ impl NodeTls {
     }
 
     pub(crate) fn expiry(&self) -> Option<u64> {
-        expiry::of_certificate(&certificates(&self.certificate).ok()?[0])
+        dates::expiry(&certificates(&self.certificate).ok()?)
     }
 
     /// The host of an address, if the certificate is valid for it.
@@ -94,32 +91,46 @@ impl NodeTls {
 
     /// Fails if peers with the same authority would refuse the certificate from a client, or from a server at `host`.
     pub(crate) fn check(&self, host: Option<&str>) -> Result<(), Failure> {
-        let (chain, now) = (certificates(&self.certificate)?, UnixTime::now());
-        let roots = Arc::new(authority(&self.authority)?);
-        let peers = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
-        let peers = peers.build().map_err(|error| unusable(&self.authority, error))?;
-        host.map_or(Ok(()), |host| verify_server(&chain, roots, host, now))
-            .and_then(|()| peers.verify_client_cert(&chain[0], &chain[1..], now).map(drop))
-            .map_err(|error| Failure::Configuration(problem("peer_tls", &self.certificate, &error)))
+        let ((chain, _), now) = (identity(&self.certificate, &self.key)?, UnixTime::now());
+        let trusted = authority(&self.authority)?;
+        let as_server = |host| {
+            trusted
+                .verify_server_cert(&chain[0], &chain[1..], &server_name(host)?, &[], now)
+                .map(drop)
+        };
+        let as_client = || trusted.verify_client_cert(&chain[0], &chain[1..], now).map(drop);
+        let Err(error) = host.map_or(Ok(()), as_server).and_then(|()| as_client()) else {
+            return Ok(());
+        };
+        check_dates("peer_tls", &self.certificate)?;
+        let mut why = problem("peer_tls", &self.certificate, &error);
+        if chain.iter().chain(&certificates(&self.authority)?).any(|it| pem::has_p_521(it)) {
+            why = format!(
+                "{why}; an issuer has the curve P-521, which is not supported: {}",
+                pem::SUPPORTED
+            );
+        }
+        Err(Failure::Configuration(why))
     }
 
     /// Reads the files.
     pub(crate) fn load(&self) -> Result<PeerTls, Failure> {
         let (certificate, key) = identity(&self.certificate, &self.key)?;
         let wrong_key = |error| unusable(&self.key, error);
-        let authority = Arc::new(authority(&self.authority)?);
-        let peers = WebPkiClientVerifier::builder_with_provider(Arc::clone(&authority), provider());
-        let peers = peers.build().map_err(|error| unusable(&self.authority, error))?;
+        let trusted = authority(&self.authority)?;
         let server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
             .and_then(|it| {
                 let identity = (certificate.clone(), key.clone_key());
-                it.with_client_cert_verifier(peers).with_single_cert(identity.0, identity.1)
+                it.with_client_cert_verifier(trusted.clone())
+                    .with_single_cert(identity.0, identity.1)
             });
         let client = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])
             .and_then(|it| {
-                it.with_root_certificates(authority).with_client_auth_cert(certificate, key)
+                it.dangerous()
+                    .with_custom_certificate_verifier(trusted)
+                    .with_client_auth_cert(certificate, key)
             });
         Ok(PeerTls {
             connector: TlsConnector::from(Arc::new(client.map_err(wrong_key)?)),
@@ -133,7 +144,9 @@ impl NodeTls {
 pub(crate) fn problems(config: &Config) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
     if let Some(tls) = &config.peer_tls {
-        found.extend(tls.check(Some(host_of(&config.advertised()))).err().map(|it| it.to_string()));
+        // A router has no peer port.
+        let address = (!config.replicas.is_empty()).then(|| config.advertised());
+        found.extend(tls.check(address.as_deref().map(host_of)).err().map(|it| it.to_string()));
     }
     if let Some(tls) = &config.api_tls {
         found.extend(tls.check_dates().err().map(|it| it.to_string()));
@@ -142,6 +155,24 @@ pub(crate) fn problems(config: &Config) -> Result<Vec<String>, Failure> {
         }
     }
     Ok(found)
+}
+
+/// Says which of this node's certificates expire soon.
+pub(crate) fn expiring(config: &Config) -> Vec<String> {
+    let api = config.api_tls.iter().map(|it| ("api_tls", &it.certificate));
+    let all = config.peer_tls.iter().map(|it| ("peer_tls", &it.certificate)).chain(api);
+    let describe = |(setting, path): (&str, &PathBuf)| {
+        let why = dates::expiring(&certificates(path).ok()?, UnixTime::now().as_secs())?;
+        Some(format!("{setting}: {}: {why}", path.display()))
+    };
+    all.filter_map(describe).collect()
+}
+
+fn check_dates(setting: &str, path: &Path) -> Result<(), Failure> {
+    let why = dates::out_of_date(&certificates(path)?, UnixTime::now().as_secs());
+    why.map_or(Ok(()), |why| {
+        Err(Failure::Configuration(format!("{setting}: {}: {why}", path.display())))
+    })
 }
 
 /// Says so if the API's certificate does not name the IP address that the node listens on. That is fine
@@ -162,17 +193,6 @@ fn api_name_mismatch(config: &Config, tls: &ApiTls) -> Result<Option<String>, Fa
     Ok(verified.err().map(|error| problem("api_tls", &tls.certificate, &error)))
 }
 
-fn verify_server(
-    chain: &[CertificateDer<'_>],
-    roots: Arc<RootCertStore>,
-    host: &str,
-    now: UnixTime,
-) -> Result<(), Error> {
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
-    let verifier = verifier.map_err(|error| Error::General(error.to_string()))?;
-    verifier.verify_server_cert(&chain[0], &chain[1..], &server_name(host)?, &[], now).map(drop)
-}
-
 fn server_name(host: &str) -> Result<ServerName<'_>, Error> {
     ServerName::try_from(host).map_err(|_| Error::General(format!("{host:?} is no host name")))
 }
@@ -183,22 +203,14 @@ pub(crate) fn host_of(address: &str) -> &str {
     host.map_or(address, |(host, _port)| host).trim_matches(['[', ']'])
 }
 
-fn is_out_of_date(error: &Error) -> bool {
-    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
-    matches!(
-        error,
-        Error::InvalidCertificate(
-            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
-        )
-    )
-}
-
 fn problem(setting: &str, certificate: &Path, error: &Error) -> String {
     use CertificateError::{BadSignature, UnknownIssuer};
     let why = if matches!(error, Error::InvalidCertificate(UnknownIssuer | BadSignature)) {
         "the authority did not sign this certificate".to_owned()
     } else if let Error::InvalidCertificate(why) = error {
         why.to_string()
+    } else if let Error::General(why) = error {
+        why.clone()
     } else {
         error.to_string()
     };
@@ -211,7 +223,8 @@ pub(crate) fn client(trusted: &Path) -> io::Result<Arc<ClientConfig>> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
-        .with_root_certificates(authority)
+        .dangerous()
+        .with_custom_certificate_verifier(authority)
         .with_no_client_auth();
     Ok(Arc::new(config))
 }
@@ -228,25 +241,21 @@ fn unusable(path: &Path, error: impl std::fmt::Display) -> Failure {
     Failure::Configuration(format!("{}: {error}", path.display()))
 }
 
-/// A certificate with those that come after it, and its key.
-type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
-
-fn identity(certificate: &Path, key: &Path) -> Result<Identity, Failure> {
-    let chain = certificates(certificate)?;
-    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, error))?;
-    Ok((chain, key))
+fn authority(path: &Path) -> Result<Arc<Trusted>, Failure> {
+    Trusted::new(certificates(path)?, &provider()).map_err(|error| unusable(path, error))
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    let read: Vec<_> = read.map_err(|error| unusable(path, error))?;
-    if read.is_empty() { Err(unusable(path, "it holds no certificate")) } else { Ok(read) }
-}
-
-fn authority(path: &Path) -> Result<RootCertStore, Failure> {
-    let mut trusted = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        trusted.add(certificate).map_err(|error| unusable(path, error))?;
-    }
-    Ok(trusted)
+/// Adds the likely cause to the error of a client's TLS handshake.
+pub(crate) fn explain(error: io::Error) -> io::Error {
+    use CertificateError::{BadSignature, UnknownIssuer};
+    let cause = match error.get_ref().and_then(|it| it.downcast_ref()) {
+        Some(Error::InvalidMessage(_)) => {
+            "the port does not speak TLS, so its URL begins with http://"
+        }
+        Some(Error::InvalidCertificate(UnknownIssuer | BadSignature)) => {
+            "the trusted authority did not sign it, or an issuer has a key that is not supported, such as P-521"
+        }
+        _ => return error,
+    };
+    io::Error::new(error.kind(), format!("{error}: {cause}"))
 }

@@ -52,8 +52,9 @@ const BYTES_PER_MS: u64 = 50;
 
 pub(super) struct Links {
     pub(super) regions: BTreeMap<String, Region>,
-    pub(super) keys: Vec<hmac::Key>,
-    tls: Option<TlsConnector>,
+    /// The first signs, and all are accepted.
+    pub(super) keys: RefCell<Vec<hmac::Key>>,
+    tls: RefCell<Option<TlsConnector>>,
     pub(super) delay: Duration,
     /// Bounds the batches for the regions that only other nodes have a link to.
     pub(super) relayed_batches: Semaphore,
@@ -124,39 +125,43 @@ impl Links {
             idle: RefCell::default(),
             turn: Cell::new(config.id.into()),
         };
-        let tls = config
-            .replication_authority
-            .as_deref()
-            .map(tls::client)
-            .transpose()
-            .map_err(|it| it.to_string())?;
-        Ok(Self {
+        let links = Self {
             regions: config
                 .other_regions()?
                 .into_iter()
                 .map(|(name, urls)| (name, region(urls)))
                 .collect(),
-            keys: config
-                .replication_secrets()?
-                .iter()
-                .map(|it| hmac::Key::new(hmac::HMAC_SHA256, it.as_bytes()))
-                .collect(),
-            tls: tls.map(TlsConnector::from),
+            keys: RefCell::default(),
+            tls: RefCell::default(),
             delay: Duration::from_millis(config.replication_delay_ms),
             relayed_batches: Semaphore::new(BATCHES_MAX),
             forwarded: Semaphore::new(FORWARDED_MAX),
-        })
+        };
+        links.load_keys(config).map(|()| links)
+    }
+
+    /// Reads the secrets and the authority. Idle connections end, so that a wrong authority shows now, and not at some
+    /// later reconnect.
+    fn load_keys(&self, config: &Config) -> Result<(), String> {
+        let tls = config.replication_authority.as_deref().map(tls::client).transpose();
+        let (tls, secrets) = (tls.map_err(|it| it.to_string())?, config.replication_secrets()?);
+        let keys = secrets.iter().map(|it| hmac::Key::new(hmac::HMAC_SHA256, it.as_bytes()));
+        self.keys.replace(keys.collect());
+        if self.tls.replace(tls.map(TlsConnector::from)).is_some() {
+            self.regions.values().for_each(|it| it.idle.borrow_mut().clear());
+        }
+        Ok(())
     }
 
     async fn dial(&self, url: &str) -> Result<Connection, Error> {
         let stream = connect(address(url), CONNECT_TIMEOUT, None).await?;
-        let Some(tls) = self.tls.as_ref().filter(|_| url.starts_with("https:")) else {
+        let Some(tls) = self.tls.borrow().clone().filter(|_| url.starts_with("https:")) else {
             return Connection::over(url, stream).await;
         };
         let name = ServerName::try_from(tls::host_of(address(url)).to_owned())?;
         let stream = timeout(CONNECT_TIMEOUT, tls.connect(name, stream)).await;
         let stream = stream.map_err(|_| too_slow("the TLS handshake", CONNECT_TIMEOUT))?;
-        Connection::over(url, stream?).await
+        Connection::over(url, stream.map_err(tls::explain)?).await
     }
 
     /// An idle connection, or a new one to the next address that takes one.
@@ -179,11 +184,8 @@ impl Links {
     async fn send(&self, region: &Region, body: Bytes) -> Result<Response, ApiError> {
         let (_slot, signed) = (region.connections.acquire().await, body.clone());
         let mut connection = self.connect(region).await?;
-        let signature = Signature::new(
-            &self.keys[0],
-            &workers::run(body.len(), move || hash(&signed)).await,
-            unix_ms(),
-        );
+        let hash = workers::run(body.len(), move || hash(&signed)).await;
+        let signature = Signature::new(&self.keys.borrow()[0], &hash, unix_ms());
         let limit = ANSWER_TIMEOUT + Duration::from_millis(body.len() as u64 / BYTES_PER_MS);
         let answer = timeout(limit, connection.exchange(&signature, body))
             .await
@@ -220,6 +222,11 @@ pub(super) fn serve(global: &Rc<Global>) {
 }
 
 impl Global {
+    /// Reads `replication_authority` and `replication_secret_file` again.
+    pub(crate) fn reload_keys(&self, config: &Config) -> Result<(), String> {
+        self.links.load_keys(config)
+    }
+
     /// Sends a request to any node of a region. A refusal is an error that names the region.
     pub(super) async fn call(&self, region: &str, request: Request) -> Result<Response, ApiError> {
         let body = Bytes::from(messages::encode(&(region, request))?);

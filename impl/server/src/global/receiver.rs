@@ -31,7 +31,7 @@ impl Global {
     /// Checks the header of a message.
     pub(crate) fn admit(&self, header: Option<&HeaderValue>) -> Result<Signature, ApiError> {
         let signature = Signature::verify(
-            &self.links.keys,
+            &self.links.keys.borrow(),
             header.map_or(&[], HeaderValue::as_bytes),
             unix_ms(),
         )

@@ -29,6 +29,9 @@ const LAG_MAX: Duration = Duration::from_secs(1);
 /// A disk has stalled if one commit of the log, or one read of the store, takes this long.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 
+/// The request of a probe that an operator waits for. The node then rehearses its start anew.
+const FRESH: &[u8] = b"fresh";
+
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node's answer. It is sent as JSON, so that later releases can add fields.
@@ -71,17 +74,25 @@ impl Disk {
 
 pub(super) fn serve(monitor: &Rc<Monitor>) {
     let served = Rc::clone(monitor);
-    monitor.node.serve(PeerService::HealthProbe.into(), move |_, _| {
+    monitor.node.serve(PeerService::HealthProbe.into(), move |_, request| {
         let monitor = Rc::clone(&served);
         Box::pin(async move {
-            serde_json::to_vec(&answer(&monitor).await).expect("numbers and names are JSON").into()
+            serde_json::to_vec(&answer(&monitor, request == FRESH).await)
+                .expect("numbers and names are JSON")
+                .into()
         })
     });
 }
 
-async fn answer(monitor: &Monitor) -> Probe {
+async fn answer(monitor: &Monitor, is_fresh: bool) -> Probe {
     let Monitor { node, kv, .. } = monitor;
-    let (lagging, impairments) = (lagging(node).await, node.impairments());
+    let rehearsing = async {
+        if is_fresh {
+            monitor.rehearsals.refresh().await;
+        }
+    };
+    let (lagging, ()) = tokio::join!(biased; lagging(node), rehearsing);
+    let impairments = node.impairments();
     Probe {
         lagging,
         store: node.store().map_or(0, Store::id),
@@ -144,17 +155,22 @@ async fn lagging(node: &Node) -> Vec<(NodeId, GroupId)> {
 }
 
 /// The answers of those nodes that answer in time and are not stopping.
-pub(super) async fn all(node: &Node, asked: &BTreeSet<NodeId>) -> BTreeMap<NodeId, Probe> {
+pub(super) async fn all(
+    node: &Node,
+    asked: &BTreeSet<NodeId>,
+    is_fresh: bool,
+) -> BTreeMap<NodeId, Probe> {
     let call = |&to: &NodeId| {
         let node = node.clone();
-        async move { Some((to, paced_timeout(TIMEOUT, one(&node, to)).await.ok()??)) }
+        async move { Some((to, paced_timeout(TIMEOUT, one(&node, to, is_fresh)).await.ok()??)) }
     };
     let answers = concurrently(asked.iter().map(call).collect()).await;
     answers.into_iter().flatten().filter(|(_, probe)| !probe.is_stopping).collect()
 }
 
-async fn one(node: &Node, to: NodeId) -> Option<Probe> {
-    let answer = node.call(to, PeerService::HealthProbe.into(), Bytes::new()).await;
+async fn one(node: &Node, to: NodeId, is_fresh: bool) -> Option<Probe> {
+    let request = Bytes::from_static(if is_fresh { FRESH } else { b"" });
+    let answer = node.call(to, PeerService::HealthProbe.into(), request).await;
     if !matches!(answer, Err(CallError::NotSent)) || !has_few_services(node, to) {
         return serde_json::from_slice(&answer.ok()?).ok();
     }

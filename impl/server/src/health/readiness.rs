@@ -163,7 +163,7 @@ impl Monitor {
     async fn check_replicas(&self, started: Instant) -> Result<(), String> {
         let node = &self.node;
         let replicas = || node.groups().into_iter().filter_map(|it| Some((it, node.report(it)?)));
-        let probes = probe::all(node, &self.known_nodes()).await;
+        let probes = probe::all(node, &self.known_nodes(), false).await;
         let lagging = probes.values().flat_map(|it| &it.lagging);
         let mut behind: BTreeSet<GroupId> =
             lagging.filter(|it| it.0 == node.id()).map(|it| it.1).collect();

@@ -97,7 +97,7 @@ impl Survey {
     /// That wakes the control group, so the surveys in the background do without.
     pub(super) async fn take(monitor: &Monitor, confirm: bool) -> Self {
         let (node, began, mut silent) = (&monitor.node, Instant::now(), monitor.known_nodes());
-        let probes = probe::all(node, &silent).await;
+        let probes = probe::all(node, &silent, confirm).await;
         silent.retain(|it| !probes.contains_key(it));
         let lagging = probes.values().flat_map(|it| it.lagging.iter().copied());
         let evidence = Evidence {
@@ -181,6 +181,9 @@ impl Survey {
         }));
         let hint_bytes = self.probes.get(&node).map_or(0, |it| it.hint_bytes);
         reasons.extend(self.ring.reason_to_keep(node, hint_bytes));
+        // Nothing waits for a node that holds nothing.
+        let holds = counted.is_none_or(|it| it.replicas > 0) || self.ring.nodes.contains(&node);
+        reasons.extend(self.reason_not_to_return(node).filter(|_| holds));
         Some(reasons)
     }
 

@@ -20,6 +20,8 @@ pub(crate) enum Condition {
     AuditFull,
     BackupLost,
     KeysDiffer,
+    StartFails,
+    Expiring,
     /// One that only a later release knows.
     #[serde(other)]
     Other,

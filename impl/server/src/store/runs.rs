@@ -10,7 +10,7 @@ use std::path::Path;
 pub(super) const FILE: &str = "runs.json";
 
 /// A directory of an earlier release has none.
-fn read(data_dir: &Path) -> Result<Runs, Failure> {
+pub(super) fn read(data_dir: &Path) -> Result<Runs, Failure> {
     let directory = Directory(data_dir);
     match files().read(&data_dir.join(FILE)) {
         Ok(bytes) => serde_json::from_slice(&bytes)

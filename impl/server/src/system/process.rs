@@ -9,6 +9,7 @@ use ringleader_node::system::simulated;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use std::io;
+use std::path::Path;
 
 /// The cores that the process may use. A simulated one has one.
 pub(crate) fn cores() -> usize {
@@ -76,4 +77,9 @@ pub(crate) fn client_connections(
         tracing::warn!(limit, connections, "the limit of open files restricts client connections");
     }
     Ok(connections.min(CONNECTIONS_MAX))
+}
+
+/// Whether a path leads to something other than a regular file, such as a pipe.
+pub(crate) fn is_special_file(path: &Path) -> bool {
+    simulated().is_none() && std::fs::metadata(path).is_ok_and(|it| !it.is_file())
 }

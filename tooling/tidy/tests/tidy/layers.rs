@@ -108,7 +108,7 @@ const OUTSIDE_THE_SIMULATION: [&str; 29] = [
     "impl/server/src/cli/validate",
     "impl/server/src/config/fuzz.rs",
     "impl/server/src/config/reference.rs",
-    "impl/server/src/config/tls.rs",
+    "impl/server/src/config/tls",
     "impl/server/src/faults.rs",
     "impl/server/src/system",
 ];

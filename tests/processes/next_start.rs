@@ -1,0 +1,115 @@
+//! Health and `safe-to-stop` say whether a node would come back from a restart, and stop saying so after the remedy.
+
+use crate::cluster::{Cluster, eventually};
+use crate::encrypted::issue;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+use std::fs;
+use std::time::Duration;
+
+const FILES: &str = r#"credentials = "keys"
+peer_secret_file = "secret"
+encryption_key_file = "master"
+peer_tls = { certificate = "it-node.pem", key = "it-node.key", authority = "it.pem" }
+election_timeout_ms = 1000"#;
+
+fn safe_to_stop(cluster: &Cluster, node: usize) -> String {
+    format!("safe-to-stop --endpoint {} --node {node}", cluster.endpoint(0))
+}
+
+/// Waits for the problem, and for the refusal to stop a node.
+fn await_obstacle(cluster: &Cluster, node: usize, words: &str) {
+    eventually(|| {
+        let report = cluster.route(0, "GET /ringleader/health")?;
+        let is_it =
+            |it: &serde_json::Value| it["kind"] == "next_start" && it.to_string().contains(words);
+        let is_reported = report["problems"].as_array().unwrap().iter().any(is_it);
+        (is_reported && report["status"] == "degraded")
+            .then_some(())
+            .ok_or(format!("{words}: {report}"))
+    });
+    cluster.expect(&safe_to_stop(cluster, node), 1, "it would not come back");
+}
+
+fn await_remedy(cluster: &Cluster, node: usize) {
+    cluster.await_health(0, r#""problems":[]"#);
+    cluster.expect(&format!("{} --timeout 30", safe_to_stop(cluster, node)), 0, "is safe to stop");
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_file_that_a_start_reads_is_checked() {
+    let cluster = Cluster::new(3, FILES);
+    let write = |name: &str, text: &str| fs::write(cluster.path(name), text).unwrap();
+    write("keys", "[default]\naws_access_key_id=a\naws_secret_access_key=s\n");
+    write("master", &"a".repeat(64));
+    for name in ["secret", "own-secret"] {
+        write(name, &"s".repeat(32));
+    }
+    cluster.edit(2, "\"secret\"", "\"own-secret\"");
+    for name in ["it", "other"] {
+        issue(&cluster, name, |_| ());
+    }
+    let _nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    await_remedy(&cluster, 2);
+    let read = |name| fs::read_to_string(cluster.path(name)).unwrap();
+    for (file, text, words) in [
+        ("2.toml", format!("typo = 1\n{}", read("2.toml")), "node 2 (configuration 2.toml"),
+        ("2.toml", read("2.toml").replace("data-2", "elsewhere"), "node.toml is missing"),
+        // These files are sound by themselves, and only the peers show that they are wrong.
+        ("2.toml", read("2.toml").replace("\"it", "\"other"), "a new connection to node"),
+        ("own-secret", "t".repeat(32), "peer secret"),
+        ("keys", String::new(), "credentials keys"),
+        ("master", "b".repeat(64), "master key"),
+        ("it-node.key", read("other-node.key"), "does not belong to the certificate"),
+        ("it.pem", read("other.pem"), "the authority did not sign"),
+        ("data-2/runs.json", "{".to_owned(), "runs.json is damaged"),
+    ] {
+        let before = read(file);
+        write(file, &text);
+        await_obstacle(&cluster, 2, words);
+        write(file, &before);
+        await_remedy(&cluster, 2);
+    }
+}
+
+/// Makes an authority, and returns a function that writes a node's chain with an intermediate certificate. That
+/// certificate ends so many seconds from now.
+fn authority(cluster: &Cluster) -> impl Fn(u64) {
+    let of_authority = |name: &str| {
+        let mut parameters = CertificateParams::new([]).unwrap();
+        parameters.distinguished_name.push(DnType::CommonName, name);
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        (parameters, KeyPair::generate().unwrap())
+    };
+    let ((root, key), node_key) = (of_authority("root"), KeyPair::generate().unwrap());
+    fs::write(cluster.path("it.pem"), root.self_signed(&key).unwrap().pem()).unwrap();
+    fs::write(cluster.path("it-node.key"), node_key.serialize_pem()).unwrap();
+    let root = Issuer::new(root, key);
+    move |seconds| {
+        let (mut middle, key) = of_authority("intermediate");
+        let now = Duration::from_secs(std::time::UNIX_EPOCH.elapsed().unwrap().as_secs());
+        middle.not_after = date_time_ymd(1970, 1, 1) + now + Duration::from_secs(seconds);
+        let intermediate = middle.signed_by(&key, &root).unwrap().pem();
+        let node = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let node = node.signed_by(&node_key, &Issuer::new(middle, key)).unwrap().pem();
+        fs::write(cluster.path("it-node.pem"), node + &intermediate).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_intermediate_certificate_is_reported_before_and_after_it_expires() {
+    let cluster = Cluster::new(3, FILES.split_once("\"master\"\n").unwrap().1);
+    let renew = authority(&cluster);
+    renew(86_400);
+    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    cluster.await_health(0, "intermediate certificate 2 expires on");
+    cluster.await_health(0, r#""status":"healthy""#);
+    renew(2);
+    await_obstacle(&cluster, 2, "intermediate certificate 2 expired on");
+    renew(365 * 86_400);
+    await_remedy(&cluster, 2);
+    third.stop();
+    let _third = cluster.start(2, &[]);
+    await_remedy(&cluster, 2);
+}
