@@ -97,6 +97,76 @@ fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it
     cluster.call(1, "PutItem", &put);
 }
 
+/// Starts two of three nodes with their clocks so far ahead.
+fn start_two(cluster: &Cluster, offsets_ms: [i64; 2]) -> [Node; 2] {
+    [0, 1].map(|id| {
+        set_clock(cluster, id, 1, offsets_ms[id]);
+        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("clock-{id}.toml")])
+    })
+}
+
+fn clock(cluster: &Cluster, id: usize, flags: &str) -> String {
+    format!("clock --endpoint {}{flags}", cluster.endpoint(id))
+}
+
+#[test]
+fn two_nodes_that_start_eight_seconds_apart_take_writes_and_name_the_offset() {
+    let cluster = Cluster::new(3, "election_timeout_ms = 1000");
+    let _nodes = start_two(&cluster, [0, 8_000]);
+    cluster.create_table("songs");
+    cluster.call(1, "PutItem", &song("a"));
+    cluster.await_health(0, "the clock differs from the cluster's time on node 1 (8 s ahead)");
+    cluster.expect(&clock(&cluster, 0, ""), 0, "node 2: no answer");
+}
+
+#[test]
+#[ignore = "slow"]
+fn accepting_the_time_settles_a_tie_but_does_not_overrule_a_majority() {
+    let cluster = Cluster::new(3, "election_timeout_ms = 1000");
+    let _nodes = start_two(&cluster, [-YEAR_MS, 0]);
+    cluster.await_health(0, "compared with node 0, node 1 is 31536000 s ahead");
+    cluster.await_health(0, "run `ringleader clock --accept`");
+    cluster.expect(&clock(&cluster, 1, " --accept"), 3, "node 2 did not answer");
+    // The nodes compare their clocks again after a few seconds.
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    cluster.create_table("songs");
+    cluster.call(0, "PutItem", &song("a"));
+    let _third = cluster.start(2, &["--bootstrap"]);
+    cluster.await_health(0, "\"healthy\"");
+    cluster.expect(&clock(&cluster, 0, " --accept"), 2, "most machines show another time");
+}
+
+#[test]
+#[ignore = "slow"]
+fn accepting_the_time_lets_items_expire_after_a_stop_of_ninety_days() {
+    let cluster = Cluster::new(3, "election_timeout_ms = 1000");
+    let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    cluster.create_table("songs");
+    let expiry = json!({"Enabled": true, "AttributeName": "until"});
+    let update = json!({"TableName": "songs", "TimeToLiveSpecification": expiry});
+    cluster.call(0, "UpdateTimeToLive", &update);
+    let tomorrow = (UNIX_EPOCH.elapsed().unwrap().as_secs() + 86_400).to_string();
+    let item = json!({"id": {"S": "tomorrow"}, "until": {"N": tomorrow}});
+    cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": item}));
+    let saved = |id| cluster.path(format!("data-{id}/clock.json"));
+    until(|| (0..3).all(|id| saved(id).exists()));
+    drop(nodes);
+    let _nodes = [0, 1, 2].map(|id| {
+        // The machine has been off.
+        let text = std::fs::read_to_string(saved(id)).unwrap();
+        std::fs::write(saved(id), text.replace("\"boot\":\"", "\"boot\":\"earlier ")).unwrap();
+        set_clock(&cluster, id, 1, 90 * 86_400_000);
+        cluster.start(id, &["--inject-faults", &format!("clock-{id}.toml")])
+    });
+    cluster.await_health(0, "nothing expires by the new time");
+    cluster.await_health(0, "\"healthy\"");
+    assert!(has(&cluster, "tomorrow"));
+    cluster.expect(&clock(&cluster, 1, " --accept"), 0, "the cluster's time is");
+    until(|| !has(&cluster, "tomorrow"));
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    assert!(!cluster.text(0, "GET /ringleader/health").contains("clock"));
+}
+
 /// Starts two of three stopped nodes without their stored time. The clock of node 0 is a year behind.
 fn start_in_a_tie(cluster: &Cluster) -> [Node; 2] {
     (0..2).for_each(|id| cluster.forget_time(id));
@@ -201,7 +271,8 @@ fn a_step_of_all_clocks_is_reported_and_expires_nothing() {
     node.stop();
     set_clock(&cluster, 0, 2, YEAR_MS);
     let _node = cluster.start(0, &["--inject-faults", "clock-0.toml"]);
-    cluster.await_health(0, "clock_step");
+    cluster
+        .await_health(0, "the clock differs from the cluster's time on node 0 (31536000 s ahead)");
     put("past", now_s - 10);
     until(|| !has(&cluster, "past"));
     assert!(has(&cluster, "tomorrow"));

@@ -4,6 +4,7 @@ mod access;
 mod advise;
 mod backup;
 mod check;
+mod clock;
 mod config;
 mod copies;
 mod dev;
@@ -68,6 +69,8 @@ enum Command {
     SafeToStop(safe_to_stop::Arguments),
     /// Show or change the settings that belong to the cluster.
     Settings(settings::Arguments),
+    /// Show the nodes' clocks, or have the cluster accept the time.
+    Clock(clock::Arguments),
     /// Show the replication of global tables, or cut, evacuate or restore a region.
     Region(region::Arguments),
     /// Manage users, keys and policies, and explain why a request is allowed or denied.
@@ -131,6 +134,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Check(arguments) => return check::run(&arguments),
         Command::SafeToStop(arguments) => return safe_to_stop::run(&arguments),
         Command::Settings(arguments) => settings::run(&arguments),
+        Command::Clock(arguments) => clock::run(&arguments),
         Command::Region(arguments) => return region::run(&arguments),
         Command::Access(arguments) => return access::run(&arguments),
         Command::Advise(arguments) => advise::run(&arguments),

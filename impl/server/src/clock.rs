@@ -5,9 +5,11 @@
 //! passes their median to a [`Clock`], which does not follow a step at once. While the machine's own time is more
 //! than [`SKEW_MAX_MS`] from that clock's, the node uses that clock's.
 
+mod accept;
 mod compare;
 mod saved;
 
+pub(crate) use accept::{accept, document};
 pub(crate) use compare::start;
 
 use crate::faults::wall_offset_ms;
@@ -19,9 +21,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
-
-const DISPUTED: &str = "the clocks of the running nodes disagree and no majority settles it, so writes \
-                        are refused: correct the wrong clock, or start another node";
 
 /// A node whose time no comparison has confirmed for this long has missed a comparison, and so perhaps a correction.
 const UNCONFIRMED_MS_MAX: i64 = 7_000;
@@ -89,9 +88,12 @@ struct Findings {
     gap_of_nodes_ms: Cell<u64>,
     /// When most of the nodes that answered last went by this node's time, on the monotonic clock.
     confirmed_ms: Cell<Option<i64>>,
-    is_disputed: Cell<bool>,
     /// Whether the node believes its machine's clock, and so has no [`Clock`] and makes no comparisons.
     follows_machine: Cell<bool>,
+    /// While the running nodes are split between two times: how their machines' clocks differ.
+    disagreement: RefCell<Option<String>>,
+    /// When an operator last had this node accept a time, on the monotonic clock.
+    accepted_ms: Cell<Option<i64>>,
     /// The peers that lacked the service when they were last asked.
     earlier_peers: RefCell<BTreeSet<NodeId>>,
 }
@@ -190,7 +192,7 @@ pub(crate) fn doubted_gap() -> Option<String> {
     let (gap_ms, until) = clock()?.doubted_gap()?;
     let (seconds, minutes) = (gap_ms / 1_000, (until - since_boot_ms()).max(0) / 60_000 + 1);
     Some(format!(
-        "the time has jumped by {seconds:+} s, and nothing expires by the new time for another {minutes} min; correct the clocks if they are wrong"
+        "the time has jumped by {seconds:+} s, and nothing expires by the new time for another {minutes} min"
     ))
 }
 
@@ -205,8 +207,26 @@ fn set_checked(is_checked: bool) {
 }
 
 /// Why the clock is not checked although peers have answered, if that is so.
-pub(crate) fn dispute() -> Option<&'static str> {
-    (findings(|it| it.is_disputed.get()) && !is_checked()).then_some(DISPUTED)
+pub(crate) fn dispute() -> Option<String> {
+    let offsets = findings(|it| it.disagreement.borrow().clone()).filter(|_| !is_checked())?;
+    Some(format!(
+        "the clocks of the running nodes disagree ({offsets}) and no majority settles it, so writes are refused"
+    ))
+}
+
+/// What an operator can do about any problem of the clocks.
+pub(crate) const REMEDY: &str = "correct the clocks that are wrong, or run `ringleader clock --accept` on a machine \
+                                 whose clock is right";
+
+/// Describes how far this machine's clock is from the cluster's time, unless the two agree.
+pub(crate) fn deviation() -> Option<String> {
+    Some(offset_ms()).filter(|it| it.unsigned_abs() > SKEW_MAX_MS).map(ahead)
+}
+
+/// Words for a difference between two clocks.
+fn ahead(ms: i64) -> String {
+    let seconds = ms.unsigned_abs().saturating_add(500) / 1_000;
+    format!("{seconds} s {}", if ms < 0 { "behind" } else { "ahead" })
 }
 
 /// Whether a peer runs a release from before clocks were compared. No feature level separates the two.

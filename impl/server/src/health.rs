@@ -6,11 +6,13 @@
 //! | [`survey`] | combines the probes with the control plane's census of the groups |
 //! | [`fallback`] | counts the groups when the control leader gives no census |
 //! | [`ring`] | judges the ring of Dynamo mode |
+//! | [`clocks`] | describes what is wrong with the time |
 //! | [`next_start`] | rehearses a restart and new connections |
 //! | [`report`] | turns a survey into problems, JSON and metrics |
 //! | [`readiness`] | decides `/readyz` |
 //! | [`warnings`] | logs the problems that last |
 
+mod clocks;
 mod fallback;
 mod next_start;
 mod probe;

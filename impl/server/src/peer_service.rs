@@ -39,6 +39,8 @@ pub(crate) enum PeerService {
     Clock = 31,
     /// Returns the epoch for a repaired log of the given node, as JSON.
     NextEpoch = 32,
+    /// Has the node accept the time of the caller's machine.
+    AcceptTime = 33,
     /// Returns the node's readiness, free space, hints and lagging followers, as JSON.
     HealthProbe = 40,
     /// Returns the members and the leader of each group in which the node votes.

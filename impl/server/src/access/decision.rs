@@ -132,7 +132,8 @@ impl<'a> Case<'a> {
             }
         }
         if self.scanned.lacks_time.get() {
-            let cause = clock::dispute().unwrap_or("this server has not compared its clock yet");
+            let cause = clock::dispute();
+            let cause = cause.as_deref().unwrap_or("this server has not compared its clock yet");
             let message = format!("A policy depends on the time, but {cause}");
             return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
         }

@@ -153,7 +153,7 @@ impl Backups {
             }
             if !retries.wait().await {
                 let no_leader = "group 0, which coordinates backups, has no leader";
-                return Err(unavailable(crate::clock::dispute().unwrap_or(no_leader)));
+                return Err(unavailable(crate::clock::dispute().as_deref().unwrap_or(no_leader)));
             }
         }
     }

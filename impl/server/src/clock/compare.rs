@@ -1,8 +1,9 @@
 //! Compares the machine's clock with those of some peers, and keeps the node's [`Clock`] up to date.
 
 use super::{
-    DISPUTED, clock, dispute, doubted_gap, findings, gap_ahead_ms, is_checked, is_confirmed,
-    note_release, offset_ms, offsets, own_ms, pending_step, saved, set_checked, set_clock, unix_ms,
+    REMEDY, accept, ahead, clock, dispute, doubted_gap, findings, gap_ahead_ms, is_checked,
+    is_confirmed, note_release, offset_ms, offsets, own_ms, pending_step, saved, set_checked,
+    set_clock, unix_ms,
 };
 use crate::peer_service::{PeerService, has_few_services};
 use crate::system::task::spawn_until_stopped;
@@ -50,15 +51,16 @@ struct Message {
 
 /// A peer's [`Message`], as offsets to this node's monotonic clock. So it does not matter when it was sent.
 #[derive(Clone, Copy)]
-struct Vote {
-    own: i64,
+pub(super) struct Vote {
+    pub(super) peer: NodeId,
+    pub(super) own: i64,
     checked: Option<i64>,
     clock: Option<Clock>,
     before_boot: Option<Reading>,
     is_disputed: bool,
 }
 
-enum Answer {
+pub(super) enum Answer {
     Vote(Vote),
     /// The peer does not have the service.
     EarlierRelease,
@@ -70,6 +72,7 @@ pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path, follows_machine: bo
     set_checked(follows_machine);
     if !node.is_client() && !follows_machine {
         saved::load(data_dir);
+        accept::serve(node);
         spawn_until_stopped(node, Box::pin(saved::keep(data_dir.to_owned())));
     }
     node.serve(PeerService::Clock.into(), |_, _| {
@@ -102,7 +105,7 @@ async fn watch(node: Node<NodeState>) {
             }
             let warning = pending_step().or_else(doubted_gap);
             if is_checked() && !std::mem::replace(&mut has_warned, warning.is_some()) {
-                warning.inspect(|it| tracing::warn!("{it}"));
+                warning.inspect(|it| tracing::warn!("{it}; {REMEDY}"));
             }
         }
         sleep(if is_checked() || dispute().is_some() { OFF_INTERVAL } else { FIRST_INTERVAL })
@@ -151,17 +154,21 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
         }
         // A peer that hangs must not delay the first write. One answer alone ends no dispute, though.
         if !is_checked() && !was_disputed {
-            adopt(node, &votes, before);
+            adopt(node, &votes, before, SKEW_MAX_MS);
             // A stored time that the peers have outvoted must not decide a tie.
             let used = offsets(|it| it.used.get());
             before = before.map(|old| used.filter(|&new| !agree(old, new)).unwrap_or(old));
         }
     }
-    adopt(node, &votes, before);
+    adopt(node, &votes, before, AHEAD_MAX_MS);
 }
 
-/// `before` is the offset that the node used before this comparison.
-fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
+/// `before` is the offset that the node used before this comparison. If nothing else decides between two times that
+/// differ by at most `tolerance_ms`, the earlier one counts.
+fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>, tolerance_ms: u64) {
+    if accept::is_under_way() {
+        return;
+    }
     let mut shown: Vec<_> = votes.iter().map(|it| it.own).collect();
     let checked: Vec<_> = votes.iter().filter_map(|it| it.checked).collect();
     let median = if node.is_client() && !checked.is_empty() {
@@ -172,18 +179,21 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
         shown.push(own_offset());
         let decided = median(shown.clone(), tie_breaker(votes, before));
         if decided.is_some_and(|it| leaves_step_open(&shown, it)) {
-            findings(|it| it.is_disputed.set(false));
+            findings(|it| it.disagreement.take());
             return note_checked(true);
         }
-        decided
+        decided.or_else(|| lower_median(shown, tolerance_ms))
     } else if votes.iter().any(|it| it.is_disputed) {
         // A router dates writes too, so it refuses them together with the nodes.
         None
     } else {
         return;
     };
-    if !findings(|it| it.is_disputed.replace(median.is_none())) && median.is_none() {
-        tracing::warn!("{DISPUTED}");
+    let disagreement = median.is_none().then(|| describe(node, votes));
+    if findings(|it| it.disagreement.replace(disagreement.clone())).is_none()
+        && let Some(offsets) = disagreement
+    {
+        tracing::warn!("the clocks of the running nodes disagree ({offsets}); {REMEDY}");
     }
     if let Some(offset) = median.filter(|_| node.is_client()) {
         offsets(|it| it.used.set(offset));
@@ -198,6 +208,17 @@ fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>) {
     }
 }
 
+/// Says how the peers' clocks differ from this machine's.
+pub(super) fn describe(node: &Node<NodeState>, votes: &[Vote]) -> String {
+    let offset =
+        |it: &Vote| format!("node {} is {}", it.peer, ahead(it.own.saturating_sub(own_offset())));
+    let mut offsets: Vec<_> = votes.iter().map(offset).collect();
+    offsets.sort();
+    let own =
+        if node.is_client() { "this router".to_owned() } else { format!("node {}", node.id()) };
+    format!("compared with {own}, {}", offsets.join(", "))
+}
+
 /// Whether the machines are evenly split, some still show a pending step, and only the node's own time has decided against
 /// that step. Such a tie neither ends the step nor lets the node follow it.
 fn leaves_step_open(shown: &[i64], decided: i64) -> bool {
@@ -208,7 +229,7 @@ fn leaves_step_open(shown: &[i64], decided: i64) -> bool {
 }
 
 /// Records that a comparison has given the node a time, and whether most of the nodes that answered go by it.
-fn note_checked(is_shared: bool) {
+pub(super) fn note_checked(is_shared: bool) {
     set_checked(true);
     findings(|it| it.confirmed_ms.set(is_shared.then(since_boot_ms)));
 }
@@ -247,7 +268,7 @@ fn observe(shown: i64, votes: &[Vote]) {
     note_checked(2 * (agreeing.count() + 1) > peers.len() + 1);
 }
 
-async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
+pub(super) async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
     let sent = since_boot_ms();
     let answer =
         match paced_timeout(ANSWER_MAX, node.call(peer, PeerService::Clock.into(), Bytes::new()))
@@ -269,10 +290,17 @@ async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
     let at = sent.midpoint(received);
     let (checked, clock) =
         (checked.map(|it| offset_of(it, at)), clock.map(|it| Clock::resume(it, at)));
-    Some(Answer::Vote(Vote { own: offset_of(own, at), checked, clock, before_boot, is_disputed }))
+    Some(Answer::Vote(Vote {
+        peer,
+        own: offset_of(own, at),
+        checked,
+        clock,
+        before_boot,
+        is_disputed,
+    }))
 }
 
-fn own_offset() -> i64 {
+pub(super) fn own_offset() -> i64 {
     offset_of(own_ms(), since_boot_ms())
 }
 
@@ -281,11 +309,16 @@ fn offset_of(unix_ms: u64, since_boot_ms: i64) -> i64 {
 }
 
 /// An even number of votes gets one more. Without that, there is no median if the two middle votes disagree.
-fn median(mut votes: Vec<i64>, tie_breaker: Option<i64>) -> Option<i64> {
+pub(super) fn median(mut votes: Vec<i64>, tie_breaker: Option<i64>) -> Option<i64> {
     votes.extend(tie_breaker.filter(|_| votes.len().is_multiple_of(2)));
+    lower_median(votes, SKEW_MAX_MS)
+}
+
+/// The lower of the two middle votes, if they differ by at most the tolerance.
+fn lower_median(mut votes: Vec<i64>, tolerance_ms: u64) -> Option<i64> {
     votes.sort_unstable();
     let (lower, upper) = (*votes.get(votes.len().checked_sub(1)? / 2)?, votes[votes.len() / 2]);
-    (lower.abs_diff(upper) <= SKEW_MAX_MS).then_some(lower)
+    (lower.abs_diff(upper) <= tolerance_ms).then_some(lower)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 mod backups;
 mod capacity;
 mod check;
+mod clock;
 mod drain;
 mod flight;
 mod health;
@@ -130,6 +131,10 @@ impl Server {
             (&Method::GET | &Method::POST, "/ringleader/check") => {
                 let (status, text) =
                     Box::pin(check::answer(service, (&request.method, query), authorized)).await;
+                plain(status, "application/json", text)
+            }
+            (method @ (&Method::GET | &Method::POST), "/ringleader/clock") => {
+                let (status, text) = Box::pin(clock::answer(service, method, authorized)).await;
                 plain(status, "application/json", text)
             }
             (&Method::POST, "/ringleader/drain") => {

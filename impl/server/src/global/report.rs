@@ -101,8 +101,7 @@ impl Global {
                 || jobs.get(&Job { kind: Kind::Reconcile, ..job.clone() })?.error.borrow().clone();
             let running = jobs.get(job);
             let of_job = || running?.error.borrow().clone();
-            let of_clocks = || dispute().map(str::to_owned);
-            lag.error = lag.error.take().or_else(of_job).or_else(of_settings).or_else(of_clocks);
+            lag.error = lag.error.take().or_else(of_job).or_else(of_settings).or_else(dispute);
             if job.kind == Kind::SendLog(peer) {
                 let delivered = running.map_or(0, |it| it.delivered.get());
                 let left = self.with_share(job, |it| {

@@ -129,7 +129,7 @@ async fn rehearse(node: &Node, load: Load, had_keys: bool) -> Result<Vec<String>
 
 impl Survey {
     /// Quotes the processes that report a condition.
-    fn quoted(&self, condition: Condition) -> Option<String> {
+    pub(super) fn quoted(&self, condition: Condition) -> Option<String> {
         let nodes = self.probes.iter().map(|(id, it)| (format!("node {id}"), &it.notices));
         let all = [("this router".to_owned(), &self.own_notices)].into_iter().chain(nodes);
         let mut found = all.filter_map(|(name, notices)| {

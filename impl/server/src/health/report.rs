@@ -80,7 +80,7 @@ impl Survey {
     }
 
     /// What the first node says about a condition, if any has it.
-    fn noticed(&self, condition: Condition) -> Option<String> {
+    pub(super) fn noticed(&self, condition: Condition) -> Option<String> {
         self.probes
             .values()
             .flat_map(|it| &it.notices)
@@ -166,7 +166,7 @@ impl Survey {
             ("control_plane_down", Unavailable, control),
             ("ring_no_quorum", Unavailable, quorum),
             ("disk_full", Unavailable, refusing),
-            ("clocks_disagree", Unavailable, self.noticed(Condition::ClocksDisagree)),
+            ("clock", Unavailable, self.clock_problem(Unavailable)),
             ("nodes_dead", Degraded, about("data is still assigned to the dead", &dead)),
             ("nodes_silent", Degraded, about("there is no answer from", &silent)),
             ("disk_full", Degraded, outvoted),
@@ -184,8 +184,8 @@ impl Survey {
             ("regions_differ", Degraded, self.found(Some(Compared::Region))),
             ("replica_lost", Degraded, self.noticed(Condition::ReplicaLost)),
             ("store_kept", Degraded, about(STORE_KEPT, &kept)),
-            ("clock_step", Degraded, self.noticed(Condition::ClockStep)),
-            ("clock_doubted", Notice, self.noticed(Condition::ClockDoubted)),
+            ("clock", Degraded, self.clock_problem(Degraded)),
+            ("clock", Notice, self.clock_problem(Notice)),
             ("next_start", Notice, self.expiring_certificates()),
             ("backup_lost", Notice, self.noticed(Condition::BackupLost)),
             ("archive_gap", Notice, self.noticed(Condition::ArchiveGap)),

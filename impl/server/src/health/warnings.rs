@@ -23,7 +23,7 @@ impl Warnings {
             if now >= state.0 {
                 state = (now + REPEAT_INTERVAL, true);
                 if severity != Severity::Notice
-                    || matches!(kind, "disk_low" | "hints" | "next_start" | "clock_doubted")
+                    || matches!(kind, "disk_low" | "hints" | "next_start" | "clock")
                 {
                     tracing::warn!(kind, detail = message, "health problem");
                 } else {

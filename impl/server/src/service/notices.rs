@@ -4,13 +4,14 @@ use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
-/// The names are sent to other nodes, and are those of the health report.
+/// The names are sent to other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Condition {
     ClockStep,
     ClockDoubted,
     ClocksDisagree,
+    ClockDeviates,
     ReplicaLost,
     StoreKept,
     ArchiveShared,
@@ -69,7 +70,8 @@ impl Notices {
         let mut current =
             Vec::from_iter(crate::clock::pending_step().map(|it| (Condition::ClockStep, it)));
         current.extend(crate::clock::doubted_gap().map(|it| (Condition::ClockDoubted, it)));
-        current.extend(crate::clock::dispute().map(|it| (Condition::ClocksDisagree, it.into())));
+        current.extend(crate::clock::dispute().map(|it| (Condition::ClocksDisagree, it)));
+        current.extend(crate::clock::deviation().map(|it| (Condition::ClockDeviates, it)));
         current.extend(
             self.watched
                 .borrow()

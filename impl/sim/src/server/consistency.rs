@@ -120,7 +120,8 @@ pub(super) async fn await_rebuilding(world: &Rc<World>, report: impl Fn(Pending)
 
 /// Lets two days pass whenever the cluster doubts the days that have passed while it was off. Nothing expires before.
 pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
-    while world.skipped.get().0 > 0 && health(world, &report).await.contains("\"clock_doubted\"") {
+    while world.skipped.get().0 > 0 && health(world, &report).await.contains("the time has jumped")
+    {
         report(("CLOCK", "the cluster doubts the time for ever".to_owned()));
         world.record.count(EVENTS[2]);
         world.skip(BEYOND_DOUBT);

@@ -1,0 +1,91 @@
+//! `ringleader clock`: shows the nodes' clocks, or has the cluster accept the time.
+
+use super::endpoint::{self, Trust};
+use super::key::Key;
+use crate::exit::Failure;
+use crate::system::process::print;
+use hyper::Method;
+use serde_json::Value;
+use std::io;
+use std::time::{Duration, UNIX_EPOCH};
+
+const ROUTE: &str = "/ringleader/clock";
+
+/// Longer than a node waits for its peers.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The end of the year 9999, which is the last date that can be printed.
+const SECONDS_MAX: u64 = 253_402_300_799;
+
+/// Show the nodes' clocks, or have the cluster accept the time.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  ringleader clock            # the cluster's time, and how each machine's clock differs from it
+  ringleader clock --accept   # this machine's clock is right
+
+A cluster does not believe a jump of its clocks at once. --accept ends that wait, and data then expires by
+this machine's time, so check `date` first. A node takes the request only from its own machine, and with
+`credentials` only if it is signed.
+
+Exit codes: 0 done, 2 refused or bad arguments, 3 no answer, or some node has not accepted the time.")]
+pub(crate) struct Arguments {
+    /// Have the cluster go by this machine's clock at once. What has expired by that time is deleted.
+    #[arg(long)]
+    accept: bool,
+    /// The API address of a node.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
+    endpoint: String,
+    /// Print the result as one JSON document.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    key: Key,
+    #[command(flatten)]
+    trust: Trust,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let Arguments { endpoint: at, trust, .. } = arguments;
+    let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
+    let status = endpoint::status(at, trust).map_err(silent)?;
+    let (method, signer) = if arguments.accept {
+        (Method::POST, arguments.key.signer_for(&status)?)
+    } else {
+        (Method::GET, None)
+    };
+    let answer = endpoint::exchange(at, (method, ROUTE), TIMEOUT, trust, signer.as_ref());
+    let (code, document) = answer.map_err(silent)?;
+    let reason = document["reason"].as_str().unwrap_or("the node runs a release without `clock`");
+    match code {
+        200 if arguments.json => print(&document.to_string()),
+        200 => show(&document),
+        400..500 => return Err(Failure::Configuration(reason.to_owned())),
+        _ => return Err(Failure::NoAnswer(reason.to_owned())),
+    }
+    let missed: Vec<_> =
+        list(&document["not_accepted_by"]).map(|it| format!("node {it}")).collect();
+    if missed.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::NoAnswer(format!(
+        "{} did not answer, and the others have accepted the time; run the command again if the problem returns",
+        missed.join(", ")
+    )))
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn show(document: &Value) {
+    let seconds = (document["time_ms"].as_u64().unwrap_or(0) / 1_000).min(SECONDS_MAX);
+    let date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds));
+    print(&format!("the cluster's time is {date}"));
+    for node in list(&document["nodes"]) {
+        let offset = node["ahead_ms"]
+            .as_f64()
+            .map(|ms| format!("{:+.1} s", (ms / 100.0).round() / 10.0 + 0.0));
+        print(&format!("  node {}: {}", node["id"], offset.as_deref().unwrap_or("no answer")));
+    }
+    list(&document["problems"]).filter_map(Value::as_str).for_each(print);
+}
