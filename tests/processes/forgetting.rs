@@ -51,7 +51,7 @@ fn an_old_copy_becomes_a_new_node_and_any_node_can_be_repaired_afterwards() {
 #[ignore = "slow"]
 fn without_a_majority_an_old_copy_keeps_its_store_until_the_operator_decides() {
     let (cluster, _first) = with_old_copy();
-    let keep = "repair --config 2.toml --keep-store";
+    let keep = "recover --config 2.toml --keep-store";
     cluster.expect(keep, 2, "holds no store that its peers have refused");
     let mut refused = cluster.command().args(["serve", "--config", "2.toml"]).spawn().unwrap();
     until(|| cluster.path("data-2/forgotten.toml").exists());

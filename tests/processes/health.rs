@@ -100,3 +100,17 @@ fn two_nodes_are_healthy_once_copies_asks_for_no_more() {
     await_command(&cluster, "settings --set copies=2", 0, "");
     await_command(&cluster, "status --check", 0, "the cluster is healthy\nit does not survive");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_check_compares_the_other_replicas_while_a_node_is_down() {
+    let cluster = Cluster::new(3, "");
+    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    cluster.create_table("songs");
+    await_command(&cluster, "status --check --credentials keys", 0, "the cluster is healthy");
+    await_command(&cluster, "safe-to-stop --node 2 --credentials keys", 0, "is safe to stop");
+    third.stop();
+    await_command(&cluster, "check", 3, "no answer from node 2, so only the others were compared");
+    let (_, said) = cluster.run(&format!("check --endpoint {}", cluster.endpoint(0)));
+    assert!(said.contains(" rows read") && !said.contains("\n0 rows read"), "{said}");
+}

@@ -285,3 +285,15 @@ fn the_authority_and_the_secret_between_regions_change_without_a_restart() {
         call(&west, "GetItem", key("a"))?.get("Item").map(drop).ok_or(String::new())
     });
 }
+
+#[test]
+fn an_evacuated_region_is_not_ready_for_clients() {
+    let [east, _west] = configure("http", "");
+    let _node = east.start(0, &["--bootstrap"]);
+    let is_ready = |query| east.text(0, &format!("GET /readyz{query}")).starts_with("HTTP/1.1 200");
+    until(|| is_ready(""));
+    for (action, expected) in [("evacuate", false), ("restore", true)] {
+        eventually(|| east.route(0, &format!("POST /ringleader/regions?action={action}")));
+        assert_eq!([is_ready(""), is_ready("?exclude=evacuation")], [expected, true]);
+    }
+}

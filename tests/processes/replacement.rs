@@ -224,3 +224,29 @@ fn flip_a_bit(segment: &Path) {
     bytes[at] ^= 1;
     std::fs::write(segment, bytes).unwrap();
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_repair_finds_its_peers_in_the_old_store_and_leaves_its_files_to_their_owner() {
+    use std::os::unix::fs::{MetadataExt as _, chown};
+    let mut cluster = Cluster::new(1, "");
+    let _founder = cluster.start(0, &["--bootstrap"]);
+    let seed = cluster.peer_address(0);
+    let joined = cluster.configure_joining(&format!("join = '{seed}'\nweight = 0"));
+    let node = cluster.start(joined, &[]);
+    cluster.await_health(joined, "\"healthy\"");
+    node.stop();
+    // Every address that the node's text files name has become outdated.
+    cluster.edit(joined, &seed, &format!("127.0.0.1:{}", crate::cluster::port::free()));
+    let record = cluster.path("data-1/joined.toml");
+    let text = std::fs::read_to_string(&record).unwrap();
+    std::fs::write(&record, text.replace(&seed, &cluster.peer_address(joined))).unwrap();
+    // Only root can do this. For any other user the owner stays the same.
+    let _ = chown(cluster.path("data-1"), Some(4_321), Some(4_321));
+    cluster.expect("repair --config 1.toml --wait 10", 0, "is repaired");
+    let owner = |name| cluster.path(name).metadata().unwrap().uid();
+    assert_eq!(
+        ["data-1/node.toml", "data-1/log", "data-1/damaged-1"].map(owner),
+        [owner("data-1"); 3]
+    );
+}

@@ -71,7 +71,7 @@ fn a_recovery_can_use_a_store_that_was_set_aside() {
 
     let recover = |flag| format!("recover --lost 1,2 {flag} --endpoint {}", cluster.endpoint(0));
     let node = cluster.start(0, &[]);
-    cluster.expect(&recover("--dry-run"), 0, "ringleader repair --use-store damaged-1");
+    cluster.expect(&recover("--dry-run"), 0, "recover --config FILE --use-store damaged-1");
     cluster.expect("repair --config 0.toml --use-store damaged-1", 2, "stop the node first");
     node.stop();
     for name in ["damaged-2", "..", "log", "../data-1"] {
@@ -81,7 +81,11 @@ fn a_recovery_can_use_a_store_that_was_set_aside() {
             "those are: damaged-1",
         );
     }
-    cluster.expect("repair --config 0.toml --use-store damaged-1", 0, "damaged-2");
+    cluster.expect(
+        "recover --config 0.toml --use-store damaged-1 -- --scrub-rate 9",
+        0,
+        "damaged-2",
+    );
     let _node = cluster.start(0, &[]);
     cluster.expect(&recover("--yes"), 0, "The cluster has recovered");
     assert!(has(&cluster, "only in the old store"));

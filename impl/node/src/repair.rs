@@ -113,6 +113,15 @@ pub async fn identity_of(
     }
 }
 
+/// The addresses of other nodes that a node has learned and kept in its store.
+#[doc(hidden)]
+#[must_use]
+pub fn stored_addresses(store: &ringleader_storage::store::Store) -> Vec<String> {
+    let addresses = Addresses::default();
+    addresses.keep_in(store);
+    addresses.nodes().into_iter().filter_map(|it| addresses.get(it)).collect()
+}
+
 fn only_peer(
     Hello { from: id, to, incarnation }: Hello,
     (address, tls): (&str, Option<&PeerTls>),

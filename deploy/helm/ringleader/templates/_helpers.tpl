@@ -178,8 +178,9 @@ livenessProbe:
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
+# In an evacuated region, replication still comes through the Service.
 readinessProbe:
-  httpGet: {path: /readyz, port: api, scheme: {{ $scheme }}}
+  httpGet: {path: "/readyz?exclude=evacuation", port: api, scheme: {{ $scheme }}}
   periodSeconds: 2
   timeoutSeconds: 2
   failureThreshold: 3

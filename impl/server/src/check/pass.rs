@@ -180,6 +180,7 @@ impl Checker {
     pub(super) async fn take(&self, step: &Step, pass: &Pass, groups: &mut Groups) -> bool {
         pass.progress.borrow_mut().current = step.to_string();
         let (mut comparison, mut result) = (Comparison::default(), Ok(()));
+        let mut silent = Holders::new();
         for attempt in 0..ATTEMPTS_MAX {
             if attempt > 0 {
                 sleep(RETRY_DELAY).await;
@@ -191,9 +192,14 @@ impl Checker {
                     }
                     match groups.get(group) {
                         Some(Some(holders)) => {
+                            let node = &self.service.node;
+                            let answering: Holders;
+                            (answering, silent) = holders
+                                .iter()
+                                .partition(|&&it| it == node.id() || node.answers(it));
                             Box::pin(self.compare_replicas(
                                 *group,
-                                holders,
+                                &answering,
                                 &mut comparison,
                                 &pass.pace,
                             ))
@@ -209,6 +215,13 @@ impl Checker {
             if result.is_ok() || Box::pin(self.awaits_index_deletion(step)).await {
                 break;
             }
+        }
+        if result.is_ok() && !silent.is_empty() {
+            let why = format!(
+                "there is no answer from {}, so only the others were compared",
+                named(&silent)
+            );
+            result = Err(unavailable(why));
         }
         if let (Step::Indexes(table), Err(failure)) = (step, &result) {
             result = Box::pin(self.handle_lost_deletion(table, pass, failure.clone())).await;

@@ -143,8 +143,12 @@ pub(super) fn client(config: &Config, seeds: &[String]) -> Result<Node<NodeState
 }
 
 /// The configuration of a stopped founder with seeds, with the addresses at which the other founders of its
-/// cluster are now. Without an answer, the listed addresses stay.
-pub(super) async fn locate_founders(config: &Config, own: Identity) -> Result<Config, Failure> {
+/// cluster are now. `stored` are further seeds. Without an answer, the listed addresses stay.
+pub(super) async fn locate_founders(
+    config: &Config,
+    own: Identity,
+    stored: Vec<String>,
+) -> Result<Config, Failure> {
     let (mut config, (cluster, tls)) = (config.clone(), outsider(config)?);
     // Without the cluster's id, a wrong seed could lead to another cluster.
     if config.join.is_empty()
@@ -154,7 +158,7 @@ pub(super) async fn locate_founders(config: &Config, own: Identity) -> Result<Co
     {
         return Ok(config);
     }
-    let client = Node::<NodeState>::client(config.join.clone(), cluster, tls);
+    let client = Node::<NodeState>::client([config.join.clone(), stored].concat(), cluster, tls);
     client.set_port_lookup(peer_address);
     let _ = client.connected(ATTEMPT).await;
     // By default the initial members are those in `replicas`.

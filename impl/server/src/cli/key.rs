@@ -10,7 +10,7 @@ use std::path::PathBuf;
 /// Where to find the key.
 #[derive(Debug, clap::Args)]
 pub(super) struct Key {
-    /// Sign with a key of this credentials file.
+    /// Sign with a key of this credentials file, where a request needs a signature.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS", global = true)]
     credentials: Option<PathBuf>,
     /// The profile of the credentials file; by default `default`, or else any.

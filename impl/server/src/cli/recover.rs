@@ -2,13 +2,16 @@
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
+use crate::config::flags::Flags;
 use crate::exit::Failure;
 use crate::recovery::{Plan, Progress, Stage};
 use hyper::Method;
 use ringleader_core::host::GroupId;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::ffi::OsString;
 use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
@@ -27,12 +30,14 @@ const NAMES_MAX: usize = 8;
 #[command(after_help = "Examples:
   ringleader recover --lost 1,2 --dry-run    # only show the plan
   ringleader recover --lost 1,2              # show it, and ask before going on
+  ringleader recover --config node.toml --keep-store   # first, if the peers refuse the last store that is left
 
 Every node must either answer or be named as lost. The lost nodes can never take part again. The recovery
 goes on if this command ends; run it again to wait, or to continue after a node has restarted. A node takes
 this request only from its own machine, and with `credentials` only if it is signed.
 
 Exit codes: 0 done or not needed, 2 refused, not confirmed or bad arguments, 3 not finished, or no answer.")]
+#[command(group = clap::ArgGroup::new("store").requires("config").conflicts_with_all(["lost", "dry_run", "create_empty", "json"]))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct Arguments {
     /// The ids of the nodes that are gone for good.
@@ -53,6 +58,20 @@ pub(crate) struct Arguments {
     /// Print the plan and the result as one JSON document, and the text to standard error.
     #[arg(long)]
     json: bool,
+    /// Prepare a stopped node: make the peers accept its store, which they have found outdated. Use this only if no node
+    /// with all its data is left.
+    #[arg(long, group = "store")]
+    keep_store: bool,
+    /// Prepare a stopped node: give it a copy of a store that it has set aside, such as `damaged-1`, and set its present
+    /// store aside. Use this only if the plan finds no other copy.
+    #[arg(long, value_name = "DIRECTORY", group = "store")]
+    use_store: Option<PathBuf>,
+    /// The configuration of the node to prepare, in TOML.
+    #[arg(long, value_name = "FILE", requires = "store")]
+    config: Option<PathBuf>,
+    /// Flags of `serve` that the node to prepare starts with, such as --data-dir.
+    #[arg(last = true, value_name = "SETTINGS", requires = "store")]
+    settings: Vec<OsString>,
     #[command(flatten)]
     key: Key,
     #[command(flatten)]
@@ -64,7 +83,19 @@ struct Session<'a> {
     signer: Option<Signer>,
 }
 
+/// The settings of a node, from flags and from the environment.
+#[derive(clap::Parser)]
+#[command(name = "ringleader recover --", no_binary_name = true)]
+struct NodeSettings {
+    #[command(flatten)]
+    flags: Flags,
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    if let Some(config) = &arguments.config {
+        let NodeSettings { flags } = clap::Parser::parse_from(&arguments.settings);
+        return super::repair::use_outdated_store(config, &flags, arguments.use_store.as_deref());
+    }
     let status = endpoint::status(&arguments.endpoint, &arguments.trust)
         .map_err(|it| silent(arguments, &it))?;
     let session = Session { arguments, signer: arguments.key.signer_for(&status)? };
@@ -274,7 +305,7 @@ fn consequences(plan: &Plan) -> Vec<String> {
         format!("  - updates of the global indexes of: {it}; delete and create those indexes again")
     }));
     let stores = plan.set_aside.iter().map(|(node, name)| {
-        format!("  - a store that node {node} has set aside: stop it, run `ringleader repair --use-store {name}`, start it, and plan again")
+        format!("  - a store that node {node} has set aside: stop it, run `ringleader recover --config FILE --use-store {name}`, start it, and plan again")
     });
     let mut holders: Vec<_> = stores.collect();
     holders.extend(plan.has_archive.then(|| {

@@ -142,7 +142,7 @@ impl Forgotten {
             let Failure::NoAnswer(why) = failure else { return failure };
             Failure::NoAnswer(format!(
                 "node {} has forgotten data, so it must join as a new node: {why}. If the others have \
-                 lost their majority for good, see `ringleader recover` and `ringleader repair --keep-store`",
+                 lost their majority for good, see `ringleader recover` and its `--keep-store`",
                 pending.node
             ))
         })?;

@@ -16,7 +16,7 @@ use crate::exit::Failure;
 use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::node::{cluster_settings, epoch};
 use crate::store::{self, Renewal, Store};
-use crate::system::process::{create_private_files, print, print_progress};
+use crate::system::process::{ReturnToOwner, create_private_files, print, print_progress};
 use crate::system::{Listener, Random, files, while_connecting};
 use ringleader_core::group::SnapshotMark;
 use ringleader_core::host::{GroupId, NodeId};
@@ -56,8 +56,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 The node must be stopped, and a majority of its group must run without it. It keeps its id.
 Its keys of Dynamo mode are copied from the old store, as far as that can be read.
 The old store is not deleted: once the copy is complete, it moves to DATA_DIR/damaged-N.
-A sound store stays
-while any group needs it. A repair that was interrupted can be run again.
+A sound store stays while any group needs it. Run as root, it leaves its files to the owner of DATA_DIR.
+A repair that was interrupted can be run again.
 Exit codes: 0 repaired, 2 configuration, 3 no peer gave a copy or the store is needed, 4 storage.")]
 pub(crate) struct Arguments {
     /// The node's configuration, in TOML.
@@ -66,13 +66,11 @@ pub(crate) struct Arguments {
     /// For how long to ask again while no peer gives a copy.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     wait: u64,
-    /// Copy nothing, and make the peers accept a store that they have found outdated. This can lose
-    /// acknowledged writes: use it only if no node with all its data is left.
-    #[arg(long)]
+    /// The same as `recover --keep-store`.
+    #[arg(long, hide = true)]
     keep_store: bool,
-    /// Ask no peer, and use a copy of a store that was set aside, such as `damaged-1`. The present store is set aside
-    /// instead. This can lose acknowledged writes: use it only if `ringleader recover` finds no other copy.
-    #[arg(long, value_name = "DIRECTORY", conflicts_with = "keep_store")]
+    /// The same as `recover --use-store`.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "keep_store", hide = true)]
     use_store: Option<PathBuf>,
     #[command(flatten)]
     flags: Flags,
@@ -80,16 +78,35 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Arguments { config: path, flags, .. } = arguments;
-    let config =
-        if arguments.use_store.is_some() { Config::load(path, flags)? } else { load(path, flags)? };
+    if arguments.keep_store || arguments.use_store.is_some() {
+        return use_outdated_store(path, flags, arguments.use_store.as_deref());
+    }
+    let config = load(path, flags)?;
+    on_store(&config, repair(&config, Duration::from_secs(arguments.wait)))
+}
+
+/// Has a stopped node use the store that was set aside under this name, or else the one that its peers have refused.
+pub(super) fn use_outdated_store(
+    path: &Path,
+    flags: &Flags,
+    name: Option<&Path>,
+) -> Result<(), Failure> {
+    if let Some(name) = name {
+        let config = Config::load(path, flags)?;
+        return on_store(&config, use_store(&config, name));
+    }
+    let config = load(path, flags)?;
+    on_store(&config, keep_store(&config))
+}
+
+/// Runs work that makes files in the node's directory.
+fn on_store(
+    config: &Config,
+    work: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let _owner = ReturnToOwner::of(&config.data_dir);
     create_private_files();
-    LocalSet::new().block_on(&super::serve::runtime()?, async {
-        match &arguments.use_store {
-            Some(name) => use_store(&config, name).await,
-            None if arguments.keep_store => keep_store(&config).await,
-            None => repair(&config, Duration::from_secs(arguments.wait)).await,
-        }
-    })
+    LocalSet::new().block_on(&super::serve::runtime()?, work)
 }
 
 /// What follows when an outdated store is used.
@@ -170,7 +187,10 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
     seeds.extend(joined.iter().flat_map(Joined::seeds));
     let mut renewal = Renewal::begin(config)?;
     let identity = renewal.old_identity.unwrap_or(Identity::new(None, FeatureLevel::FIRST));
-    let config = &join::locate_founders(config, identity).await?;
+    // Without the cluster's id, an old address could lead to another cluster.
+    let stored = if identity.cluster.is_some() { renewal.old_addresses() } else { Vec::new() };
+    seeds.extend(stored.iter().cloned());
+    let config = &join::locate_founders(config, identity, stored).await?;
     let peers = Peers {
         config,
         id,

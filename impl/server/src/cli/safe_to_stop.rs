@@ -1,6 +1,7 @@
 //! `ringleader safe-to-stop`: says whether the cluster can do without a node now.
 
 use super::endpoint::{self, Trust};
+use super::key::Key;
 use crate::exit::Failure;
 use serde_json::Value;
 use std::io::{self, Write as _};
@@ -34,6 +35,9 @@ pub(crate) struct Arguments {
     /// Print the result as one JSON document.
     #[arg(long)]
     json: bool,
+    // No signature is needed. A script can give the same flags to every command.
+    #[command(flatten)]
+    _key: Key,
     #[command(flatten)]
     trust: Trust,
 }

@@ -33,6 +33,9 @@ pub(crate) struct Arguments {
     /// Print one JSON document.
     #[arg(long)]
     json: bool,
+    // No signature is needed. A script can give the same flags to every command.
+    #[command(flatten)]
+    _key: super::key::Key,
     #[command(flatten)]
     trust: Trust,
 }

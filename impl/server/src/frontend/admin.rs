@@ -35,6 +35,12 @@ use ringleader_core::host::GroupId;
 pub(super) const ACCESS: &str = "/ringleader/access";
 
 impl Server {
+    /// Whether an evacuation fails the `/readyz` with this query. A load balancer must send clients elsewhere, but
+    /// replication and rollouts go on.
+    fn is_evacuated_for(&self, query: Option<&str>) -> bool {
+        self.global.is_evacuated() && query != Some("exclude=evacuation")
+    }
+
     #[expect(clippy::too_many_lines, reason = "it has one arm for each route")]
     async fn answer_route(
         &self,
@@ -51,6 +57,9 @@ impl Server {
             ),
             (&Method::GET, "/readyz") if self.settings.lacks_credentials() => {
                 line((StatusCode::SERVICE_UNAVAILABLE, super::access::NO_CREDENTIALS))
+            }
+            (&Method::GET, "/readyz") if self.is_evacuated_for(request.uri.query()) => {
+                line((StatusCode::SERVICE_UNAVAILABLE, "this region is evacuated"))
             }
             (&Method::GET, "/ringleader/settings") => plain(
                 StatusCode::OK,

@@ -55,7 +55,7 @@ pub(super) fn prepare(config: &Config) -> io::Result<PathBuf> {
     if !present.is_empty() && !files().exists(&aside.join(README)) {
         files().create_directories(&aside)?;
         copy_origin(here, &aside)?;
-        let text = "This store was set aside. `ringleader repair --use-store` puts it back.\n";
+        let text = "This store was set aside. `ringleader recover --use-store` puts it back.\n";
         write_durably(&aside, README, text)?;
     }
     Ok(aside)

@@ -12,7 +12,8 @@ use crate::exit::Failure;
 use crate::system::files;
 use ringleader_dynamo::Salvaged;
 use ringleader_storage::disk::{Disk, with_key};
-use ringleader_storage::store::ENCRYPTED_FILE;
+use ringleader_storage::encryption::Key;
+use ringleader_storage::store::{self as shared, ENCRYPTED_FILE};
 use ringleader_wire::cluster::Identity;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,21 +64,35 @@ impl<'c> Renewal<'c> {
         Ok(Self { store, old_identity, config, lock })
     }
 
+    /// The old store's data key, if it has one that can be read.
+    fn old_key(&self) -> Result<Option<Key>, Failure> {
+        let master = encryption::master_keys(self.config)?;
+        Ok(Directory(&self.config.data_dir).read_key(master.as_ref()).ok().flatten())
+    }
+
+    /// Opens the old store's tables and records, unless they are too damaged.
+    fn open_old(&self, key: Option<&Key>) -> Option<shared::Store> {
+        let (config, directory) = (self.config, Directory(&self.config.data_dir));
+        let disk = with_key(Arc::clone(&self.lock), key.filter(|_| directory.has(ENCRYPTED_FILE)));
+        let plain = Engine::ALL.into_iter().find(|it| it.exists_in(directory.0));
+        let engine = disk.key().map(|_| Engine::Btree).or(plain)?;
+        engine.open(config, (&disk, &Space::of(config, None))).ok()
+    }
+
+    /// The addresses at which the node last knew its peers. They may be newer than all that its configuration names.
+    pub(crate) fn old_addresses(&self) -> Vec<String> {
+        let old = self.open_old(self.old_key().ok().flatten().as_ref());
+        old.iter().flat_map(ringleader_node::repair::stored_addresses).collect()
+    }
+
     /// Copies what can be read of the old store's keys and hints of Dynamo mode. Peers may have no copy.
     pub(crate) fn salvage(&self) -> Result<Salvaged, Failure> {
-        let (config, directory) = (self.config, Directory(&self.config.data_dir));
-        let key = directory.read_key(encryption::master_keys(config)?.as_ref()).ok().flatten();
+        let (config, directory, key) =
+            (self.config, Directory(&self.config.data_dir), self.old_key()?);
         if let Some(Err(error)) = key.as_ref().map(|key| conversion::finish(config, key)) {
             tracing::warn!(%error, "the old store is only partly encrypted");
         }
-        let disk = with_key(
-            Arc::clone(&self.lock),
-            key.as_ref().filter(|_| directory.has(ENCRYPTED_FILE)),
-        );
-        let plain = Engine::ALL.into_iter().find(|it| it.exists_in(directory.0));
-        let (space, engine) =
-            (Space::of(config, None), disk.key().map(|_| Engine::Btree).or(plain));
-        let open = || Some(engine?.open(config, (&disk, &space)).ok()?.view(KV_VIEW));
+        let open = || Some(self.open_old(key.as_ref())?.view(KV_VIEW));
         let log = files()
             .is_directory(&directory.log())
             .then(|| directory.open_log(config, None, key.as_ref()).ok())

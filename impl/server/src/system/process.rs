@@ -1,4 +1,4 @@
-//! The process as a whole: its cores, its output, its file mode mask, and its limit of file descriptors.
+//! The process as a whole: its cores, its output, the mode and the owner of its files, and its limit of file descriptors.
 
 use crate::exit::Failure;
 use crate::limits::{
@@ -7,9 +7,10 @@ use crate::limits::{
 };
 use ringleader_node::system::simulated;
 use rustix::fs::Mode;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit, umask};
 use std::io;
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::{Path, PathBuf};
 
 /// The cores that the process may use. A simulated one has one.
 pub(crate) fn cores() -> usize {
@@ -82,4 +83,49 @@ pub(crate) fn client_connections(
 /// Whether a path leads to something other than a regular file, such as a pipe.
 pub(crate) fn is_special_file(path: &Path) -> bool {
     simulated().is_none() && std::fs::metadata(path).is_ok_and(|it| !it.is_file())
+}
+
+/// Gives the files of a directory that root has made to the user who owns the directory, once this is dropped. A service
+/// that runs as that user could not read them otherwise. It does nothing unless this process runs as root.
+pub(crate) struct ReturnToOwner(Option<(PathBuf, u32, u32)>);
+
+impl ReturnToOwner {
+    /// If the directory is gone, the owner of its nearest parent counts.
+    pub(crate) fn of(directory: &Path) -> Self {
+        let is_root = simulated().is_none() && geteuid().is_root();
+        let directory = std::path::absolute(directory).ok().filter(|_| is_root);
+        Self(directory.and_then(|directory| {
+            let existing = directory.ancestors().find_map(|it| std::fs::metadata(it).ok())?;
+            let highest_new = directory.ancestors().take_while(|it| !it.exists()).last();
+            let top = highest_new.unwrap_or(&directory).to_owned();
+            (existing.uid() != 0).then(|| (top, existing.uid(), existing.gid()))
+        }))
+    }
+}
+
+impl Drop for ReturnToOwner {
+    fn drop(&mut self) {
+        let Some((directory, user, group)) = &self.0 else { return };
+        // The data directory itself may be a link.
+        let Ok(directory) = directory.canonicalize() else { return };
+        if let Err(error) = give(&directory, (*user, *group)) {
+            let directory = directory.display();
+            print_progress(&format!(
+                "{error}: run `chown -R {user}:{group} {directory}` before the node starts"
+            ));
+        }
+    }
+}
+
+/// Changes the owner of what belongs to root at and below a path. It follows no link, and leaves a file with several names
+/// alone, because the other name may be outside the directory.
+fn give(path: &Path, owner: (u32, u32)) -> io::Result<()> {
+    let found = std::fs::symlink_metadata(path)?;
+    if found.is_dir() {
+        std::fs::read_dir(path)?.try_for_each(|it| give(&it?.path(), owner))?;
+    }
+    if found.uid() == 0 && (found.is_dir() || found.nlink() == 1) {
+        lchown(path, Some(owner.0), Some(owner.1))?;
+    }
+    Ok(())
 }
