@@ -31,7 +31,7 @@ fn write(path: &Path, recording: &Recording, key: Option<&Key>) -> io::Result<()
     let mut file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
     file.write_all(&bytes)?;
-    file.sync_all()?;
+    ringleader_storage::disk::sync_all(&file)?;
     fs::rename(&unfinished, path)
 }
 

@@ -49,7 +49,7 @@ fn write_file(path: &Path, header: Header, records: Records) -> io::Result<()> {
     let written = file
         .set_len(0)
         .and_then(|()| backup::write(BufWriter::new(&file), header, records))
-        .and_then(|()| file.sync_all())
+        .and_then(|()| ringleader_storage::disk::sync_all(&file))
         .and_then(|()| fs::rename(&unfinished, path));
     if written.is_err() {
         // The first error is the one to report.
@@ -57,5 +57,5 @@ fn write_file(path: &Path, header: Header, records: Records) -> io::Result<()> {
     }
     written?;
     let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
-    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+    ringleader_storage::disk::sync_all(&File::open(directory.unwrap_or(Path::new(".")))?)
 }

@@ -87,7 +87,8 @@ impl<'a> Directory<'a> {
         let (is_on_disk, (disk, store)) = (opened.header().is_on_disk, self.create_store()?);
         if is_on_disk {
             let seed = self.path.join(SEED_FILE);
-            let copied = fs::copy(backup, &seed).and_then(|_| File::open(&seed)?.sync_all());
+            let copied = fs::copy(backup, &seed)
+                .and_then(|_| ringleader_storage::disk::sync_all(&File::open(&seed)?));
             copied.map_err(|error| self.error(format!("{SEED_FILE}: {error}")))?;
         }
         let seeded = opened.seed(store.view(GROUP.0), founders);
@@ -199,8 +200,8 @@ impl<'a> Directory<'a> {
         let mark = || {
             let mut file = File::create(self.path.join(DIVERGED_FILE))?;
             // An empty file is a marker too, so a full disk need not prevent it.
-            File::open(self.path)?.sync_all()?;
-            writeln!(file, "{why}").and_then(|()| file.sync_all())
+            ringleader_storage::disk::sync_all(&File::open(self.path)?)?;
+            writeln!(file, "{why}").and_then(|()| ringleader_storage::disk::sync_all(&file))
         };
         match mark() {
             Ok(()) => Error::failed(why),

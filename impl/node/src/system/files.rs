@@ -100,7 +100,7 @@ impl Files for Real {
     fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let mut file = File::create(path)?;
         file.write_all(bytes)?;
-        file.sync_all()
+        ringleader_storage::disk::sync_all(&file)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -120,7 +120,7 @@ impl Files for Real {
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        File::open(path)?.sync_all()
+        ringleader_storage::disk::sync_all(&File::open(path)?)
     }
 
     fn open_disk(&self, path: &Path) -> io::Result<Arc<dyn Disk>> {

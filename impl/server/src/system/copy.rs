@@ -14,8 +14,8 @@ pub(crate) fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
             copy_directory(&source, &target)?;
         } else {
             fs::copy(&source, &target)?;
-            File::open(&target)?.sync_all()?;
+            ringleader_storage::disk::sync_all(&File::open(&target)?)?;
         }
     }
-    File::open(to)?.sync_all()
+    ringleader_storage::disk::sync_all(&File::open(to)?)
 }

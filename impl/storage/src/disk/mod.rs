@@ -27,6 +27,8 @@ pub use directory::DirectoryDisk;
 pub use faulty::{DiskFaults, DiskSetting, DiskToll, FaultyDisk};
 #[doc(hidden)]
 pub use keyed::with_key;
+#[doc(hidden)]
+pub use platform::sync_all;
 pub use simulated::{Fault, Image, Loss, SECTOR_LENGTH, SimulatedDisk};
 pub(crate) use volume::is_out_of_space;
 pub use volume::{DiskSpace, Volume};

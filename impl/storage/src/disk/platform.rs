@@ -15,12 +15,29 @@ pub(super) fn sync_data(file: &File) -> io::Result<()> {
     }
 }
 
-/// Makes a file or a directory durable. Apple's `fsync` leaves the data in the drive's cache; `F_FULLFSYNC` does not.
-pub(super) fn sync_all(file: &File) -> io::Result<()> {
+/// Makes a file or a directory durable. Apple's `fsync` leaves the data in the drive's cache; `F_FULLFSYNC` does not. Some
+/// file systems lack the latter, such as network shares, and the standard library then fails.
+///
+/// # Errors
+/// What the operating system reports.
+pub fn sync_all(file: &File) -> io::Result<()> {
     #[cfg(target_vendor = "apple")]
-    return Ok(rustix::io::retry_on_intr(|| rustix::fs::fcntl_fullfsync(file))?);
+    return or_plain_sync(rustix::io::retry_on_intr(|| rustix::fs::fcntl_fullfsync(file)), file);
     #[cfg(not(target_vendor = "apple"))]
     file.sync_all()
+}
+
+/// Calls `fsync` if the file system has no full sync. Any other failure stands, because data may have been lost.
+#[cfg(any(test, target_vendor = "apple"))]
+fn or_plain_sync(full: rustix::io::Result<()>, file: &File) -> io::Result<()> {
+    use rustix::io::Errno;
+    let unsupported = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
+    match full {
+        Err(error) if unsupported.contains(&error) => {
+            Ok(rustix::io::retry_on_intr(|| rustix::fs::fsync(file))?)
+        }
+        result => Ok(result?),
+    }
 }
 
 pub(super) use extras::{open_direct, reserve};
@@ -64,5 +81,18 @@ mod extras {
     /// Only extends the file. The writes that follow take the space.
     pub(in crate::disk) fn reserve(file: &File, length: u64) -> io::Result<()> {
         if file.metadata()?.len() < length { file.set_len(length) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::io::Errno;
+
+    #[test]
+    fn only_a_full_sync_that_is_not_supported_falls_back() {
+        let file = tempfile::tempfile().unwrap();
+        assert!(or_plain_sync(Err(Errno::NOTSUP), &file).is_ok());
+        assert!(or_plain_sync(Err(Errno::IO), &file).is_err());
     }
 }

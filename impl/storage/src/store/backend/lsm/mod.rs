@@ -132,7 +132,9 @@ impl Lsm {
         files::verify_version(&path)?;
         // A process that was killed may have left a rename that is visible but not durable.
         for directory in [&path, parent] {
-            File::open(directory).and_then(|it| it.sync_all()).map_err(StoreError::disk)?;
+            File::open(directory)
+                .and_then(|it| crate::disk::sync_all(&it))
+                .map_err(StoreError::disk)?;
         }
         Self::in_directory(&path, volume, options)
     }
