@@ -70,8 +70,9 @@ pub(super) struct Operation {
     floor: u64,
     /// The dot of the new sibling.
     dot: Option<Dot>,
-    /// This node issued the dot. It must not leave before it is durable, or a crash could reissue it.
-    issued_here: bool,
+    /// The object may know a dot that this node has issued and not yet synced. That dot must not leave before it is
+    /// durable, or a crash could reissue it.
+    awaits_disk: bool,
 }
 
 impl Operation {
@@ -128,7 +129,7 @@ impl Operation {
     /// Sends the current phase to the targets that have not replied and that `filter` selects.
     fn send(&self, id: u64, filter: impl Fn(&Target) -> bool, io: &mut Io) {
         for target in self.targets.iter().filter(|target| !target.replied && filter(target)) {
-            io.send_if(target.node, self.message(id, target.hint_for), self.issued_here);
+            io.send_if(target.node, self.message(id, target.hint_for), self.awaits_disk);
         }
     }
 
@@ -248,7 +249,7 @@ impl Peer {
             object: Object::default(),
             floor: 0,
             dot: None,
-            issued_here: false,
+            awaits_disk: false,
         };
         let id = self.next_id();
         self.start(id, operation, io);
@@ -327,6 +328,13 @@ impl Peer {
         self.operations.get(&id).is_some_and(|operation| operation.phase == Phase::Prepare)
     }
 
+    /// Makes the `Store` messages of a write wait for this node's disk.
+    pub(super) fn store_when_durable(&mut self, id: u64) {
+        if let Some(operation) = self.operations.get_mut(&id) {
+            operation.awaits_disk = true;
+        }
+    }
+
     /// Applies a write to the object of one replica, starts to store the result, and returns it.
     pub(super) fn on_prepared(
         &mut self,
@@ -342,7 +350,7 @@ impl Peer {
             operation.object.join(&Object { clock: seen.clock, ..Object::default() });
             if let (Action::Put(value), Some(dot)) = (&operation.request.action, dot) {
                 operation.object.join(&Object::written(dot, value.clone()));
-                operation.issued_here = dot.actor.store == self.config.store;
+                operation.awaits_disk |= dot.actor.store == self.config.store;
                 operation.dot = Some(dot);
             }
             dot.is_none() && operation.request.action != Action::Delete

@@ -44,6 +44,11 @@ impl Peer {
             put.filter(|(context, size)| self.has_room_for_sibling(&new.object, context, *size));
         let dot = put.map(|(context, _)| self.issue(&mut new, context, io));
         if is_local {
+            // The object may know the dot of an earlier put, which a delete would otherwise spread too early.
+            let is_synced = io.storage.is_durable(&place);
+            if !is_synced && !new.object.clock.runs.is_empty() {
+                self.store_when_durable(id);
+            }
             // The dot and its value reach the disk together, which saves one sync.
             if let Some(written) = self.on_prepared(id, &new.object, dot, io) {
                 new.object.join(&written);
