@@ -1,14 +1,16 @@
-//! `prove`: proves the abstract Raft and two-phase commit for every size, and checks that the Rust code refines them.
+//! `prove`: proves abstract versions of the protocols for every size, and checks that the Rust code refines them.
 //!
 //! The protocols are in `protocols`. `docs/internals/proofs.md` says what is proved, checked and trusted.
 #![forbid(unsafe_code)]
 
 mod deadline;
+mod dynamo;
 mod mutants;
 mod proofs;
 mod raft;
 mod refinement;
 mod report;
+mod resend;
 mod search;
 mod split;
 mod transaction;
@@ -26,7 +28,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-/// Prove Raft and two-phase commit for every size with an SMT solver, and check that the Rust code refines them.
+/// Prove the protocols for every size with an SMT solver, and check that the Rust code refines them.
 #[derive(Clone, Parser)]
 #[command(
     name = "prove",
@@ -50,7 +52,7 @@ struct Arguments {
     /// Prove the protocols in these files instead of Ringleader's.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Run only the proofs, and the check that Raft's quorums satisfy their axioms.
+    /// Run only the proofs, and the checks that the quorums of the code satisfy their axioms.
     #[arg(long)]
     proofs: bool,
     /// After each proof, drop each guard in turn, and require that the proof then fails.
@@ -219,6 +221,10 @@ impl Arguments {
                 ("leases", &raft::LEASES),
                 ("transaction", &transaction::PROTOCOL),
                 ("split", &split::PROTOCOL),
+                ("resend", &resend::PROTOCOL),
+                ("dynamo", &dynamo::QUORUMS),
+                ("siblings", &dynamo::SIBLINGS),
+                ("abd", &dynamo::ABD),
             ];
             return Ok(ours
                 .map(|(name, protocol)| (name.to_owned(), Protocol::clone(protocol)))

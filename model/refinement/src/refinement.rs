@@ -2,7 +2,7 @@
 
 use crate::raft::{self, edges, quorums, stories, walks};
 use crate::report::{Finding, Row, Verdict};
-use crate::{split, transaction};
+use crate::{dynamo, resend, split, transaction};
 use clap::ValueEnum;
 use ringleader_engine::cli::output::grouped;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,6 +13,11 @@ use std::sync::Mutex;
 pub(crate) enum Part {
     RaftQuorums,
     RaftStories,
+    DynamoQuorums,
+    ResendWalks,
+    ResendEdges,
+    DynamoWalks,
+    DynamoEdges,
     TransactionWalks,
     TransactionEdges,
     SplitWalks,
@@ -45,7 +50,8 @@ impl Part {
         let seeds: Vec<_> =
             seeds.map(|seed| (format!("the walk with --seed {seed}"), seed)).collect();
         let of_models = |count: usize| {
-            format!("every edge of {count} models with up to {} states", grouped(states))
+            let plural = if count == 1 { "" } else { "s" };
+            format!("every edge of {count} model{plural} with up to {} states", grouped(states))
         };
         let (mut finding, scope) = match self {
             Self::RaftQuorums => return quorums::check(&self.name()),
@@ -57,6 +63,23 @@ impl Part {
                 let gap =
                     if is_outdated { ", some of which fit the code only in part" } else { "" };
                 (finding, format!("{} scripted schedules{gap}", all.len()))
+            }
+            Self::DynamoQuorums => return dynamo::check_quorums(&self.name()),
+            Self::ResendWalks => (
+                check_all(&seeds, threads, |seed| resend::check_walk(*seed)),
+                format!("{walks} random walks with {} routers", resend::ROUTERS),
+            ),
+            Self::ResendEdges => {
+                let models = resend::models(states);
+                (check_all(&models, threads, resend::check_edges), of_models(models.len()))
+            }
+            Self::DynamoWalks => (
+                check_all(&seeds, threads, |seed| dynamo::check_walk(*seed)),
+                format!("{walks} random walks with up to {} owners", dynamo::OWNERS_MAX),
+            ),
+            Self::DynamoEdges => {
+                let models = dynamo::models(states);
+                (check_all(&models, threads, dynamo::check_edges), of_models(models.len()))
             }
             Self::TransactionWalks => (
                 check_all(&seeds, threads, |seed| transaction::check_walk(*seed)),
@@ -102,7 +125,13 @@ impl Part {
             }
         };
         match self {
-            Self::RaftQuorums => {}
+            Self::RaftQuorums | Self::DynamoQuorums => {}
+            Self::ResendWalks | Self::ResendEdges => {
+                finding.require(resend::PROTOCOL.actions().chain(resend::SITUATIONS));
+            }
+            Self::DynamoWalks | Self::DynamoEdges => {
+                finding.require(dynamo::QUORUMS.actions().chain(dynamo::SITUATIONS));
+            }
             Self::TransactionWalks | Self::TransactionEdges => {
                 finding.require(transaction::PROTOCOL.actions());
             }

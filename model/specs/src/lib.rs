@@ -14,7 +14,9 @@ mod changes;
 mod clock;
 mod cluster;
 mod control;
-mod dynamo;
+// For the check that the peers refine their proved protocols. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod dynamo;
 mod fitness;
 mod forgetting;
 mod founding;
@@ -33,7 +35,9 @@ pub mod pins;
 pub mod production;
 mod rebuild;
 mod recovery;
-mod resend;
+// For the check that the rules of resending refine their proved protocol. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod resend;
 mod session_token;
 mod sleep;
 // For the check that the coordinator refines its proved protocol. It is no part of the stable interface.

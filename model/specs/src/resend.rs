@@ -1,4 +1,4 @@
-//! The model of a router's retries: two routers write one key while it moves from a parent group to its
+//! The models of a router's retries: some routers write one key while it moves from a parent group to its
 //! child. Each group is one log, and remembers one session, so the routers displace each other.
 
 use crate::Spec;
@@ -6,67 +6,89 @@ use ringleader_core::resend::{Delivery, Failure, Next, Sessions, Verdict};
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
 
-/// The commands of each router, which it sends one after the other in one session.
-const COMMANDS: [&[usize]; 2] = [&[0, 1], &[2]];
-
-/// Attempts that may fail in one run.
-const FAILURES_MAX: u8 = 2;
+/// The models of the catalog, each with its name and its question.
+pub const CATALOG: [(&str, &str, Resending); 2] = [
+    (
+        "resend",
+        "whether a write that a router resends takes effect once, also across a split",
+        Resending { commands: &[&[0, 1], &[2]], groups: 2, capacity: 1, failures: 2 },
+    ),
+    (
+        "resend-expired",
+        "whether a write takes effect once if it is routed anew after its session has expired",
+        Resending { commands: &[&[0], &[1], &[2]], groups: 2, capacity: 1, failures: 1 },
+    ),
+];
 
 pub(crate) fn specs() -> Vec<Spec> {
-    let question = "whether a write that a router resends takes effect once, also across a split";
-    let bounds = "2 routers, 3 writes, 1 split, 2 failed attempts, room for 1 session";
-    vec![
-        Spec::new("resend", question, Resending)
+    let spec = |(name, question, model): (_, _, Resending)| {
+        let (routers, failures) = (model.commands.len(), model.failures);
+        let plural = if failures == 1 { "" } else { "s" };
+        Spec::new(name, question, model)
             .subject("partitions")
             .trigger("RESEND-2", |_, state| state.told().any(|it| matches!(it.1, Told::Done(_))))
             .trigger("RESEND-3", |_, state| state.told().any(|it| it.1 == Told::NoEffect))
-            .bounds(bounds)
-            .build(),
-    ]
+            .bounds(format!(
+                "{routers} routers, 3 writes, 1 split, {failures} failed attempt{plural}, room for 1 session"
+            ))
+            .build()
+    };
+    CATALOG.map(spec).into()
 }
 
-struct Resending;
+/// The bounds of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Resending {
+    /// The commands of each router, which it sends one after the other in one session. They are numbered from 0.
+    pub commands: &'static [&'static [usize]],
+    /// Each split moves the key to the next group.
+    pub groups: usize,
+    /// The sessions that a group remembers.
+    pub capacity: usize,
+    /// The attempts that may fail.
+    pub failures: u8,
+}
 
 /// A command as it is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Sent {
-    router: usize,
-    command: usize,
-    group: usize,
-    sequence: u64,
+pub struct Sent {
+    pub router: usize,
+    pub command: usize,
+    pub group: usize,
+    pub sequence: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Answer {
+pub enum Answer {
     Executed(usize),
     Moved,
 }
 
 /// What is returned to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Told {
+pub enum Told {
     Done(usize),
     NoEffect,
     Unknown,
 }
 
-#[derive(Clone, Debug, Hash)]
-struct State {
-    groups: [Sessions<Answer>; 2],
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct State {
+    pub groups: Vec<Sessions<Answer>>,
     owner: usize,
     /// What each router is sending.
-    routers: [Option<(Sent, Delivery)>; 2],
+    pub routers: Vec<Option<(Sent, Delivery)>>,
     /// Copies that no router waits for, and that may reach their group at any time.
     delayed: BTreeSet<Sent>,
     failures: u8,
-    executions: [u8; 3],
-    told: [Option<Told>; 3],
+    pub executions: Vec<u8>,
+    pub told: Vec<Option<Told>>,
     /// Whether a parent has repeated an answer for a key that it no longer owns.
     repeated_after_split: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Action {
+pub enum Action {
     Split,
     Answered(usize),
     Failed(usize, Failure),
@@ -99,22 +121,28 @@ impl State {
         self.routers[sent.router] = Some((sent, Delivery::default()));
     }
 
-    fn fail(&mut self, (sent, mut delivery): (Sent, Delivery), failure: Failure, floor: u64) {
+    fn fail(
+        &mut self,
+        model: &Resending,
+        (sent, mut delivery): (Sent, Delivery),
+        failure: Failure,
+        floor: u64,
+    ) {
         match delivery.after(failure) {
             Next::Resend => self.routers[sent.router] = Some((sent, delivery)),
             Next::Reroute => self.reroute(sent, floor),
-            Next::Fail | _ => self.give_up(sent, delivery),
+            Next::Fail | _ => self.give_up(model, sent, delivery),
         }
     }
 
-    fn give_up(&mut self, sent: Sent, delivery: Delivery) {
-        self.tell(sent, if delivery.is_unknown() { Told::Unknown } else { Told::NoEffect });
+    fn give_up(&mut self, model: &Resending, sent: Sent, delivery: Delivery) {
+        self.tell(model, sent, if delivery.is_unknown() { Told::Unknown } else { Told::NoEffect });
     }
 
     /// Ends a command, and begins the router's next one.
-    fn tell(&mut self, sent: Sent, told: Told) {
+    fn tell(&mut self, model: &Resending, sent: Sent, told: Told) {
         self.told[sent.command] = Some(told);
-        let next = COMMANDS[sent.router].iter().find(|command| **command > sent.command);
+        let next = model.commands[sent.router].iter().find(|command| **command > sent.command);
         let next = next.map(|&command| Sent { command, sequence: sent.sequence + 1, ..sent });
         self.routers[sent.router] = next.map(|sent| (sent, Delivery::default()));
     }
@@ -129,26 +157,33 @@ impl Model for Resending {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let first =
-            |router: usize| Sent { router, command: COMMANDS[router][0], group: 0, sequence: 1 };
+        let first = |router: usize| Sent {
+            router,
+            command: self.commands[router][0],
+            group: 0,
+            sequence: 1,
+        };
+        let commands = self.commands.iter().map(|it| it.len()).sum();
         vec![State {
-            groups: [Sessions::new(1, 0), Sessions::new(1, 0)],
+            groups: vec![Sessions::new(self.capacity, 0); self.groups],
             owner: 0,
-            routers: [0, 1].map(|router| Some((first(router), Delivery::default()))),
+            routers: (0..self.commands.len())
+                .map(|router| Some((first(router), Delivery::default())))
+                .collect(),
             delayed: BTreeSet::new(),
             failures: 0,
-            executions: [0; 3],
-            told: [None; 3],
+            executions: vec![0; commands],
+            told: vec![None; commands],
             repeated_after_split: false,
         }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        actions.extend((state.owner == 0).then_some(Action::Split));
+        actions.extend((state.owner + 1 < self.groups).then_some(Action::Split));
         actions.extend(state.delayed.iter().copied().map(Action::Arrives));
-        for router in (0..2).filter(|router| state.routers[*router].is_some()) {
+        for router in (0..self.commands.len()).filter(|router| state.routers[*router].is_some()) {
             actions.extend([Action::Answered(router), Action::GivesUp(router)]);
-            if state.failures < FAILURES_MAX {
+            if state.failures < self.failures {
                 let all =
                     [Failure::Unknown, Failure::Unavailable, Failure::Overloaded, Failure::Gone];
                 actions.extend(all.map(|failure| Action::Failed(router, failure)));
@@ -159,25 +194,25 @@ impl Model for Resending {
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let mut state = state.clone();
         match action {
-            Action::Split => state.owner = 1,
+            Action::Split => state.owner += 1,
             Action::Arrives(sent) => drop(state.apply(sent)),
             Action::Answered(router) => {
                 let (sent, delivery) = state.routers[router]?;
                 match state.apply(sent) {
-                    Ok(Answer::Executed(command)) => state.tell(sent, Told::Done(command)),
+                    Ok(Answer::Executed(command)) => state.tell(self, sent, Told::Done(command)),
                     Ok(Answer::Moved) => state.reroute(sent, 0),
-                    Err(floor) => state.fail((sent, delivery), Failure::Expired, floor),
+                    Err(floor) => state.fail(self, (sent, delivery), Failure::Expired, floor),
                 }
             }
             Action::Failed(router, failure) => {
                 let sending = state.routers[router]?;
                 state.failures += 1;
                 state.delayed.extend((failure == Failure::Unknown).then_some(sending.0));
-                state.fail(sending, failure, 0);
+                state.fail(self, sending, failure, 0);
             }
             Action::GivesUp(router) => {
                 let (sent, delivery) = state.routers[router]?;
-                state.give_up(sent, delivery);
+                state.give_up(self, sent, delivery);
             }
         }
         Some(state)
@@ -205,7 +240,7 @@ impl Model for Resending {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_model_holds() {
+    fn the_models_hold() {
         super::specs().iter().for_each(crate::Spec::assert);
     }
 }

@@ -31,7 +31,7 @@ fn prove(arguments: &[&str], code: i32) -> String {
 #[ignore = "slow"]
 fn dropping_any_guard_fails_its_proof() {
     let said = prove(&["--proofs", "--guards"], 0);
-    for guards in [40, 17, 12, 19, 35] {
+    for guards in [40, 17, 12, 19, 35, 20, 18, 6, 8] {
         assert!(said.contains(&format!("for {guards} of {guards} guards")), "{said}");
     }
 }
@@ -68,6 +68,39 @@ fn the_guide_shows_what_the_program_prints() {
     fs::write(&first, &source[..source.find("invariant commit_was_sent").unwrap()]).unwrap();
     let said = prove(&[first.to_str().unwrap()], 1);
     assert!(guide.contains(&said[..said.find("\nprove: violated").unwrap()]), "{said}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_later_examples_of_the_guide_hold() {
+    let guide = fs::read_to_string(root().join("docs/guide/proofs.md")).unwrap();
+    let example = |start: &str| {
+        let rest = &guide[guide.find(start).unwrap()..];
+        rest[..rest.find("```").unwrap()].to_owned()
+    };
+    let directory = TempDir::new().unwrap();
+    let write = |name: &str, source: String| {
+        fs::write(directory.path().join(name), source).unwrap();
+        directory.path().join(name).to_str().unwrap().to_owned()
+    };
+    let source = fs::read_to_string(root().join("model/gallery/proofs/two_phase.proof")).unwrap();
+    let file = write("two_phase.proof", source + &example("reachable all_commit"));
+    assert!(
+        prove(&[&file, "--obligation", "all_commit"], 0).contains(&example("a run that reaches"))
+    );
+    let file = write("late.proof", example("import two_phase\n"));
+    assert!(prove(&[&file], 0).contains("for every size: no_late_commit; 3 obligations"));
+}
+
+#[test]
+fn resends_and_dynamo_refine_their_proofs() {
+    let said = prove(&["--only", "dynamo-quorums,dynamo-walks,resend-walks", "--walks", "50"], 0);
+    assert!(
+        said.contains("330 causal and strong settings") && said.contains("5 routers"),
+        "{said}"
+    );
+    let said = prove(&["--only", "dynamo-edges", "--states", "50"], 3);
+    assert!(said.contains("a strong read follows an acknowledged write"), "{said}");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The scenarios in which peers are checked.
 
 use super::scenario::Kind::{Delete, Get, Put};
-use super::scenario::{Change, Recovery, Scenario, Setting, call, setting};
-use crate::{Spec, Tier};
+use super::scenario::{Change, Entry, Recovery, Scenario, Setting, call, setting};
+use crate::Tier;
 use ringleader_core::dynamo::Conflicts::{self, LastWriteWins, Siblings, Strong};
 use ringleader_core::dynamo::Guarantee;
 use ringleader_core::dynamo::Timer::{Collect, Discard, Handoff, Repair, Retry, Transfer};
@@ -32,7 +32,7 @@ fn claiming(conflicts: Conflicts, n_max: u8) -> Vec<Setting> {
     settings
 }
 
-fn guarantees() -> Vec<Spec> {
+fn guarantees() -> Vec<Entry> {
     let all = [claiming(Siblings, 3), claiming(Strong, 3)].concat();
     let overwrite = [call(0, Put, 0), call(0, Put, 1).with_context(), call(1, Get, 2)];
     let two_reads = [call(0, Put, 0), call(1, Get, 0), call(1, Get, 2)];
@@ -49,45 +49,39 @@ fn guarantees() -> Vec<Spec> {
         ..Scenario::new(2, setting((1, 1, 1), Siblings, true), &[call(0, Put, 0), call(0, Get, 1)])
     };
     vec![
-        write_then_read(all)
-            .spec("dynamo-guarantee", "whether each setting keeps the guarantee that the API names")
-            .build(),
+        write_then_read(all).entry(
+            "dynamo-guarantee",
+            "whether each setting keeps the guarantee that the API names",
+        ),
         every(Siblings, &overwrite)
-            .spec("dynamo-guarantee-causal", "whether each causal setting reflects an overwrite")
-            .tier(Tier::Standard)
-            .build(),
+            .entry("dynamo-guarantee-causal", "whether each causal setting reflects an overwrite")
+            .tier(Tier::Standard),
         every(Strong, &two_reads)
-            .spec(
+            .entry(
                 "dynamo-guarantee-strong",
                 "whether each strong setting is linearizable for two reads",
             )
-            .tier(Tier::Standard)
-            .build(),
+            .tier(Tier::Standard),
         Scenario::new(3, majority, &two_reads)
-            .spec("dynamo-abd", "whether reads that overlap a strong write are linearizable")
-            .tier(Tier::Standard)
-            .build(),
-        Scenario::new(3, setting((2, 1, 2), Strong, false), &two_writers)
-            .spec(
-                "dynamo-abd-writers",
-                "whether a strong write outranks an earlier one from another node",
-            )
-            .build(),
+            .entry("dynamo-abd", "whether reads that overlap a strong write are linearizable")
+            .tier(Tier::Standard),
+        Scenario::new(3, setting((2, 1, 2), Strong, false), &two_writers).entry(
+            "dynamo-abd-writers",
+            "whether a strong write outranks an earlier one from another node",
+        ),
         Scenario::new(2, setting((2, 1, 2), Strong, false), &racing)
-            .spec("dynamo-abd-racing", "whether two clients that write and read are linearizable")
-            .tier(Tier::Standard)
-            .build(),
+            .entry("dynamo-abd-racing", "whether two clients that write and read are linearizable")
+            .tier(Tier::Standard),
         stale
-            .spec(
+            .entry(
                 "dynamo-sloppy-stale",
                 "how a sloppy quorum serves a stale read although R + W > N",
             )
-            .expect("KV-5")
-            .build(),
+            .expect("KV-5"),
     ]
 }
 
-fn conflicts() -> Vec<Spec> {
+fn conflicts() -> Vec<Entry> {
     let carts = [
         call(0, Put, 0),
         call(0, Put, 0).with_context(),
@@ -102,6 +96,19 @@ fn conflicts() -> Vec<Spec> {
     let remote = Scenario {
         crashes: 1,
         ..Scenario::new(2, setting((1, 1, 1), Siblings, false), &[call(0, Put, 1), call(1, Put, 1)])
+    };
+    let carried = Scenario {
+        crashes: 1,
+        ..Scenario::new(
+            2,
+            setting((2, 1, 2), Siblings, false),
+            &[
+                call(1, Put, 0).before(&[0, 1]),
+                call(0, Put, 0),
+                call(1, Delete, 0).with_context(),
+                call(0, Put, 0),
+            ],
+        )
     };
     let twice = Scenario {
         crashes: 1,
@@ -141,19 +148,35 @@ fn conflicts() -> Vec<Spec> {
         )
     };
     vec![
-        siblings.spec("dynamo-siblings", "whether concurrent writes survive as siblings, and only those").build(),
-        crash.spec("dynamo-crash", "whether a coordinator that crashes can reuse a dot").build(),
-        remote.spec("dynamo-crash-issuer", "whether an owner that crashes can issue a dot twice").build(),
-        twice.spec("dynamo-durable", "whether W counts distinct nodes and durable copies").build(),
-        shown.spec("dynamo-crash-read", "whether a read can return what a crash then undoes").build(),
-        cart.spec("dynamo-lww-cart", "how last-write-wins loses an item that was added to a cart").expect("KV-1").build(),
-        ordered.spec("dynamo-lww", "whether a write outranks its context despite clock skew, and read repair converges").build(),
-        session(true).spec("dynamo-session", "whether a session token gives monotonic reads and read-your-writes").build(),
-        session(false).spec("dynamo-no-session", "how a read without a token goes back in time").expect("KV-6").build(),
+        siblings.entry(
+            "dynamo-siblings",
+            "whether concurrent writes survive as siblings, and only those",
+        ),
+        crash.entry("dynamo-crash", "whether a coordinator that crashes can reuse a dot"),
+        remote.entry("dynamo-crash-issuer", "whether an owner that crashes can issue a dot twice"),
+        carried.entry(
+            "dynamo-crash-delete",
+            "whether a delete can spread a dot that a crash then frees",
+        ),
+        twice.entry("dynamo-durable", "whether W counts distinct nodes and durable copies"),
+        shown.entry("dynamo-crash-read", "whether a read can return what a crash then undoes"),
+        cart.entry("dynamo-lww-cart", "how last-write-wins loses an item that was added to a cart")
+            .expect("KV-1"),
+        ordered.entry(
+            "dynamo-lww",
+            "whether a write outranks its context despite clock skew, and read repair converges",
+        ),
+        session(true).entry(
+            "dynamo-session",
+            "whether a session token gives monotonic reads and read-your-writes",
+        ),
+        session(false)
+            .entry("dynamo-no-session", "how a read without a token goes back in time")
+            .expect("KV-6"),
     ]
 }
 
-fn handoffs() -> Vec<Spec> {
+fn handoffs() -> Vec<Entry> {
     let hinted = [call(0, Put, 1).before(&[1]), call(1, Put, 1)];
     let hints = Scenario {
         timers: vec![(1, Handoff), (1, Retry), (1, Retry)],
@@ -185,24 +208,21 @@ fn handoffs() -> Vec<Spec> {
     };
 
     vec![
-        hints.spec("dynamo-hints", "whether hinted writes reach their owner").build(),
-        durable
-            .spec(
-                "dynamo-hints-crash",
-                "whether a hint survives a crash of its holder or its owner",
-            )
-            .build(),
-        full.spec("dynamo-hints-full", "whether hints stay within their bound").build(),
-        left.spec(
+        hints.entry("dynamo-hints", "whether hinted writes reach their owner"),
+        durable.entry(
+            "dynamo-hints-crash",
+            "whether a hint survives a crash of its holder or its owner",
+        ),
+        full.entry("dynamo-hints-full", "whether hints stay within their bound"),
+        left.entry(
             "dynamo-hints-coordinator",
             "whether a coordinator's hints repair the owners that it did not wait for",
-        )
-        .build(),
-        sloppy.spec("dynamo-sloppy", "whether a sloppy write has W copies").build(),
+        ),
+        sloppy.entry("dynamo-sloppy", "whether a sloppy write has W copies"),
     ]
 }
 
-fn repairs() -> Vec<Spec> {
+fn repairs() -> Vec<Entry> {
     let mut no_hints = setting((2, 1, 1), Siblings, false);
     no_hints.0.hints = false;
     let diverged = [
@@ -243,28 +263,21 @@ fn repairs() -> Vec<Spec> {
     };
 
     vec![
-        merkle
-            .spec("dynamo-merkle", "whether anti-entropy alone converges, deletions included")
-            .build(),
-        collect
-            .spec(
-                "dynamo-tombstones",
-                "whether a hint can revive a value after its tombstone is collected",
-            )
-            .build(),
-        late.spec("dynamo-tombstones-late", "whether a delayed write can revive a deleted value")
-            .build(),
-        removed.spec("dynamo-removed", "whether a removed node can revive a deleted value").build(),
-        floor
-            .spec(
-                "dynamo-tombstones-strong",
-                "whether a strong write outranks a partly collected tombstone",
-            )
-            .build(),
+        merkle.entry("dynamo-merkle", "whether anti-entropy alone converges, deletions included"),
+        collect.entry(
+            "dynamo-tombstones",
+            "whether a hint can revive a value after its tombstone is collected",
+        ),
+        late.entry("dynamo-tombstones-late", "whether a delayed write can revive a deleted value"),
+        removed.entry("dynamo-removed", "whether a removed node can revive a deleted value"),
+        floor.entry(
+            "dynamo-tombstones-strong",
+            "whether a strong write outranks a partly collected tombstone",
+        ),
     ]
 }
 
-fn transfers() -> Vec<Spec> {
+fn transfers() -> Vec<Entry> {
     let join = |nodes, setting, calls: &[_], timers: &[_]| Scenario {
         change: Some(Change::Join),
         timers: timers.to_vec(),
@@ -284,23 +297,20 @@ fn transfers() -> Vec<Spec> {
         &[(0, Transfer), (2, Transfer), (2, Transfer)],
     );
     vec![
-        transfer
-            .spec(
-                "dynamo-transfer",
-                "whether a strong table stays linearizable while its key moves",
-            )
-            .build(),
-        swept.spec("dynamo-transfer-cleanup", "whether the old owner hands off its copy").build(),
-        wide.spec(
+        transfer.entry(
+            "dynamo-transfer",
+            "whether a strong table stays linearizable while its key moves",
+        ),
+        swept.entry("dynamo-transfer-cleanup", "whether the old owner hands off its copy"),
+        wide.entry(
             "dynamo-transfer-two",
             "whether a key with two replicas stays linearizable while one moves",
         )
-        .tier(Tier::Deep)
-        .build(),
+        .tier(Tier::Deep),
     ]
 }
 
-fn suspicions() -> Vec<Spec> {
+fn suspicions() -> Vec<Entry> {
     // No timer fires, so a request that waits for a node that is down waits for ever.
     let down = Scenario {
         down: &[0, 2],
@@ -318,18 +328,15 @@ fn suspicions() -> Vec<Spec> {
     };
     vec![
         Scenario { promises_success: true, ..down }
-            .spec("dynamo-suspected", "whether a sloppy quorum avoids the nodes that are down")
-            .build(),
-        wrong
-            .spec(
-                "dynamo-suspected-wrongly",
-                "whether a node that is wrongly suspected gets a write",
-            )
-            .build(),
+            .entry("dynamo-suspected", "whether a sloppy quorum avoids the nodes that are down"),
+        wrong.entry(
+            "dynamo-suspected-wrongly",
+            "whether a node that is wrongly suspected gets a write",
+        ),
     ]
 }
 
-fn disks() -> Vec<Spec> {
+fn disks() -> Vec<Entry> {
     let slow = |scenario| Scenario { pending_reads: 1, ..scenario };
     let calls = [call(0, Put, 0), call(0, Get, 2)];
     let requests = slow(Scenario::new(3, setting((2, 1, 2), Siblings, false), &calls));
@@ -352,19 +359,17 @@ fn disks() -> Vec<Spec> {
     };
     let pending = "whether a pending read is mistaken for a missing record or a finished write";
     vec![
-        requests.spec("dynamo-pending", pending).build(),
-        hints.spec("dynamo-pending-hints", pending).build(),
-        transfer.spec("dynamo-pending-transfer", pending).build(),
-        wiped
-            .spec(
-                "dynamo-wiped",
-                "whether a node that has lost its disk counts before it is refilled",
-            )
-            .build(),
+        requests.entry("dynamo-pending", pending),
+        hints.entry("dynamo-pending-hints", pending),
+        transfer.entry("dynamo-pending-transfer", pending),
+        wiped.entry(
+            "dynamo-wiped",
+            "whether a node that has lost its disk counts before it is refilled",
+        ),
     ]
 }
 
-fn healing() -> Vec<Spec> {
+fn healing() -> Vec<Entry> {
     let calls = [call(0, Put, 0).before(&[0, 1]), call(0, Get, 1)];
     let heal = |nodes, nrw| Scenario {
         change: Some(Change::Heal),
@@ -381,18 +386,16 @@ fn healing() -> Vec<Spec> {
     };
     vec![
         Scenario { down: &[0], ..heal(3, (2, 2, 2)) }
-            .spec("dynamo-heal", "whether a transfer ends without a dead owner")
-            .build(),
+            .entry("dynamo-heal", "whether a transfer ends without a dead owner"),
         heal(2, (1, 1, 1))
-            .spec("dynamo-heal-only-copy", "whether a transfer waits for the only owner")
-            .build(),
-        returned
-            .spec("dynamo-return", "whether a node that was given up revives a deleted value")
-            .build(),
+            .entry("dynamo-heal-only-copy", "whether a transfer waits for the only owner"),
+        returned.entry("dynamo-return", "whether a node that was given up revives a deleted value"),
     ]
 }
 
-pub(super) fn specs() -> Vec<Spec> {
+/// The models that run whole peers.
+#[must_use]
+pub fn catalog() -> Vec<Entry> {
     [
         guarantees(),
         conflicts(),

@@ -6,13 +6,19 @@ mod gossip;
 mod hints;
 mod history;
 mod merkle;
+mod observed;
 mod scenario;
 mod world;
+
+pub use catalog::catalog;
+pub use observed::Event;
+pub use scenario::{Entry, Scenario};
+pub use world::{Packet, Step, World};
 
 use crate::Spec;
 
 pub(crate) fn specs() -> Vec<Spec> {
-    let mut specs = catalog::specs();
+    let mut specs: Vec<Spec> = catalog().into_iter().map(Entry::build).collect();
     specs.extend([counters::spec(), gossip::spec(), hints::spec(), merkle::spec()]);
     specs
 }

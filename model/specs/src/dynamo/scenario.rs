@@ -2,6 +2,7 @@
 
 use super::world::{Step, triggers};
 use crate::spec::{Builder, Parameters};
+use crate::{Spec, Tier};
 use ringleader_core::dynamo::{Conflicts, Guarantee, Member, Quorums, Ring, Table, Timer};
 use ringleader_core::host::NodeId;
 
@@ -72,7 +73,8 @@ pub(super) fn setting(nrw: (u8, u8, u8), conflicts: Conflicts, sloppy: bool) -> 
 
 /// The owners of the key are the nodes 0 to N-1, and the others are fallback nodes in order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Scenario {
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
+pub struct Scenario {
     pub(super) nodes: u8,
     /// Each is one initial state.
     pub(super) settings: Vec<Setting>,
@@ -102,6 +104,35 @@ pub(super) struct Scenario {
     /// Check that every request can still succeed, from every state.
     pub(super) promises_success: bool,
     pub(super) hint_bytes_max: Option<u64>,
+    /// The world lists what happens in it, for the check of the refinement.
+    pub(super) is_observed: bool,
+}
+
+/// A model of the catalog.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Entry {
+    pub name: &'static str,
+    pub scenario: Scenario,
+    question: &'static str,
+    tier: Tier,
+    /// The property that the model is expected to violate.
+    pub expected: Option<&'static str>,
+}
+
+impl Entry {
+    pub(super) fn tier(self, tier: Tier) -> Self {
+        Self { tier, ..self }
+    }
+
+    pub(super) fn expect(self, property: &'static str) -> Self {
+        Self { expected: Some(property), ..self }
+    }
+
+    pub(super) fn build(self) -> Spec {
+        let spec = self.scenario.spec(self.name, self.question).tier(self.tier);
+        self.expected.into_iter().fold(spec, Builder::expect).build()
+    }
 }
 
 impl Scenario {
@@ -138,6 +169,10 @@ impl Scenario {
             (table.r, table.w) = (quorums.r, quorums.w);
         }
         self
+    }
+
+    pub(super) fn entry(self, name: &'static str, question: &'static str) -> Entry {
+        Entry { name, scenario: self, question, tier: Tier::Quick, expected: None }
     }
 
     pub(super) fn spec(self, name: &'static str, question: &'static str) -> Builder<Self> {

@@ -7,11 +7,12 @@ mod faults;
 pub(super) mod triggers;
 
 use super::history::History;
+use super::observed::Event;
 use super::scenario::{Change, Kind, Recovery, Scenario};
 use faults::Slow;
 use ringleader_core::dynamo::{
     Action, Answer, Area, Blob, Config, Conflicts, Context, Envelope, Guarantee, Input, Key,
-    Layout, Member, MemoryStorage, Message, Object, Output, Peer, Request, Timer,
+    Layout, Member, MemoryStorage, Message, Object, Output, Peer, Record, Request, Timer,
 };
 use ringleader_core::host::NodeId;
 use rustc_hash::FxBuildHasher;
@@ -31,7 +32,7 @@ fn key() -> Key {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Packet {
+pub struct Packet {
     from: u8,
     to: u8,
     envelope: Envelope,
@@ -53,12 +54,16 @@ impl Node {
     }
 
     fn replica(&self) -> Object {
-        self.storage.records.get(&(Area::Replicas, key())).cloned().unwrap_or_default().object
+        record(&self.storage).object
     }
 }
 
+fn record(storage: &MemoryStorage) -> Record {
+    storage.records.get(&(Area::Replicas, key())).cloned().unwrap_or_default()
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct World {
+pub struct World {
     setting: usize,
     nodes: Vec<Arc<Node>>,
     /// Sorted by hash.
@@ -77,10 +82,12 @@ pub(super) struct World {
     has_suspected: bool,
     violated: BTreeSet<&'static str>,
     is_healed: bool,
+    /// What has happened since the last call of [`World::take_events`], if the scenario is observed.
+    events: Vec<Event>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
+pub enum Step {
     Call {
         via: u8,
         number: usize,
@@ -105,7 +112,8 @@ pub(super) enum Step {
 }
 
 impl Step {
-    pub(super) fn place(&self) -> (u8, Option<u8>) {
+    #[must_use]
+    pub fn place(&self) -> (u8, Option<u8>) {
         match self {
             Self::Deliver { packet, .. } => (packet.to, Some(packet.from)),
             Self::Call { via: node, .. }
@@ -136,7 +144,27 @@ impl World {
         self.history.succeeded.count_ones() as usize == scenario.calls.len()
     }
 
+    pub fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.events)
+    }
+
+    fn observe(&mut self, scenario: &Scenario, event: impl FnOnce(&Self) -> Event) {
+        if scenario.is_observed {
+            self.events.push(event(self));
+        }
+    }
+
+    fn observe_disk(&mut self, scenario: &Scenario, at: u8) {
+        self.observe(scenario, |it| Event::Disk(at, record(it.nodes[usize::from(at)].disk())));
+    }
+
     fn post(&mut self, scenario: &Scenario, packet: Packet) {
+        let Packet { from, to, envelope } = &packet;
+        self.observe(scenario, |_| Event::Send {
+            from: *from,
+            to: *to,
+            message: envelope.message.clone(),
+        });
         if packet.from == packet.to {
             self.deliver(scenario, &packet);
         } else if self.is_healed || !scenario.down.contains(&packet.to) {
@@ -162,6 +190,7 @@ impl World {
         let before = (scenario.crashes > self.crashes && node.synced.is_none())
             .then(|| node.storage.clone());
         node.storage.is_dirty = node.synced.is_some();
+        let old = scenario.is_observed.then(|| node.replica());
         let mut outputs = Vec::new();
         let mut storage = Slow(&mut node.storage, self.reads_left.into());
         let is_pending = node.peer.step(now, input, &mut storage, &mut outputs).is_err();
@@ -169,7 +198,17 @@ impl World {
         if node.storage.is_dirty && node.synced.is_none() {
             node.synced = before;
         }
-        node.storage.is_dirty = false;
+        let may_have_written = std::mem::take(&mut node.storage.is_dirty);
+        self.observe(scenario, |it| Event::Step {
+            node: at,
+            input: input.clone(),
+            old: old.unwrap_or_default(),
+            issued: record(&it.nodes[usize::from(at)].storage).issued,
+            outputs: outputs.clone(),
+        });
+        if may_have_written {
+            self.observe_disk(scenario, at);
+        }
         if let (true, Input::Receive(from, envelope)) = (is_pending, input) {
             let from = u8::try_from(from.0).unwrap_or(0);
             self.enqueue(Packet { from, to: at, envelope: envelope.clone() });
@@ -195,7 +234,9 @@ impl World {
     fn sync(&mut self, scenario: &Scenario, at: u8) {
         let node = Arc::make_mut(&mut self.nodes[usize::from(at)]);
         node.synced = None;
-        for packet in std::mem::take(&mut node.held) {
+        let held = std::mem::take(&mut node.held);
+        self.observe_disk(scenario, at);
+        for packet in held {
             self.post(scenario, packet);
         }
     }
@@ -398,6 +439,7 @@ impl Scenario {
             has_suspected: false,
             violated: BTreeSet::new(),
             is_healed: false,
+            events: Vec::new(),
         };
         for (number, call) in self.calls.iter().enumerate() {
             if let Some(reaching) = call.reaching {

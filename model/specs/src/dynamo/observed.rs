@@ -1,0 +1,85 @@
+//! What the check of the refinement sees of a scenario, and the random scenarios of its walks.
+
+use super::scenario::{Call, Kind, Scenario, call, setting};
+use ringleader_core::dynamo::{
+    Conflicts, Dot, Input, Message, Object, Output, Quorums, Record, Table, Timer,
+};
+use ringleader_engine::search::random::Random;
+
+/// The most calls and timers that a world can count.
+const CALLS_MAX: usize = 8;
+const TIMERS_MAX: usize = 16;
+
+/// Something that happens within a step of the world.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Event {
+    /// A peer has handled an input.
+    Step {
+        node: u8,
+        input: Input,
+        /// The node's replica of the key before the step.
+        old: Object,
+        /// The last dot that the node has issued, after the step.
+        issued: Option<Dot>,
+        outputs: Vec<Output>,
+    },
+    /// What a crash of this node would now leave of its replica.
+    Disk(u8, Record),
+    /// A message leaves, perhaps after it has waited for the disk.
+    Send { from: u8, to: u8, message: Message },
+}
+
+impl Scenario {
+    /// Returns this scenario with worlds that list their events, if the proofs cover it: strict quorums of fixed owners
+    /// in a table that is strong or keeps siblings, without the collection of tombstones.
+    #[must_use]
+    pub fn observed(self) -> Option<Self> {
+        let is_covered = self.settings.iter().all(|(table, quorums)| {
+            !quorums.sloppy && matches!(table.conflicts, Conflicts::Siblings | Conflicts::Strong)
+        });
+        (is_covered && self.change.is_none() && self.waits == 0)
+            .then_some(Self { is_observed: true, ..self })
+    }
+
+    /// An observed scenario with up to so many owners and R + W > N. It is far too large to search.
+    #[must_use]
+    pub fn random(random: &mut Random, owners_max: u8) -> Self {
+        let mut below = |bound: u8| u8::try_from(random.below(bound.into())).unwrap_or_default();
+        let n = 2 + below(owners_max - 1);
+        let r = 1 + below(n);
+        let w = n.min(n + 1 - r + below(4) / 3);
+        let conflicts = if below(3) == 0 { Conflicts::Strong } else { Conflicts::Siblings };
+        // Requests interfere most where they share a coordinator.
+        let (nodes, coordinators) = (n + 1, [1, 2, n + 1][usize::from(below(3))]);
+        let calls = (0..CALLS_MAX).map(|_| {
+            let kind =
+                [Kind::Put, Kind::Put, Kind::Get, Kind::Get, Kind::Delete][usize::from(below(5))];
+            Call { with_context: below(3) > 0, ..call(below(3).into(), kind, below(coordinators)) }
+        });
+        let calls: Vec<Call> = calls.collect();
+        let timers = (0..TIMERS_MAX).map(|_| match below(4) {
+            0 => (below(coordinators), Timer::Handoff),
+            1 => (below(n), Timer::Repair(below(n).into())),
+            _ => (below(coordinators), Timer::Retry),
+        });
+        Self {
+            timers: timers.collect(),
+            crashes: 4,
+            duplicates: 4,
+            pending_reads: below(2),
+            is_observed: true,
+            ..Self::new(nodes, setting((n, r, w), conflicts, false), &calls)
+        }
+    }
+
+    /// The table and the quorums of each initial state.
+    #[must_use]
+    pub fn settings(&self) -> &[(Table, Quorums)] {
+        &self.settings
+    }
+
+    /// The client of each call, and whether the call is a put. A put writes `v` and the number of its call.
+    pub fn calls(&self) -> impl Iterator<Item = (usize, bool)> {
+        self.calls.iter().map(|it| (it.client, it.kind == Kind::Put))
+    }
+}
