@@ -444,8 +444,9 @@ fn a_lost_folder_is_named_and_holds_up_only_its_own_table() {
             .then_some(())
             .ok_or("it is available".to_owned())
     });
-    cluster.await_health(0, "backup_lost");
-    cluster.call(0, "DeleteBackup", &arn);
+    cluster.apply_remedy(0, &["backup_lost"], "DeleteBackup", || {
+        cluster.call(0, "DeleteBackup", &arn)
+    });
     eventually(|| match cluster.run("backup verify --archive archive") {
         (0, _) => Ok(()),
         (_, said) => Err(said),

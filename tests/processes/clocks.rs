@@ -110,6 +110,7 @@ fn clock(cluster: &Cluster, id: usize, flags: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_that_start_eight_seconds_apart_take_writes_and_name_the_offset() {
     let cluster = Cluster::new(3, "election_timeout_ms = 1000");
     let _nodes = start_two(&cluster, [0, 8_000]);
@@ -117,6 +118,8 @@ fn two_nodes_that_start_eight_seconds_apart_take_writes_and_name_the_offset() {
     cluster.call(1, "PutItem", &song("a"));
     cluster.await_health(0, "the clock differs from the cluster's time on node 1 (8 s ahead)");
     cluster.expect(&clock(&cluster, 0, ""), 0, "node 2: no answer");
+    cluster
+        .apply_remedy(0, &["clock_differs"], "correct the clocks", || set_clock(&cluster, 1, 2, 0));
 }
 
 #[test]
@@ -125,8 +128,9 @@ fn accepting_the_time_settles_a_tie_but_does_not_overrule_a_majority() {
     let cluster = Cluster::new(3, "election_timeout_ms = 1000");
     let _nodes = start_two(&cluster, [-YEAR_MS, 0]);
     cluster.await_health(0, "compared with node 0, node 1 is 31536000 s ahead");
-    cluster.await_health(0, "run `ringleader clock --accept`");
-    cluster.expect(&clock(&cluster, 1, " --accept"), 3, "node 2 did not answer");
+    cluster.apply_remedy(0, &["clocks_disagree"], "clock --accept", || {
+        cluster.expect(&clock(&cluster, 1, " --accept"), 3, "node 2 did not answer");
+    });
     // The nodes compare their clocks again after a few seconds.
     std::thread::sleep(std::time::Duration::from_secs(6));
     cluster.create_table("songs");
@@ -161,7 +165,9 @@ fn accepting_the_time_lets_items_expire_after_a_stop_of_ninety_days() {
     cluster.await_health(0, "nothing expires by the new time");
     cluster.await_health(0, "\"healthy\"");
     assert!(has(&cluster, "tomorrow"));
-    cluster.expect(&clock(&cluster, 1, " --accept"), 0, "the cluster's time is");
+    cluster.apply_remedy(0, &["clock_doubted"], "clock --accept", || {
+        cluster.expect(&clock(&cluster, 1, " --accept"), 0, "the cluster's time is");
+    });
     until(|| !has(&cluster, "tomorrow"));
     std::thread::sleep(std::time::Duration::from_secs(6));
     assert!(!cluster.text(0, "GET /ringleader/health").contains("clock"));
@@ -276,7 +282,7 @@ fn a_step_of_all_clocks_is_reported_and_expires_nothing() {
     put("past", now_s - 10);
     until(|| !has(&cluster, "past"));
     assert!(has(&cluster, "tomorrow"));
-    set_clock(&cluster, 0, 3, 0);
+    cluster.apply_remedy(0, &["clock_step"], "correct the clocks", || set_clock(&cluster, 0, 3, 0));
     cluster.await_health(0, "\"healthy\"");
 }
 

@@ -93,12 +93,14 @@ fn a_changed_replica_is_named_until_it_is_repaired() {
         1,
         &["group 0 differ on node 2: 1 difference,", "marked", "differences remain"],
     );
-    cluster.await_health(1, "replicas_differ");
-    changed.stop();
-    cluster.expect("repair --config 2.toml", 0, "nothing needs it");
-    let _repaired = cluster.start(2, &[]);
-    eventually(|| cluster.route(2, "GET /ringleader/safe-to-stop"));
-    check(&cluster, 0, &["nothing differs"]);
+    let _repaired = cluster.apply_remedy(1, &["replicas_differ"], "ringleader repair", || {
+        changed.stop();
+        cluster.expect("repair --config 2.toml", 0, "nothing needs it");
+        let repaired = cluster.start(2, &[]);
+        eventually(|| cluster.route(2, "GET /ringleader/safe-to-stop"));
+        check(&cluster, 0, &["nothing differs"]);
+        repaired
+    });
     cluster.await_health(1, "\"healthy\"");
 }
 
@@ -138,6 +140,44 @@ fn after_a_stop_of_all_nodes_an_index_is_mended_without_an_operator() {
         2,
         "not found",
     );
+    cluster.apply_remedy(0, &["mended"], "ringleader check", || {
+        check(&cluster, 0, &["nothing differs"])
+    });
+}
+
+#[test]
+fn a_changed_entry_of_a_local_index_is_named_until_its_item_is_written_again() {
+    let cluster = Cluster::new(1, "");
+    let node = cluster.start(0, &["--bootstrap"]);
+    let key = |range| json!([{"AttributeName": "id", "KeyType": "HASH"}, {"AttributeName": range, "KeyType": "RANGE"}]);
+    let attributes =
+        ["id", "tag", "rank"].map(|it| json!({"AttributeName": it, "AttributeType": "S"}));
+    cluster.call(0, "CreateTable", &json!({
+        "TableName": "songs", "BillingMode": "PAY_PER_REQUEST", "KeySchema": key("tag"), "AttributeDefinitions": attributes,
+        "LocalSecondaryIndexes": [{"IndexName": "ranks", "KeySchema": key("rank"), "Projection": {"ProjectionType": "ALL"}}]
+    }));
+    let mut put = marked_song();
+    put["Item"]["rank"] = json!({"S": "1"});
+    cluster.call(0, "PutItem", &put);
+    check(&cluster, 0, &["nothing differs"]);
+    node.stop();
+    tamper(&cluster, 0, INDEX_ENTRY);
+    let _node = cluster.start(0, &[]);
+    check(&cluster, 1, &["ranks"]);
+    cluster.apply_remedy(
+        0,
+        &["index_differs"],
+        "delete the named items and write them again",
+        || {
+            cluster.call(
+                0,
+                "DeleteItem",
+                &json!({"TableName": "songs", "Key": {"id": {"S": "marked"}, "tag": {"S": "t"}}}),
+            );
+            cluster.call(0, "PutItem", &put);
+            check(&cluster, 0, &["nothing differs"]);
+        },
+    );
 }
 
 #[test]
@@ -151,9 +191,9 @@ fn a_changed_item_of_a_region_is_named_until_it_is_written_again() {
     tamper(&west, 0, ITEM);
     let _second = west.start(0, &[]);
     check(&east, 1, &["table songs differs from its replica in west: 1 difference,", "marked"]);
-    for region in [&east, &west] {
-        region.await_health(0, "regions_differ");
-    }
-    east.call(0, "PutItem", &marked_song());
-    check(&east, 0, &["nothing differs"]);
+    west.await_health(0, "regions_differ");
+    east.apply_remedy(0, &["regions_differ"], "write the named items again", || {
+        east.call(0, "PutItem", &marked_song());
+        check(&east, 0, &["nothing differs"]);
+    });
 }

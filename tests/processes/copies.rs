@@ -77,7 +77,9 @@ impl Drop for Ending<'_> {
 #[ignore = "slow"]
 fn one_node_grows_to_five_survives_two_losses_shrinks_to_one_and_is_replaced() {
     let mut cluster = Cluster::new(0, "");
-    (0..6).for_each(|_| _ = cluster.configure_joining(SETTINGS));
+    for _ in 0..6 {
+        cluster.configure_joining(SETTINGS);
+    }
     let (cluster, acknowledged, has_ended) =
         (&cluster, Mutex::new(BTreeSet::new()), AtomicBool::new(false));
     let join = |place, seed| Some(cluster.start(place, &["--join", &cluster.peer_address(seed)]));
@@ -112,12 +114,16 @@ fn one_node_grows_to_five_survives_two_losses_shrinks_to_one_and_is_replaced() {
         let (_, settings) = cluster.run(&format!("settings --endpoint {}", cluster.endpoint(1)));
         assert!(settings.contains("copies = 5") && !settings.contains("restart"), "{settings}");
         for (lost, survivor) in [([0, 1], 2), ([2, 3], 4), ([4, 0], 1)] {
-            lost.into_iter().for_each(|it| nodes[it] = None);
+            for place in lost {
+                nodes[place] = None;
+            }
             await_writes(30);
             let expected = acknowledged.lock().unwrap().clone();
             assert!(stored_keys(cluster, survivor).is_superset(&expected));
             assert_eq!(cluster.route(survivor, "GET /ringleader/health").unwrap()["survives"], 0);
-            lost.into_iter().for_each(|it| nodes[it] = join(it, survivor));
+            for place in lost {
+                nodes[place] = join(place, survivor);
+            }
             await_survives(cluster, survivor, 2);
         }
 

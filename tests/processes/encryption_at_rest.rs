@@ -244,9 +244,13 @@ fn a_new_node_needs_the_clusters_key_through_a_rotation_until_encryption_is_off(
     let set =
         |value| format!("settings --endpoint {} --set encryption={value}", cluster.endpoint(0));
     cluster.expect(&set("false"), 0, "encryption = false");
-    let _joined = cluster.start(1, &[]);
-    cluster.await_health(0, "keys_differ");
+    let joined = cluster.start(1, &[]);
     until(|| cluster.run(&set("true")).1.contains("has no key"));
+    let _joined = cluster.apply_remedy(0, &["keys_differ"], "encryption_key_file", || {
+        joined.stop();
+        set_keys(&cluster, "21");
+        cluster.start(1, &[WITH_KEY])
+    });
 }
 
 #[test]

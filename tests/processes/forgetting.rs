@@ -66,13 +66,11 @@ fn without_a_majority_an_old_copy_keeps_its_store_until_the_operator_decides() {
     assert_eq!(cluster.call(2, "Scan", &scan)["Count"], 1);
     assert_eq!(cluster.status(2)["id"], 2);
     let _second = cluster.start(1, &[]);
-    cluster.await_health(0, "store_kept");
     cluster.await_health(0, "an outdated store on node 2");
-    cluster.expect(
-        &format!("recover --yes --endpoint {}", cluster.endpoint(0)),
-        0,
-        "outdated store, whose groups will be checked: 2",
-    );
+    cluster.apply_remedy(0, &["store_kept"], "ringleader recover", || {
+        let line = format!("recover --yes --endpoint {}", cluster.endpoint(0));
+        cluster.expect(&line, 0, "outdated store, whose groups will be checked: 2");
+    });
     cluster.await_health(0, "\"healthy\"");
     assert!(!cluster.path("data-2/kept.txt").exists());
 }

@@ -43,6 +43,8 @@ fn a_joined_node_shows_its_id_and_why_its_drain_waits() {
     await_command(&cluster, "status --check", 0, "the cluster is healthy");
     eventually(|| cluster.route_with(0, "PUT /kv/wide", r#"{"n": 2}"#));
     await_command(&cluster, "drain --node 64 --timeout 0", 3, "/kv/wide has n = 2");
+    let cancel = || await_command(&cluster, "drain --node 64 --cancel", 0, "");
+    cluster.apply_remedy(0, &["draining"], "drain --cancel", cancel);
 }
 
 #[test]
@@ -79,7 +81,7 @@ fn a_leader_whose_disk_hangs_is_replaced_and_reported_until_the_disk_returns() {
         &format!("the disk is slow or has stalled on node {hung}"),
     );
 
-    set_disk(hung, 3, 0);
+    cluster.apply_remedy(sound, &["disk_stalled"], "mend the disk", || set_disk(hung, 3, 0));
     await_command(&cluster, "status --check", 0, "the cluster is healthy");
 }
 
@@ -90,14 +92,17 @@ fn the_report_names_the_node_whose_audit_log_fails() {
     std::fs::write(cluster.path("data-0/audit"), "a file in place of the directory").unwrap();
     cluster.create_table("songs");
     await_command(&cluster, "status --check", 1, "cannot be written; check node 0");
+    await_command(&cluster, "status --check", 1, "\n    remedy: make the directory");
+    let mend = || std::fs::remove_file(cluster.path("data-0/audit")).unwrap();
+    cluster.apply_remedy(0, &["audit_full"], "writable", mend);
 }
 
 #[test]
 fn two_nodes_are_healthy_once_copies_asks_for_no_more() {
     let cluster = Cluster::new(2, "copies = 3");
     let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
-    cluster.await_health(0, "short_of_copies");
-    await_command(&cluster, "settings --set copies=2", 0, "");
+    let lower = || await_command(&cluster, "settings --set copies=2", 0, "");
+    cluster.apply_remedy(0, &["short_of_copies"], "--set copies=N", lower);
     await_command(&cluster, "status --check", 0, "the cluster is healthy\nit does not survive");
 }
 

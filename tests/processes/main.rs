@@ -30,6 +30,7 @@ mod rebuild;
 mod recovery;
 mod regions;
 mod released;
+mod remedies;
 mod replacement;
 mod rollback;
 mod rotation;

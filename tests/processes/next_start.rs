@@ -67,7 +67,7 @@ fn every_file_that_a_start_reads_is_checked() {
         let before = read(file);
         write(file, &text);
         await_obstacle(&cluster, 2, words);
-        write(file, &before);
+        cluster.apply_remedy(0, &["next_start"], "while the nodes run", || write(file, &before));
         await_remedy(&cluster, 2);
     }
 }
@@ -105,6 +105,7 @@ fn an_intermediate_certificate_is_reported_before_and_after_it_expires() {
     let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
     cluster.await_health(0, "intermediate certificate 2 expires on");
     cluster.await_health(0, r#""status":"healthy""#);
+    cluster.apply_remedy(0, &["certificate_expiring"], "replace the files", || renew(365 * 86_400));
     renew(2);
     await_obstacle(&cluster, 2, "intermediate certificate 2 expired on");
     renew(365 * 86_400);

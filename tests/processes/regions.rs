@@ -102,7 +102,9 @@ fn a_replica_is_added_cut_off_evacuated_and_removed() {
     run("region evacuate west", 1, "east is behind, and the region is cut off");
     assert!(has(&east, "old") && !has(&east, "new"));
 
-    run("region restore west", 0, "region west serves clients\n");
+    east.apply_remedy(0, &["replication_failing"], "region restore", || {
+        run("region restore west", 0, "region west serves clients\n");
+    });
     run("region evacuate west", 0, "the other regions have all its writes");
     assert!(!has(&east, "old") && has(&east, "new"));
     assert!(west.ask(0, "PutItem", &song("late")).unwrap_err().contains("HTTP/1.1 503"));

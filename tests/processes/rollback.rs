@@ -202,11 +202,11 @@ fn a_region_that_goes_back_gets_all_writes_again_and_an_empty_one_dissolves_noth
     std::fs::remove_dir_all(west.path("data-0")).unwrap();
     let empty = west.start(0, &["--bootstrap"]);
     east.call(0, "PutItem", &song("meanwhile"));
-    east.await_health(0, "replica_lost");
-    drop(empty);
-
-    west.copy("old", "data-0");
-    let _second = west.start(0, &[]);
+    let _second = east.apply_remedy(0, &["replica_lost"], "data back", || {
+        drop(empty);
+        west.copy("old", "data-0");
+        west.start(0, &[])
+    });
     until(|| ["from east", "from west", "meanwhile"].iter().all(|it| has(&west, it)));
     for region in [&east, &west] {
         region.await_health(0, "\"healthy\"");

@@ -66,7 +66,7 @@ fn deleted_indexes_items_and_tables_leave_the_disk_without_further_writes() {
     await_tables(&cluster, 0);
 }
 
-fn set_capacity(cluster: &Cluster, id: usize, bytes: u64) {
+pub(crate) fn set_capacity(cluster: &Cluster, id: usize, bytes: u64) {
     let text = format!("number = {bytes}\n[disk]\ncapacity_bytes = {bytes}\n");
     std::fs::write(cluster.path("next"), text).unwrap();
     std::fs::rename(cluster.path("next"), cluster.path(format!("faults-{id}"))).unwrap();
@@ -149,7 +149,11 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
         assert_eq!(replicas(small), 0, "{health}");
         (replicas(2) == 0 && health["survives"] == 1).then_some(()).ok_or(health.to_string())
     });
-    [2, small].into_iter().for_each(|id| set_capacity(&cluster, id, 1 << 31));
+    cluster.apply_remedy(0, &["disk_full"], "enlarge the disk", || {
+        for id in [2, small] {
+            set_capacity(&cluster, id, 1 << 31);
+        }
+    });
     cluster.await_health(0, "\"healthy\"");
 }
 

@@ -9,6 +9,7 @@
 //! | [`clocks`] | describes what is wrong with the time |
 //! | [`next_start`] | rehearses a restart and new connections |
 //! | [`report`] | turns a survey into problems, JSON and metrics |
+//! | [`remedies`] | says what to do about each problem |
 //! | [`readiness`] | decides `/readyz` |
 //! | [`warnings`] | logs the problems that last |
 
@@ -17,6 +18,7 @@ mod fallback;
 mod next_start;
 mod probe;
 mod readiness;
+mod remedies;
 mod report;
 mod ring;
 mod survey;

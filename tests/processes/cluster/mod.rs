@@ -176,6 +176,34 @@ impl Cluster {
         });
     }
 
+    /// Waits until a node reports these kinds of problem, each with a remedy that has some words. Then applies the remedy, and
+    /// waits until those problems have ended.
+    #[track_caller]
+    pub(crate) fn apply_remedy<T>(
+        &self,
+        id: usize,
+        kinds: &[&str],
+        words: &str,
+        apply: impl FnOnce() -> T,
+    ) -> T {
+        let problems = || {
+            let health = self.route(id, "GET /ringleader/health")?;
+            let mut problems = health["problems"].as_array().unwrap().clone();
+            problems.retain(|it| kinds.iter().any(|kind| it["kind"] == *kind));
+            Ok::<_, String>((problems, format!("{kinds:?}: {health}")))
+        };
+        let found = eventually(|| {
+            let (found, health) = problems()?;
+            (found.len() == kinds.len()).then_some(found).ok_or(health)
+        });
+        assert!(found.iter().all(|it| it["remedy"].as_str().unwrap().contains(words)), "{found:?}");
+        let result = apply();
+        eventually(|| {
+            problems().and_then(|(left, health)| left.is_empty().then_some(()).ok_or(health))
+        });
+        result
+    }
+
     /// Runs the program to its end, and returns its exit code and all its output.
     pub(crate) fn run(&self, line: &str) -> (i32, String) {
         let output = self.command().args(line.split(' ')).output().unwrap();

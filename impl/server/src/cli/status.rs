@@ -110,7 +110,15 @@ fn health_lines(health: &io::Result<Value>) -> Vec<String> {
         Ok(health) => health,
         Err(error) => return vec![format!("the health of the cluster is unknown: {error}")],
     };
-    let problem = |it: &Value| format!("  {}: {}", text(&it["severity"]), text(&it["message"]));
+    let problem = |it: &Value| {
+        let remedy = it["remedy"].as_str().map(|remedy| format!("\n    remedy: {remedy}"));
+        format!(
+            "  {}: {}{}",
+            text(&it["severity"]),
+            text(&it["message"]),
+            remedy.unwrap_or_default()
+        )
+    };
     let verdict = format!("the cluster is {}", text(&health["status"]));
     let survives = health["survives"].as_u64().map(|losses| match losses {
         0 => "it does not survive the loss of a node".to_owned(),

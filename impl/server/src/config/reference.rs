@@ -3,7 +3,9 @@
 use super::Config;
 use super::flags::Flags;
 use super::tests::GOOD;
+use super::toml_format::Toml;
 use clap::Args as _;
+use figment::providers::Format as _;
 use std::collections::BTreeMap;
 
 fn page() -> String {
@@ -44,5 +46,6 @@ fn the_reference_lists_every_setting_with_its_default_and_its_flag() {
 fn the_example_of_the_reference_is_a_valid_configuration() {
     let page = page();
     let example = page.split("```").nth(1).unwrap().strip_prefix("toml").unwrap();
-    assert_eq!(toml::from_str::<Config>(example).unwrap().check(), Ok(()));
+    let settings = figment::Figment::new().merge(Toml::string(example));
+    assert_eq!(Config::extract(settings, false).unwrap().check(), Ok(()));
 }

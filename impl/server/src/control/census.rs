@@ -200,7 +200,7 @@ fn obstacle(
     evidence: &Evidence,
 ) -> Obstacle {
     let live = evidence.answered.keys().filter_map(|it| records.get(it));
-    let active = live.filter(|it| it.state == NodeState::Active);
+    let active = live.filter(|it| it.state == NodeState::Active && !evidence.full.contains(&it.id));
     if !group.is_available() {
         Obstacle::NoLeader
     } else if let Some(down) = group.members.iter().find(|it| !it.works && it.node != draining) {

@@ -34,9 +34,6 @@ const PEERS_MAX: usize = 4;
 /// The most nodes whose findings a problem quotes.
 const QUOTED_MAX: usize = 5;
 
-const REMEDY: &str = "correct this while the nodes run, and stop none until then: they reload certificates, secrets and \
-                      credentials, and `ringleader config check` checks a node's files";
-
 /// Reads and checks all that the next start of this process would, and returns its configuration. It changes nothing.
 pub(crate) type Load = Arc<dyn Fn() -> Result<Config, Failure> + Send + Sync>;
 
@@ -145,16 +142,14 @@ impl Survey {
     /// Describes the processes that would not come back from a restart or a lost connection.
     pub(super) fn failing_starts(&self) -> Option<String> {
         let failing = self.quoted(Condition::StartFails)?;
-        Some(format!("a restart or a reconnect would fail on {failing}; {REMEDY}"))
+        Some(format!("a restart or a reconnect would fail on {failing}"))
     }
 
     /// Describes the certificates that expire soon, unless there is a worse problem.
     pub(super) fn expiring_certificates(&self) -> Option<String> {
         let expiring =
             self.quoted(Condition::Expiring).filter(|_| self.failing_starts().is_none())?;
-        Some(format!(
-            "certificates expire soon on {expiring}; replace their files, which needs no restart"
-        ))
+        Some(format!("certificates expire soon on {expiring}"))
     }
 
     /// Why a node would not come back if it were stopped.

@@ -2,6 +2,7 @@
 
 use super::Monitor;
 use super::probe::{Disk, Probe};
+use super::remedies;
 use super::ring::named;
 use super::survey::{ControlPlane, Survey};
 use crate::control::history::Compared;
@@ -26,17 +27,18 @@ pub(super) enum Severity {
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Problem {
+    pub(super) area: &'static str,
     pub(super) kind: &'static str,
     pub(super) severity: Severity,
     pub(super) message: String,
+    pub(super) remedy: &'static str,
 }
 
 const LINKS_NAMED_MAX: usize = 20;
 
 const REBUILDING: &str = "the cluster has gone back to an earlier state or was recovered, and its indexes and global tables may be wrong until they have been compared";
 
-const STORE_KEPT: &str =
-    "run `ringleader recover`, because an operator has kept an outdated store on";
+const STORE_KEPT: &str = "an operator has kept an outdated store on";
 
 /// A sentence that ends with these nodes, unless there are none.
 fn about(beginning: &str, nodes: &[NodeId]) -> Option<String> {
@@ -166,7 +168,7 @@ impl Survey {
             ("control_plane_down", Unavailable, control),
             ("ring_no_quorum", Unavailable, quorum),
             ("disk_full", Unavailable, refusing),
-            ("clock", Unavailable, self.clock_problem(Unavailable)),
+            self.clock_problem("clocks_disagree", Unavailable),
             ("nodes_dead", Degraded, about("data is still assigned to the dead", &dead)),
             ("nodes_silent", Degraded, about("there is no answer from", &silent)),
             ("disk_full", Degraded, outvoted),
@@ -184,9 +186,10 @@ impl Survey {
             ("regions_differ", Degraded, self.found(Some(Compared::Region))),
             ("replica_lost", Degraded, self.noticed(Condition::ReplicaLost)),
             ("store_kept", Degraded, about(STORE_KEPT, &kept)),
-            ("clock", Degraded, self.clock_problem(Degraded)),
-            ("clock", Notice, self.clock_problem(Notice)),
-            ("next_start", Notice, self.expiring_certificates()),
+            self.clock_problem("clock_step", Degraded),
+            self.clock_problem("clock_doubted", Notice),
+            self.clock_problem("clock_differs", Notice),
+            ("certificate_expiring", Notice, self.expiring_certificates()),
             ("backup_lost", Notice, self.noticed(Condition::BackupLost)),
             ("archive_gap", Notice, self.noticed(Condition::ArchiveGap)),
             ("archive_shared", Notice, self.noticed(Condition::ArchiveShared)),
@@ -199,7 +202,9 @@ impl Survey {
             ("draining", Notice, drains.reduce(|all, it| format!("{all}; {it}"))),
         ];
         let problem = |(kind, severity, message): (_, _, Option<_>)| {
-            Some(Problem { kind, severity, message: message? })
+            // The remedy is looked up first, so that a kind without one fails in every test.
+            let (area, remedy) = remedies::of(kind);
+            Some(Problem { area, kind, severity, message: message?, remedy })
         };
         found.into_iter().filter_map(problem).collect()
     }

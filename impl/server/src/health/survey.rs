@@ -199,7 +199,7 @@ impl Survey {
         let reasons = obstacles.map(|(obstacle, groups)| match obstacle {
             Obstacle::NoLeader => format!("there is no leader with a majority for {groups}"),
             Obstacle::NoSpareNode => {
-                format!("no live node can take over {groups}; start a node or add one")
+                format!("no live node with room can take over {groups}; start a node or add one")
             }
             Obstacle::MemberDown(other) => {
                 format!("node {other} is down or behind, and also holds {groups}")

@@ -18,14 +18,15 @@ pub(super) struct Warnings(BTreeMap<&'static str, (Instant, bool)>);
 impl Warnings {
     pub(super) fn log(&mut self, problems: Vec<Problem>) {
         let (now, mut earlier) = (Instant::now(), std::mem::take(&mut self.0));
-        for Problem { kind, severity, message } in problems {
+        for Problem { area, kind, severity, message, remedy } in problems {
             let mut state = earlier.remove(kind).unwrap_or((now + DELAY, false));
             if now >= state.0 {
                 state = (now + REPEAT_INTERVAL, true);
                 if severity != Severity::Notice
-                    || matches!(kind, "disk_low" | "hints" | "next_start" | "clock")
+                    || area == "clock"
+                    || matches!(kind, "disk_low" | "hints" | "certificate_expiring")
                 {
-                    tracing::warn!(kind, detail = message, "health problem");
+                    tracing::warn!(kind, detail = message, remedy, "health problem");
                 } else {
                     tracing::info!(kind, detail = message, "health notice");
                 }

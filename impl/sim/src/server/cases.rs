@@ -325,7 +325,7 @@ fn a_node_compares_its_clock_before_it_calls_an_iterator_expired() {
         assert!(reply.body.to_string().contains("clocks of the running nodes disagree"));
         let report = client.http(1, ("GET", "/ringleader/health"), &[], b"").await.unwrap().body;
         assert_eq!(report["status"], "unavailable", "{report}");
-        assert_eq!(report["problems"][0]["kind"], "clock", "{report}");
+        assert_eq!(report["problems"][0]["kind"], "clocks_disagree", "{report}");
     });
 }
 

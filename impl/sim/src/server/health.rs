@@ -115,3 +115,11 @@ pub(super) async fn await_healthy(world: &Rc<World>, report: impl Fn(Pending)) {
         }
     }
 }
+
+/// Demands that a health report has a kind of problem, and that its remedy has some words.
+#[cfg(test)]
+pub(super) fn assert_remedy(report: &serde_json::Value, kind: &str, words: &str) {
+    let mut problems = report["problems"].as_array().into_iter().flatten();
+    let remedy = problems.find(|it| it["kind"] == kind).and_then(|it| it["remedy"].as_str());
+    assert!(remedy.is_some_and(|it| it.contains(words)), "{report}");
+}

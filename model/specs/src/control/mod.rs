@@ -345,11 +345,11 @@ fn with_disks_and_copies() -> Vec<Spec> {
         spec(
             "control-small-disks",
             "whether replicas stay away from disks without room, and whether moves end when a disk is just large enough",
-            "6 nodes, of which one is full and one has room for one replica, 2 partitions, 1 node killed",
+            "7 nodes, of which one is full, one has room for no replica and one for one replica, 2 partitions, 1 node killed",
             Control {
                 loads: &[0, 0],
-                zones: &[""; 6],
-                small_disks: &[(3, 0), (4, 15)],
+                zones: &[""; 7],
+                small_disks: &[(3, 0), (4, 5), (5, 15)],
                 rebalancing: Rebalancing::Restarting,
                 ..model(Start::Partition, &[0], Budget { kills: 1, ..none })
             },

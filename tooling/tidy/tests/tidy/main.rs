@@ -12,6 +12,7 @@ mod imports;
 mod layers;
 mod mutants;
 mod packages;
+mod remedies;
 mod source;
 mod words;
 

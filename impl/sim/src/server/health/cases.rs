@@ -1,6 +1,6 @@
 //! Scripts for the health routes.
 
-use super::{get, may_stop};
+use super::{assert_remedy, get, may_stop};
 use crate::server::cases::{call, create_orders, isolate, on_founders, served};
 use crate::server::connection::Connections;
 use crate::server::machine::{Ending, Machine, Role, Sequel};
@@ -254,7 +254,7 @@ fn large_items_avoid_a_link_that_loses_large_packets() {
                 assert_eq!(put_large_order(client, other).await, Some(200));
             }
             let report = health(client, other).await;
-            assert_eq!(report["problems"][0]["kind"], "link_broken", "{report}");
+            assert_remedy(&report, "link_broken", "also for large packets");
             world.network.narrow([leader, other], false);
             sleep_ms(40_000).await;
             let report = health(client, other).await;

@@ -1,7 +1,7 @@
 //! The disks of the control plane's model, and the properties about them.
 
 use super::World;
-use ringleader_core::control::{Record, Room, Task, Update};
+use ringleader_core::control::{GroupRecord, Record, Room, Task, Update};
 use ringleader_core::host::{Member, NodeId};
 
 /// The size of a storage replica.
@@ -22,15 +22,21 @@ impl World {
         })
     }
 
-    /// Notes whether an update places a replica, and whether its node lacks the room. Call it before the update is applied.
+    /// Notes whether an update places a replica, and whether its node lacks the room for all that it is then meant to hold. Call
+    /// it before the update is applied.
     pub(super) fn judge_placements(&mut self, update: &Update) {
         for record in &update.records {
             let Record::Group(id, Some(group)) = record else { continue };
             let Task::Add { slot, .. } = group.task else { continue };
             let is_new = self.stored.groups.get(id).is_none_or(|it| it.task != group.task);
             let Some(member) = group.roster.in_slot(slot).filter(|_| is_new) else { continue };
-            let bytes = if group.logs.contains(slot) { 0 } else { REPLICA_BYTES };
-            self.seen.placement_without_room |= self.room(member.node).spare_bytes <= bytes;
+            let stores = |it: &&GroupRecord| {
+                it.roster.on_node(member.node).is_some_and(|own| !it.logs.contains(own.slot))
+            };
+            let planned = self.planner.state().groups.values().filter(stores);
+            let bytes: u64 = planned.map(|_| REPLICA_BYTES).sum();
+            self.seen.placement_without_room |=
+                self.nodes[&member.node].capacity.is_some_and(|it| it <= bytes);
             self.seen.placement_beside_small_disk |=
                 self.nodes.values().any(|it| it.capacity.is_some());
         }
@@ -44,8 +50,8 @@ impl World {
             let is_spare = |(node, it): (&NodeId, &super::Node)| {
                 it.capacity.is_none() && self.runs(*node) && !voters.contains(node)
             };
-            !(voters.iter().any(is_full) && self.nodes.iter().any(is_spare))
-                && !group.leader.iter().any(is_full)
+            let could_move = voters.iter().any(is_full) && self.nodes.iter().any(is_spare);
+            !could_move && !group.leader.iter().any(is_full)
         })
     }
 }

@@ -7,7 +7,7 @@ function drawVerdict(status, problems) {
   if (byId("verdict").textContent !== verdict) byId("verdict").textContent = verdict;
   document.title = status === "healthy" ? "Ringleader" : `Ringleader: ${status}`;
   byId("findings").replaceChildren(
-    ...problems.map((it) => element("li", it.severity, element("strong", "", `${it.severity}: `), it.message)),
+    ...problems.map((it) => element("li", it.severity, element("strong", "", `${it.severity}: `), `${it.message}. Remedy: ${it.remedy}`)),
   );
 }
 
