@@ -88,8 +88,8 @@ fn an_archive_that_is_back_has_a_gap_until_recovery_begins_again() {
     let [archive, away] = ["archive", "away"].map(|it| cluster.path(it));
     std::fs::rename(&archive, &away).unwrap();
     std::fs::write(&archive, "a file in place of the folder").unwrap();
-    let item = json!({"id": {"S": "a"}, "text": {"S": "x".repeat(5000)}});
-    for _ in 0..3 {
+    for key in ["a", "b", "c", "d"] {
+        let item = json!({"id": {"S": key}, "text": {"S": "x".repeat(5000)}});
         cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": item}));
     }
     cluster.apply_remedy(0, &["archive_failing"], "writable again", || {
@@ -132,16 +132,10 @@ fn a_restart_after_the_other_cluster_is_gone_ends_the_warning_about_a_shared_one
 #[test]
 #[ignore = "slow"]
 fn a_recovered_cluster_rebuilds_once_its_other_region_runs() {
-    let ([east, west], [first, second]) = crate::regions::start();
-    first.stop();
-    second.stop();
-    west.expect("recover --config 0.toml --keep-store", 0, "");
-    let _second = west.start(0, &[]);
-    until(|| {
-        west.run(&format!("recover --yes --endpoint {}", west.endpoint(0)))
-            .1
-            .contains("has recovered")
-    });
-    let _first =
-        west.apply_remedy(0, &["rebuilding"], "regions that are down", || east.start(0, &[]));
+    let ([east, west], [_first, second, third, other]) = crate::regions::start_with_three();
+    drop((other, second, third));
+    let recover = format!("recover --yes --lost 1,2 --endpoint {}", east.endpoint(0));
+    until(|| east.run(&recover).1.contains("has recovered"));
+    let _other =
+        east.apply_remedy(0, &["rebuilding"], "regions that are down", || west.start(0, &[]));
 }
