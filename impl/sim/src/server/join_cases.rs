@@ -273,7 +273,7 @@ fn init_founds_nothing_while_a_seed_is_silent_or_has_a_store() {
     run(0, |site| async move {
         site.add(Role::Joiner, 5, &join(&[5, 0], PEER_PORT));
         let refusal = async || site.init(join(&[5], PEER_PORT)).await.unwrap_err().to_string();
-        assert!(refusal().await.contains("127.2.0.0:7000: the handshake timed out"));
+        assert!(refusal().await.contains("127.2.0.0:7000: the TCP connection has taken"));
         site.start(&site.founders[0], 0, &listed(&site.founders[0]));
         assert!(refusal().await.contains("the node has a store"));
         assert_eq!(site.foundings(), 0);
