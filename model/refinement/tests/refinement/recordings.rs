@@ -101,13 +101,12 @@ fn correct_run() -> [Turns; 3] {
             Event::Received(FOLLOWER, vote.clone()),
             logged(2, write.clone()),
             Event::Sent(FOLLOWER, push.clone()),
-            Event::Sent(ReplicaId(2), push.clone()),
             Event::Sent(FOLLOWER, Message::Confirm { term: TERM, round: 1 }),
             progressed(true, 0, 0),
         ],
         vec![synced(2)],
         vec![Event::Received(FOLLOWER, acknowledgement.clone()), progressed(true, 2, 1)],
-        vec![Event::Sent(FOLLOWER, append(2, &[], 2))],
+        [FOLLOWER, ReplicaId(2)].map(|to| Event::Sent(to, append(2, &[], 2))).into(),
         vec![Event::Sent(FOLLOWER, Message::Trim { term: TERM, end: end(1) })],
     ]);
     turns[1].extend([
@@ -165,6 +164,13 @@ fn correct_steps_hold() {
     // A log replica applies nothing, and trims what the leader allows.
     let allowed = Event::Received(LEADER, Message::Trim { term: TERM, end: end(1) });
     judge(FOLLOWER, vec![learns(2, 0), vec![allowed, logged(3, trim(1))]], 0);
+
+    // A log replica leaves committed entries on its disk when it restarts. Any other must have applied them.
+    let mut released = disk(Some(LEADER), &COMMANDS);
+    released.log.release(LogIndex(2));
+    let restart = vec![started(FOLLOWER, released)];
+    judge(FOLLOWER, vec![learns(2, 0), restart.clone()], 0);
+    is_wrong(FOLLOWER, vec![learns(2, 1), restart], "which it has never applied");
 }
 
 #[test]
@@ -221,6 +227,14 @@ fn a_replica_applies_what_is_committed_and_trims_what_it_has_applied() {
         is_wrong(FOLLOWER, turns, cause);
     }
     is_wrong(LEADER, vec![vec![progressed(true, 1, 1)]], "`never_falls`");
+}
+
+#[test]
+fn a_replica_applies_only_what_is_on_its_disk() {
+    let write = Write::Append { after: LogIndex::ZERO, entries: entries(&COMMANDS) };
+    let mut hasty = vec![logged(1, ballot(1, Some(LEADER))), logged(2, write)];
+    hasty.extend(learns(2, 2));
+    is_wrong(ReplicaId(2), vec![hasty], "which is not on its disk");
 }
 
 #[test]

@@ -306,7 +306,7 @@ impl Turn<'_> {
             Write::Trim { upto } => self.trim(upto).map(|()| Pending::Trim),
             Write::Install { mark } => {
                 let log = self.snapshot(mark).context("it installs a wrong snapshot")?;
-                self.note_snapshot(mark.end.index);
+                self.note_reached(mark.end.index);
                 self.mapping.coverage.insert(INSTALL);
                 self.replace_log("copy", ("log_of", "term_of"), log)?;
                 Ok(Pending::Log(log))

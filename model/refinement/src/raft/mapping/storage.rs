@@ -18,7 +18,8 @@ pub(super) struct Storage {
     pub(super) disk_vote: Option<ReplicaId>,
     /// The last entry that this process has applied.
     applied: LogIndex,
-    /// The last entry that any process has applied, or received in a snapshot.
+    /// The last entry that any process has applied or received in a snapshot, or has known to be committed as a log
+    /// replica. A restart may leave the entries up to here on the disk.
     reached: LogIndex,
     trimmed: LogIndex,
 }
@@ -86,7 +87,7 @@ impl Turn<'_> {
         Ok(log)
     }
 
-    pub(super) fn note_snapshot(&mut self, end: LogIndex) {
+    pub(super) fn note_reached(&mut self, end: LogIndex) {
         let storage = &mut self.replica_mut().storage;
         storage.reached = storage.reached.max(end);
     }
@@ -105,6 +106,9 @@ impl Turn<'_> {
             "it has trimmed entry {}, which it has not applied",
             before.trimmed.0
         );
+        if !self.memory.has_state && self.memory.commit > before.reached {
+            self.note_reached(self.memory.commit);
+        }
         if applied == before.applied {
             return Ok(());
         }
@@ -118,8 +122,8 @@ impl Turn<'_> {
             "it applies entry {}, which is not on its disk",
             applied.0
         );
-        let storage = &mut self.replica_mut().storage;
-        (storage.applied, storage.reached) = (applied, before.reached.max(applied));
+        self.replica_mut().storage.applied = applied;
+        self.note_reached(applied);
         Ok(())
     }
 

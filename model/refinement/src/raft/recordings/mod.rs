@@ -4,6 +4,7 @@
 //! so each group's turns are replayed in some order that could have happened.
 
 mod load;
+mod sent;
 
 use super::mapping::{Event, Mapping, Memory, Run};
 use crate::report::{Finding, Row, Verdict};
@@ -14,7 +15,7 @@ use ringleader_core::ids::{IoNumber, LogEnd, LogIndex, ReplicaId};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::cli::output::grouped;
 use ringleader_wire::full_recording::{Event as Recorded, State};
-use rustc_hash::FxHashSet;
+use sent::Sent;
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
@@ -76,8 +77,7 @@ struct Group {
     mapping: Mapping,
     run: Run,
     origin: LogEnd,
-    /// Every message so far, with its sender and its receiver.
-    sent: FxHashSet<(ReplicaId, ReplicaId, Message<u32>)>,
+    sent: Sent,
 }
 
 /// Returns the entry after which a group's log begins, and its first voters.
@@ -111,7 +111,7 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
         Err(error) => return Finding::failed(Verdict::Void, format!("{error}\n")),
     };
     let mapping = Mapping::new(ReplicaSet::IDS, voters, origin);
-    let mut group = Group { run: mapping.initial(), mapping, origin, sent: FxHashSet::default() };
+    let mut group = Group { run: mapping.initial(), mapping, origin, sent: Sent::default() };
     let new = |history| Replica {
         history,
         memory: None,
@@ -169,7 +169,7 @@ impl Group {
     fn awaited(&self, to: ReplicaId, batch: &Batch) -> Option<ReplicaId> {
         batch.events.iter().find_map(|event| {
             let Recorded::Received(from, message) = event else { return None };
-            (!self.sent.contains(&(*from, to, message.clone()))).then_some(*from)
+            (!self.sent.covers(*from, to, message.clone())).then_some(*from)
         })
     }
 
@@ -203,7 +203,7 @@ impl Group {
             if let Recorded::Sent(to, message @ Message::Confirmed { term, round }) = event {
                 ensure!(term <= memory.term, "it confirms a round of the later term {}", term.0);
                 turn.confirm(term, round)?;
-                self.sent.insert((id, to, message));
+                self.sent.insert(id, to, message);
             }
         }
         let mut messages = Vec::new();
@@ -220,7 +220,9 @@ impl Group {
             }
         }
         turn.finish(&messages)?;
-        self.sent.extend(messages.into_iter().map(|(to, message)| (id, to, message)));
+        for (to, message) in messages {
+            self.sent.insert(id, to, message);
+        }
         replica.vote = batch.reached.map_or(replica.vote, |it| it.vote);
         self.run.check_vote(id, replica.vote)
     }
