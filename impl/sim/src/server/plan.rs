@@ -19,6 +19,7 @@ use crate::random::Random;
 use faults::{plan_faults, plan_mishaps, plan_old_disk, plan_resizing, plan_single_fault};
 use ringleader_node::system::Limit;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 /// The nodes that the configuration lists. All others join.
 pub(super) const FOUNDERS: usize = 3;
@@ -123,6 +124,8 @@ pub(super) struct Setup {
     pub(super) fragile: usize,
     /// The old copy of its disk is taken in its first start, after it has written in so many turns.
     pub(super) copied_at_start: Option<u64>,
+    /// The directory of the real file system into which the nodes write their full flight recordings.
+    pub(super) flight_dir: Option<PathBuf>,
     /// The global indexes that every table has beside the one which comes and goes.
     pub(super) extra_indexes: usize,
     pub(super) tables: usize,
@@ -314,6 +317,17 @@ impl Plan {
     #[must_use]
     pub fn encrypted(self) -> Self {
         self.with_keys(true)
+    }
+
+    /// The same plan with nodes that write their full flight recordings into an existing directory, and without the
+    /// faults that take durable writes back, which no proof of Raft covers. A plan of several clusters has no such form.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recorded(mut self, directory: PathBuf) -> Option<Self> {
+        let rewinds = |it: Fault| it.is_disaster() || matches!(it, Fault::OldDisk | Fault::Clone);
+        self.faults.retain(|it| !rewinds(it.fault));
+        (self.setup.copied_at_start, self.setup.flight_dir) = (None, Some(directory));
+        self.setup.regions.is_none().then_some(self)
     }
 
     fn with_keys(mut self, is_forced: bool) -> Self {
@@ -526,6 +540,7 @@ impl Setup {
             regions: None,
             is_initialized: false,
             copied_at_start: None,
+            flight_dir: None,
             extra_indexes: 0,
             first_machine: 0,
             is_crowded: false,

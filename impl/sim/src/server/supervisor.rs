@@ -189,6 +189,10 @@ impl Supervisor {
              kv_timeout_ms = 1000\nkv_tombstone_grace = 8\nkv_abandon_after = 8"
         ));
         lines.push(format!("exact_count_items = {}", setup.exact_count_items));
+        // A string of JSON is also one of TOML.
+        let flight_dir =
+            setup.flight_dir.as_ref().map(|it| serde_json::json!(it.to_string_lossy()));
+        lines.extend(flight_dir.map(|it| format!("flight_dir = {it}")));
         lines.extend(setup.region_name().map(|it| format!("region = {it:?}")));
         lines.extend(super::regions::settings(setup));
         lines.extend(encryption::setting(self.key()));

@@ -76,6 +76,11 @@ pub(crate) struct Arguments {
     /// Write the whole trace of the drawn run to this file. That is the first seed, if none fails.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
+    /// Write the full flight recordings of each seed's nodes to `seed-S` in this new directory, for `prove --recordings`
+    /// and `ringleader validate`. The runs then have no old disks, clones or disasters, and are neither shrunk nor
+    /// drawn. Seeds of several regions are skipped.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["also", "story", "trace", "log_shrunk"])]
+    recordings: Option<PathBuf>,
     /// Print one JSON document on standard output.
     #[arg(long)]
     json: bool,
@@ -120,6 +125,10 @@ fn write_trace(path: &Path, json: &str) -> Result<()> {
     std::fs::write(path, json).with_context(|| format!("cannot write {}", path.display()))
 }
 
+fn create_directory(path: &Path) -> Result<()> {
+    std::fs::create_dir(path).with_context(|| format!("cannot create {}", path.display()))
+}
+
 fn is_violated(report: &Report) -> bool {
     report.violation.is_some() && !report.is_undecided()
 }
@@ -127,26 +136,40 @@ fn is_violated(report: &Report) -> bool {
 impl Arguments {
     /// Runs the chosen seeds, up to the first that fails unless `--keep-going` is given.
     fn run_all(&self, preset: Preset) -> Result<Vec<(u64, Report)>> {
-        let run = |number: u64| {
+        let run = |number: u64| -> Option<Result<(u64, Report)>> {
             let further = number.checked_sub(self.seeds).and_then(|it| usize::try_from(it).ok());
             let seed = further.map_or_else(|| self.seed + number, |at| self.also[at]);
-            let plan = self.plan(seed, preset);
+            let mut plan = self.plan(seed, preset);
+            let directory = self.recordings.as_ref().map(|it| it.join(format!("seed-{seed}")));
+            if let Some(directory) = &directory {
+                plan = plan.recorded(directory.clone())?;
+            }
             let has = |text: &String| plan.summary().to_lowercase().contains(&text.to_lowercase());
-            let is_chosen = self.having.iter().all(has);
-            let report = is_chosen
-                .then(|| server::run(&plan, self.log.then_some(|line| eprintln!("{line}"))))?;
+            if !self.having.iter().all(has) {
+                return None;
+            }
+            if let Some(Err(error)) = directory.as_deref().map(create_directory) {
+                return Some(Err(error));
+            }
+            let report = server::run(&plan, self.log.then_some(|line| eprintln!("{line}")));
             // The summary of a long batch may be an hour away.
             if let Some(violation) = report.violation.as_ref().filter(|_| self.keep_going) {
                 eprintln!("{} fails: {}", violation.check, self.replay(seed, preset));
             }
-            Some((seed, report))
+            Some(Ok((seed, report)))
         };
-        let is_last = |ran: &Option<(u64, Report)>| {
-            ran.as_ref().is_some_and(|it| is_violated(&it.1)) && !self.keep_going
+        let is_last = |ran: &Option<Result<(u64, Report)>>| match ran {
+            Some(Ok((_, report))) => is_violated(report) && !self.keep_going,
+            Some(Err(_)) => true,
+            None => false,
         };
         let count = self.seeds.saturating_add(self.also.len() as u64);
         let all = run_seeds(0..count, self.threads, run, is_last);
-        let ran: Vec<_> = all.into_iter().flatten().collect();
+        let ran = all.into_iter().flatten().collect::<Result<Vec<_>>>()?;
+        ensure!(
+            !ran.is_empty() || !self.having.is_empty(),
+            "--recordings: each of these seeds has several regions"
+        );
         ensure!(!ran.is_empty(), "--having: none of these seeds has {:?}", self.having);
         Ok(ran)
     }
@@ -169,6 +192,7 @@ impl Arguments {
             let opened = std::fs::File::options().create(true).append(true).open(path);
             opened.with_context(|| format!("cannot write {}", path.display()))?;
         }
+        self.recordings.as_deref().map_or(Ok(()), create_directory)?;
         let (preset, start) = (self.preset.unwrap_or(usual), Instant::now());
         let reports = self.run_all(preset)?;
         if let Some(path) = &self.trace {
@@ -178,7 +202,8 @@ impl Arguments {
         let sum = Sum::of(&reports);
         let is_large = self.operations >= OPERATIONS
             && reports.len() >= EVERY_EVENT_SEEDS
-            && self.having.is_empty();
+            && self.having.is_empty()
+            && self.recordings.is_none();
         let must_reach_all = is_large || reports.len() as u64 > seeds;
         let missing: Vec<_> = required_events(preset)
             .into_iter()
@@ -186,12 +211,13 @@ impl Arguments {
             .collect();
         let failed: Vec<_> = reports.iter().filter(|it| it.1.violation.is_some()).collect();
         let violated = failed.iter().find(|it| is_violated(&it.1)).map(|it| it.0);
-        if let Some(seed) = violated.filter(|_| !self.log && self.shrink_runs > 0) {
+        let is_shrunk = !self.log && self.recordings.is_none();
+        if let Some(seed) = violated.filter(|_| is_shrunk && self.shrink_runs > 0) {
             eprintln!("shrinking a run that fails: {}", self.replay(seed, preset));
         }
         let wants_story = self.story || self.trace.is_some();
         let drawn = violated
-            .filter(|_| !self.log && self.story_steps > 0 || wants_story)
+            .filter(|_| is_shrunk && self.story_steps > 0 || wants_story)
             .or(wants_story.then_some(reports[0].0));
         let story = drawn.map(|seed| self.story_of(&self.plan(seed, preset))).transpose()?;
         let (code, verdict) = match violated {
@@ -262,6 +288,7 @@ impl Arguments {
         let name = preset.to_possible_value().filter(|_| preset != Preset::All);
         words.extend(name.map(|it| format!("--preset {}", it.get_name())));
         words.extend(self.encrypted.then(|| "--encrypted".to_owned()));
+        words.extend(self.recordings.as_ref().map(|_| "--recordings DIRECTORY".to_owned()));
         words.join(" ")
     }
 
