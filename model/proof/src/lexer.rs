@@ -9,6 +9,10 @@ const PUNCTUATION: [&str; 20] = [
     ",", ".", ":",
 ];
 
+/// Operators of other languages, each with ours.
+const FOREIGN: [(&str, &str); 5] =
+    [("<=>", "=="), ("==>", "->"), ("=>", "->"), ("&&", "&"), ("||", "|")];
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Token<'s> {
     /// Empty at the end of the source.
@@ -46,6 +50,10 @@ pub(crate) fn tokens(source: &str) -> Result<Vec<Token<'_>>> {
         let mut rest = code.trim_start();
         while let Some(first) = rest.chars().next() {
             let column = code[..code.len() - rest.len()].chars().count() + 1;
+            if let Some((theirs, ours)) = FOREIGN.into_iter().find(|it| rest.starts_with(it.0)) {
+                let place = Token { text: "", line, column };
+                return Err(place.error(format!("write `{ours}`, not `{theirs}`")));
+            }
             let is_in_word = |it: char| it.is_ascii_alphanumeric() || it == '_';
             let word = rest.split(|it| !is_in_word(it)).next().filter(|it| !it.is_empty());
             let Some(text) = word.or(PUNCTUATION.into_iter().find(|it| rest.starts_with(it)))

@@ -300,8 +300,10 @@ impl<'s> Parser<'s> {
     fn action_body(&mut self, action: &mut Action) -> Result<()> {
         self.expect("{")?;
         while self.accept("require") {
+            let first = self.peek();
             let name = self.new_name(|_, name| action.guards.iter().any(|it| it.name == name))?;
-            self.expect(":")?;
+            self.expect(":")
+                .map_err(|_| first.error("a guard needs a name: `require NAME: FORMULA`"))?;
             let formula = self.of_sort(Sort::Bool)?;
             action.guards.push(Requirement { name, formula, file: self.file.clone() });
         }

@@ -191,6 +191,9 @@ fn errors_name_their_place_and_cause() {
         ("invariant i: forall a, a: s. true", "column 24: `a` is declared already"),
         ("invariant i: true é", "column 19: unexpected character 'é'"),
         ("invariant i: forall a, b: s. a = b", "column 32: write `==` to compare, not `=`"),
+        ("invariant i: c => c", "column 16: write `->`, not `=>`"),
+        ("invariant i: c && c", "column 16: write `&`, not `&&`"),
+        ("action x { require c }", "column 20: a guard needs a name: `require NAME: FORMULA`"),
         ("invariant i: c <-> c", "column 16: write `==` to compare, not `<->`"),
         (
             "# Hidden:\rinvariant i: c",
