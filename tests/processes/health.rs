@@ -43,6 +43,12 @@ fn a_joined_node_shows_its_id_and_why_its_drain_waits() {
     await_command(&cluster, "status --check", 0, "the cluster is healthy");
     eventually(|| cluster.route_with(0, "PUT /kv/wide", r#"{"n": 2}"#));
     await_command(&cluster, "drain --node 64 --timeout 0", 3, "/kv/wide has n = 2");
+    await_command(
+        &cluster,
+        "drain --cancel",
+        2,
+        "node 0 is not draining; name one that is with --node: 64",
+    );
     let cancel = || await_command(&cluster, "drain --node 64 --cancel", 0, "");
     cluster.apply_remedy(0, &["draining"], "drain --cancel", cancel);
 }
@@ -101,6 +107,7 @@ fn the_report_names_the_node_whose_audit_log_fails() {
 fn two_nodes_are_healthy_once_copies_asks_for_no_more() {
     let cluster = Cluster::new(2, "copies = 3");
     let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    cluster.await_health(0, "because `copies` is 3 and the cluster has 2 nodes");
     let lower = || await_command(&cluster, "settings --set copies=2", 0, "");
     cluster.apply_remedy(0, &["short_of_copies"], "--set copies=N", lower);
     await_command(&cluster, "status --check", 0, "the cluster is healthy\nit does not survive");

@@ -55,6 +55,8 @@ pub(crate) struct Report {
     kv_timeout_ms: u64,
     /// The values with which it started.
     running: Option<Values>,
+    /// Whether its release resizes all groups when `copies` changes.
+    follows_copies: bool,
 }
 
 impl Report {
@@ -112,6 +114,7 @@ impl ClusterSettings {
             stored_generation: self.stored_generation.get(),
             kv_timeout_ms: self.config.kv_timeout_ms,
             running: Some(self.running.clone()),
+            follows_copies: true,
         }
     }
 

@@ -57,6 +57,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let status = endpoint::status(at, trust).map_err(silent)?;
     let node = arguments.node.or(status["id"].as_u64());
     let node = node.ok_or_else(|| Failure::Configuration("name a node with --node".to_owned()))?;
+    if *cancel && arguments.node.is_none() {
+        check_cancelled_node(arguments, node)?;
+    }
     let signer = arguments.key.signer_for(&status)?;
     let path = format!("/ringleader/drain?node={node}{}", if *cancel { "&cancel" } else { "" });
     let answer = endpoint::exchange(at, (Method::POST, &path), TIMEOUT, trust, signer.as_ref());
@@ -88,6 +91,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         "active" if !cancel => Err(Failure::Configuration("the drain was cancelled".to_owned())),
         _ => Ok(()),
     }
+}
+
+/// Refuses to cancel the drain of the endpoint's own node if that node is active while others are draining. The operator has
+/// then meant one of those.
+fn check_cancelled_node(arguments: &Arguments, node: u64) -> Result<(), Failure> {
+    let cluster = endpoint::cluster(&arguments.endpoint, &arguments.trust).unwrap_or_default();
+    let nodes = || cluster["nodes"].as_array().into_iter().flatten();
+    let draining: Vec<_> =
+        nodes().filter(|it| it["state"] == "draining").map(|it| it["id"].to_string()).collect();
+    if draining.is_empty() || !nodes().any(|it| it["id"] == node && it["state"] == "active") {
+        return Ok(());
+    }
+    Err(Failure::Configuration(format!(
+        "node {node} is not draining; name one that is with --node: {}",
+        draining.join(", ")
+    )))
 }
 
 /// The state of the node when the drain has ended or the time is up.

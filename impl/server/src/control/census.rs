@@ -85,6 +85,8 @@ pub(crate) struct Outlook {
     pub(crate) survives: usize,
     /// The groups that refuse writes, because too few of their members have room.
     pub(crate) without_room: Groups,
+    /// The setting `copies` and the number of nodes, if there are fewer nodes than copies.
+    pub(crate) lacks_nodes: Option<(usize, usize)>,
 }
 
 /// The order of the fields, here and in the types above, is the wire form.
@@ -120,6 +122,10 @@ impl Census {
             let table = extent.and_then(|it| state.tables.get(&it.table));
             let wanted = planner.wanted_copies(group.id).min(most);
             census.add((group, wanted), table.map(|it| it.name.as_str()), &state.nodes, evidence);
+        }
+        if let Some(outlook) = &mut census.outlook {
+            outlook.lacks_nodes =
+                planner.copies().count().filter(|&it| it > present).map(|it| (it, present));
         }
         for &id in state.nodes.keys() {
             census.nodes.entry(id).or_default();

@@ -11,7 +11,7 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
     (
         "nodes",
         &["nodes_silent"],
-        "start the node, or mend its network; if it is gone for good, add a node and run `ringleader drain` for the old one",
+        "start the node, or mend its network; if it is gone for good, add a node and run `ringleader drain --node ID` for the old one",
     ),
     ("nodes", &["nodes_dead"], "start the node, or add a node to take over its replicas"),
     (
@@ -27,13 +27,17 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
     (
         "copies",
         &["draining"],
-        "wait; if nothing moves, add a node with room, or run `ringleader drain --cancel`",
+        "wait; if nothing moves, add a node with room, or run `ringleader drain --cancel --node ID`",
     ),
-    ("disk", &["disk_full", "disk_low"], "enlarge the disk, delete data, or add a node with room"),
+    (
+        "disk",
+        &["disk_full", "disk_low"],
+        "enlarge the disk, delete data, or add a node with room; if the node holds no replica any more, `ringleader drain --node ID` also ends this",
+    ),
     (
         "disk",
         &["disk_stalled"],
-        "mend the disk or take other work off it; otherwise add a node and run `ringleader drain` for this one",
+        "mend the disk or take other work off it; otherwise add a node and run `ringleader drain --node ID` for this one",
     ),
     (
         "clock",
@@ -54,7 +58,7 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
     (
         "ring",
         &["ring_no_quorum", "ring_short_of_copies", "ring_transferring", "hints"],
-        "start the nodes that are down; if one is gone for good, add a node and run `ringleader drain` for the old one",
+        "start the nodes that are down; if one is gone for good, add a node and run `ringleader drain --node ID` for the old one",
     ),
     (
         "regions",

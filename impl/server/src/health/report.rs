@@ -110,6 +110,41 @@ impl Survey {
         Some(format!("{message}; check {place}"))
     }
 
+    /// Adds the peer addresses of some nodes to a sentence about them, because an id does not say which machine is meant.
+    fn with_addresses(&self, sentence: Option<String>, nodes: &[NodeId]) -> Option<String> {
+        let known =
+            nodes.iter().filter_map(|it| Some(self.records.get(it)?.info.peer_address.as_str()));
+        let addresses: Vec<&str> = known.filter(|it| !it.is_empty()).collect();
+        let sentence = sentence?;
+        Some(if addresses.len() == nodes.len() {
+            format!("{sentence} ({})", addresses.join(", "))
+        } else {
+            sentence
+        })
+    }
+
+    fn missing_copies(&self) -> Option<String> {
+        let short = self.census.short.after("copies are missing or behind for")?;
+        Some(match self.census.outlook.as_ref().and_then(|it| it.lacks_nodes) {
+            Some((copies, nodes)) if nodes > 1 => {
+                format!("{short}, because `copies` is {copies} and the cluster has {nodes} nodes")
+            }
+            Some(_) | None => short,
+        })
+    }
+
+    /// Describes the full disks: first if they stop writes, and second if they do not.
+    fn full_disks(&self) -> (Option<String>, Option<String>) {
+        let full = self.nodes_with(&|it| it.disk.is_some_and(|it| it.full));
+        let refusing = about("writes are refused for a full disk on", &full);
+        match self.census.outlook.as_ref().map(|it| it.without_room.after("in")) {
+            // A leader of an earlier release refuses writes for any full disk.
+            None => (refusing, None),
+            Some(Some(groups)) => (refusing.map(|nodes| format!("{nodes}, {groups}")), None),
+            Some(None) => (None, about("writes go on, but the disk is full on", &full)),
+        }
+    }
+
     /// Describes the broken links, each once.
     fn broken_link(&self) -> Option<String> {
         let own =
@@ -140,7 +175,6 @@ impl Survey {
             .then(|| "the control plane is down, so nothing heals, splits or joins".to_owned());
         let quorum = ring.table_without_quorum(None);
         let quorum = quorum.map(|it| format!("keys of /kv/{} have no quorum", it.name));
-        let full = self.nodes_with(&|it| it.disk.is_some_and(|it| it.full));
         let low = self.nodes_with(&|it| it.disk.is_some_and(|it| it.is_low() && !it.full));
         let (dead, silent) = (self.nodes_that_are("dead"), self.nodes_that_are("silent"));
         let ring_short = about("the ring of Dynamo mode is missing", &ring.down()).or_else(|| {
@@ -153,28 +187,27 @@ impl Survey {
         let drains = self.records.keys().filter_map(|&id| {
             Some(format!("node {id} is draining: {}", self.drain_obstacles(id).first()?))
         });
-        // A leader of an earlier release refuses writes for any full disk.
-        let refusals = match &census.outlook {
-            Some(outlook) => outlook.without_room.after("in"),
-            None => Some("in their groups".to_owned()),
-        };
-        let refusing = about("writes are refused for a full disk on", &full)
-            .zip(refusals.as_ref())
-            .map(|(nodes, groups)| format!("{nodes}, {groups}"));
-        let outvoted =
-            about("writes go on, but the disk is full on", &full).filter(|_| refusals.is_none());
+        let (refusing, outvoted) = self.full_disks();
         let found = [
             ("no_leader", Unavailable, leaderless),
             ("control_plane_down", Unavailable, control),
             ("ring_no_quorum", Unavailable, quorum),
             ("disk_full", Unavailable, refusing),
             self.clock_problem("clocks_disagree", Unavailable),
-            ("nodes_dead", Degraded, about("data is still assigned to the dead", &dead)),
-            ("nodes_silent", Degraded, about("there is no answer from", &silent)),
+            (
+                "nodes_dead",
+                Degraded,
+                self.with_addresses(about("data is still assigned to the dead", &dead), &dead),
+            ),
+            (
+                "nodes_silent",
+                Degraded,
+                self.with_addresses(about("there is no answer from", &silent), &silent),
+            ),
             ("disk_full", Degraded, outvoted),
             ("disk_stalled", Degraded, about("the disk is slow or has stalled on", &stalled)),
             ("link_broken", Degraded, self.broken_link()),
-            ("short_of_copies", Degraded, census.short.after("copies are missing or behind for")),
+            ("short_of_copies", Degraded, self.missing_copies()),
             ("ring_short_of_copies", Degraded, ring_short),
             ("replication_failing", Degraded, self.noticed(Condition::ReplicationFailing)),
             ("archive_failing", Degraded, self.noticed(Condition::ArchiveFailing)),

@@ -179,21 +179,9 @@ impl Strike {
             Fault::ClockSteps => self.set_most_clocks().await,
             Fault::DaysPass => self.pass_days(),
             Fault::FullDisk => self.fill_disk().await,
-            Fault::Join if world.machine_count() < JOINING_MACHINES_MAX => {
-                supervisor::start(&world, Role::Joiner);
-                self.note();
-            }
-            Fault::SmallDisk if world.machine_count() < JOINING_MACHINES_MAX => {
-                self.note();
-                resizing::join_with_small_disk(&world, duration_ms).await;
-            }
-            Fault::Join | Fault::SmallDisk => {}
-            Fault::MoreCopies | Fault::FewerCopies => {
-                let counts = if self.fault == Fault::MoreCopies { [4, 5] } else { [1, 2] };
-                resizing::set_copies(&world, self.random.pick(&counts)).await;
-                self.last().await;
-                resizing::set_copies(&world, FOUNDERS).await;
-            }
+            Fault::Join | Fault::SmallDisk => self.add_node().await,
+            Fault::MoreCopies => self.change_copies([4, 5]).await,
+            Fault::FewerCopies => self.change_copies([1, 2]).await,
             Fault::OfRegion(_) | Fault::OldDisks | Fault::LostNodes => {
                 unreachable!("it does not strike a single machine")
             }
@@ -250,6 +238,25 @@ impl Strike {
     /// Whether the machine runs a node that the cluster can do without.
     fn has_formed(&self) -> bool {
         self.machine.node().is_some() && self.world.has_formed()
+    }
+
+    async fn add_node(&self) {
+        if self.world.machine_count() >= JOINING_MACHINES_MAX {
+            return;
+        }
+        self.note();
+        if self.fault == Fault::SmallDisk {
+            resizing::join_with_small_disk(&self.world, self.duration_ms).await;
+        } else {
+            supervisor::start(&self.world, Role::Joiner);
+        }
+    }
+
+    /// Sets `copies` to one of these numbers for a while.
+    async fn change_copies(&mut self, counts: [usize; 2]) {
+        resizing::set_copies(&self.world, self.random.pick(&counts)).await;
+        self.last().await;
+        resizing::set_copies(&self.world, FOUNDERS).await;
     }
 
     async fn cut_all_power(&mut self) {
