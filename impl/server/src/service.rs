@@ -99,7 +99,7 @@ impl Service {
                 // A node of an earlier release may still hand out such a key.
                 let is_past_end =
                     query.start.as_ref().is_some_and(|it| query.ends_at(it)) && self.has_level_7();
-                let (page, consumed) = Box::pin(self.query(query)).await?;
+                let (page, consumed) = Box::pin(self.query(router, query)).await?;
                 if is_past_end {
                     return Err(Refusal::Read(ReadError::StartOutside).into());
                 }

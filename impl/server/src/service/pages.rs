@@ -25,13 +25,13 @@ fn paged(found: Found) -> Result<Paged, ApiError> {
 }
 
 impl Service {
-    pub(super) async fn query(&self, query: Query) -> Result<Paged, ApiError> {
+    pub(super) async fn query(&self, router: &Router, query: Query) -> Result<Paged, ApiError> {
         let consistency = consistency(query.consistent_read, query.index.is_some());
         let read = Read::Query(query);
         let Read::Query(query) = &read else { unreachable!() };
         let target =
             Target { table: &query.table, index: query.index.as_ref(), key: Key::Query(query) };
-        match self.router.read_at(&target, &read, consistency).await {
+        match router.read_at(&target, &read, consistency).await {
             // A table has one refusal for two faults, which the API tells apart.
             Err(error)
                 if error == Refusal::Read(ReadError::StartOutside).into()
