@@ -130,7 +130,7 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
         set_capacity(&cluster, id, bytes);
         cluster.start(id, &[&["--inject-faults", &format!("faults-{id}")], how].concat())
     };
-    let _founders = [0, 1, 2].map(|id| start(id, 1 << 31, &["--bootstrap"]));
+    let [_first, second, _third] = [0, 1, 2].map(|id| start(id, 1 << 31, &["--bootstrap"]));
     fill(&cluster, "large");
     let join = ["--join", &cluster.peer_address(0)];
     let _small = start(small, RESERVE, &join);
@@ -142,7 +142,19 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
     }
     assert_eq!(cluster.route(0, "GET /ringleader/health").unwrap()["survives"], 0);
 
+    let safe_to_stop =
+        |node| format!("safe-to-stop --timeout 0 --endpoint {}", cluster.endpoint(node));
+    cluster.expect(&safe_to_stop(1), 1, "on disks with room");
+    until(|| cluster.run(&safe_to_stop(2)).0 == 0);
+
+    // Without node 1 the groups need the full disk, so a node with room must take over while node 1 is away.
+    second.stop();
+    cluster.await_health(0, "writes are refused for a full disk");
     let _large = start(large, 1 << 31, &join);
+    for number in 0..ITEMS {
+        cluster.call(0, "PutItem", &put("large", number));
+    }
+    let _second = start(1, 1 << 31, &[]);
     eventually(|| {
         let health = cluster.route(0, "GET /ringleader/health")?;
         let replicas = |at: usize| &health["nodes"][at]["replicas"];

@@ -6,7 +6,7 @@ use crate::prove::{FIRST_ATTEMPT, Verdict};
 use crate::search::Search;
 use crate::smt::Encoder;
 use crate::solver::{Answer, Solver};
-use crate::syntax::{Action, Protocol, Target};
+use crate::syntax::{Action, ClaimKind, Protocol, Target};
 use anyhow::Result;
 
 impl Target {
@@ -20,6 +20,30 @@ impl Target {
 }
 
 impl Protocol {
+    /// Says why no state satisfies a target. Axioms that contradict each other rule out every state.
+    fn explain_unreachable(&self, solver: &Solver, name: &str) -> Result<(Verdict, String)> {
+        if !self.claims.iter().any(|it| it.kind == ClaimKind::Axiom) {
+            return Ok((
+                Verdict::Fails,
+                format!("no run reaches `{name}`, because the invariants rule it out\n"),
+            ));
+        }
+        let script = Encoder::script(self, Question::Consistency, None);
+        Ok(if solver.ask(&script, 0, FIRST_ATTEMPT)? == Answer::Unsatisfiable {
+            (
+                Verdict::Vacuous,
+                format!("no run reaches `{name}`, because the axioms contradict each other\n"),
+            )
+        } else {
+            (
+                Verdict::Fails,
+                format!(
+                    "no run reaches `{name}`, because the axioms and the invariants rule it out\n"
+                ),
+            )
+        })
+    }
+
     /// Looks for a run to a target. If there is one, the explanation can show it.
     pub(crate) fn reach(
         &self,
@@ -34,8 +58,7 @@ impl Protocol {
         if found.is_none() {
             let script = Encoder::script(self, Question::Allowed(target), None);
             if solver.ask(&script, 0, FIRST_ATTEMPT)? == Answer::Unsatisfiable {
-                let text = format!("no run reaches `{name}`, because the invariants rule it out\n");
-                return Ok((Verdict::Fails, text));
+                return self.explain_unreachable(solver, name);
             }
             found = search(target.steps).large()?;
         }

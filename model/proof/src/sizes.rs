@@ -7,8 +7,9 @@ use crate::fragment::Quantifiers;
 use crate::instance::{Extent, SIZE_MAX};
 use crate::obligation::Question;
 use crate::search::Search;
+use crate::smt::Encoder;
 use crate::solver::{Answer, Solver};
-use crate::syntax::{ClaimKind, Protocol};
+use crate::syntax::{Claim, ClaimKind, Expression, Operator, Protocol, Sort, Variable};
 use anyhow::Result;
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ const TRIED_MAX: u64 = 12;
 const LARGE: [u64; 3] = [20, 12, 8];
 const TERMS_MAX: u64 = 100_000;
 const TIME_LIMIT: Duration = Duration::from_secs(3);
+/// The time for the question about all sorts together. Only a contradiction counts, and a solver finds a simple one at once.
+const TOGETHER_TIME_LIMIT: Duration = Duration::from_secs(1);
 
 /// What is known about the sizes of one sort.
 enum Sizes {
@@ -51,6 +54,9 @@ impl Protocol {
                     Sizes::Some(text) => limits.push(format!("{}: {text}", self.sorts[sort].name)),
                 }
             }
+            if limits.is_empty() && !is_proved && self.limits_sorts_together(solver)? {
+                limits.push("never three elements of every sort at once".to_owned());
+            }
         }
         Ok(match (limits.is_empty(), is_proved) {
             (true, true) => "for every size".to_owned(),
@@ -59,6 +65,34 @@ impl Protocol {
                 format!("only for the sizes that the axioms allow ({})", limits.join("; "))
             }
         })
+    }
+
+    /// Whether the solver proves that some sort has at most two elements in every model of the axioms. An axiom that ties two
+    /// sorts together can allow every size for each of them, as long as the other has a single element.
+    fn limits_sorts_together(&self, solver: &Solver) -> Result<bool> {
+        let binary = |operator, left, right| Expression::Binary(operator, Box::new([left, right]));
+        let differ = |a, b| {
+            Expression::Not(Box::new(binary(
+                Operator::Equal,
+                Expression::Variable(a),
+                Expression::Variable(b),
+            )))
+        };
+        let has_three = |sort: usize| {
+            let variables = ["a", "b", "c"]
+                .map(|name| Variable { name: name.to_owned(), sort: Sort::Declared(sort) });
+            let distinct = binary(
+                Operator::And,
+                differ(0, 1),
+                binary(Operator::And, differ(0, 2), differ(1, 2)),
+            );
+            let body = Expression::Exists(variables.into(), Box::new(distinct));
+            Claim { kind: ClaimKind::Axiom, ..self.conjecture("three elements", &[], body) }
+        };
+        let mut large = self.clone();
+        large.claims.extend(self.open_sorts().map(has_three));
+        let script = Encoder::script(&large, Question::Consistency, None);
+        Ok(solver.ask(&script, 0, TOGETHER_TIME_LIMIT)? == Answer::Unsatisfiable)
     }
 }
 

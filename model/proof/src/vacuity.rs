@@ -46,7 +46,7 @@ impl Protocol {
         self.untouched(solver, &results)
     }
 
-    fn conjecture(&self, name: &str, variables: &[Variable], body: Expression) -> Claim {
+    pub(crate) fn conjecture(&self, name: &str, variables: &[Variable], body: Expression) -> Claim {
         Claim {
             kind: ClaimKind::Invariant,
             name: name.to_owned(),

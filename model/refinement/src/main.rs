@@ -191,8 +191,8 @@ impl Arguments {
                 let row = proofs::prove(name, protocol, solver, self.assume_imports)?;
                 let weakens = self.guards && row.verdict == Verdict::Holds;
                 report(row)?;
-                if weakens {
-                    report(proofs::weaken(name, protocol, solver)?)?;
+                if weakens && let Some(row) = proofs::weaken(name, protocol, solver)? {
+                    report(row)?;
                 }
             }
         }

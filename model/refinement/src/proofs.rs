@@ -111,15 +111,17 @@ fn row(part: String, proof: Proof, detail: String) -> Row {
         proof::Verdict::Holds => (Verdict::Holds, detail),
         proof::Verdict::Fails => (Verdict::Violated, "the proof fails".to_owned()),
         proof::Verdict::Vacuous => (Verdict::Void, "the proof is vacuous".to_owned()),
-        proof::Verdict::Unknown | _ => (Verdict::Void, "the solver answers unknown".to_owned()),
+        proof::Verdict::Unknown | _ => (Verdict::Void, "undecided within the limits".to_owned()),
     };
     Row { part, verdict, detail, steps: 0, explanation: proof.explanation }
 }
 
-/// Checks that the proof of a protocol needs each of its guards.
-pub(crate) fn weaken(name: &str, protocol: &Protocol, solver: &Solver) -> Result<Row> {
+/// Checks that the proof of a protocol needs each of its guards. A file without a guard of its own gets no row.
+pub(crate) fn weaken(name: &str, protocol: &Protocol, solver: &Solver) -> Result<Option<Row>> {
     let guards = protocol.weaken_each_guard(solver)?;
-    ensure!(!guards.is_empty(), "{name} has no guard of its own");
+    if guards.is_empty() {
+        return Ok(None);
+    }
     let (mut verdict, mut explanation) = (Verdict::Holds, String::new());
     for guard in guards.iter().filter(|it| it.verdict != proof::Verdict::Fails) {
         let (worse, text) = if guard.verdict == proof::Verdict::Holds {
@@ -133,5 +135,5 @@ pub(crate) fn weaken(name: &str, protocol: &Protocol, solver: &Solver) -> Result
     let needed = guards.iter().filter(|it| it.verdict == proof::Verdict::Fails).count();
     let detail =
         format!("dropping a guard gives a counterexample for {needed} of {} guards", guards.len());
-    Ok(Row { part: format!("{name}-guards"), verdict, detail, steps: 0, explanation })
+    Ok(Some(Row { part: format!("{name}-guards"), verdict, detail, steps: 0, explanation }))
 }

@@ -203,12 +203,25 @@ pub(crate) fn host_of(address: &str) -> &str {
     host.map_or(address, |(host, _port)| host).trim_matches(['[', ']'])
 }
 
+/// Says in words what is wrong with a certificate, where the library would print its internal form.
+fn describe(error: &CertificateError) -> String {
+    let internal = format!("{error:?}");
+    if internal.contains("UnsupportedSignatureAlgorithm") {
+        "its signature is not supported: sign with SHA-256 or SHA-384, and not with SHA-1 or, for an ECDSA authority, SHA-512".to_owned()
+    } else if internal.contains("UnsupportedCertVersion") {
+        "it is a certificate of version 1, without extensions: issue it with a subjectAltName"
+            .to_owned()
+    } else {
+        error.to_string()
+    }
+}
+
 fn problem(setting: &str, certificate: &Path, error: &Error) -> String {
     use CertificateError::{BadSignature, UnknownIssuer};
     let why = if matches!(error, Error::InvalidCertificate(UnknownIssuer | BadSignature)) {
-        "the authority did not sign this certificate".to_owned()
+        "the authority did not sign this certificate; if an intermediate did, append it, beginning on a new line".to_owned()
     } else if let Error::InvalidCertificate(why) = error {
-        why.to_string()
+        describe(why)
     } else if let Error::General(why) = error {
         why.clone()
     } else {

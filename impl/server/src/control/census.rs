@@ -168,7 +168,7 @@ impl Census {
         for member in &group.members {
             let node = self.nodes.entry(member.node).or_default();
             node.replicas += 1;
-            if !group.can_spare(member.node) {
+            if !group.can_spare(member.node) || needs_room_of(&group, member.node, &evidence.full) {
                 node.needed_by.add(id, table);
             }
             if records.get(&member.node).is_some_and(|it| it.state == NodeState::Draining) {
@@ -192,6 +192,18 @@ impl Census {
             outlook.without_room.add(group.id, table);
         }
     }
+}
+
+/// Whether a group takes writes now, and would refuse them without a node, because the disks of other members are full.
+fn needs_room_of(group: &GroupHealth, node: NodeId, full: &BTreeSet<NodeId>) -> bool {
+    let takes_writes_without = |stopped: Option<NodeId>| {
+        let mut group = group.clone();
+        for member in &mut group.members {
+            member.works &= !full.contains(&member.node) && Some(member.node) != stopped;
+        }
+        group.can_commit()
+    };
+    !full.is_empty() && takes_writes_without(None) && !takes_writes_without(Some(node))
 }
 
 /// Whether a node is meant to hold data.

@@ -172,7 +172,11 @@ impl Survey {
         } else if counted.is_none() && !self.records.contains_key(&node) {
             return None;
         }
-        let too_few = "too few up-to-date replicas would be left of";
+        let too_few = if self.probes.values().any(|it| it.disk.is_some_and(|it| it.full)) {
+            "too few up-to-date replicas on disks with room would be left of"
+        } else {
+            "too few up-to-date replicas would be left of"
+        };
         reasons.extend(counted.and_then(|it| it.needed_by.after(too_few)));
         // The census counts both ends as copies, but they are no majority without a node that reaches both.
         let broken = self.broken_links().into_iter().find(|&(a, b)| a != node && b != node);

@@ -65,16 +65,22 @@ impl Planner {
     }
 
     /// Moves a replica off a full disk, if another node has room. Returns true also if the move must wait.
+    ///
+    /// The move does not wait for a member that is silent, because without that member the full disk may stop the group's writes.
     pub(super) fn leave_full_disk(
         &mut self,
         id: GroupId,
         group: &GroupRecord,
         leader: &Leader,
     ) -> bool {
-        let Some(full) = group.members().find(|it| self.is_full(it.node)) else { return false };
+        let Some(full) =
+            group.members().find(|it| self.is_full(it.node) && self.is_working(id, it))
+        else {
+            return false;
+        };
         // Another node may get room without any event of this group.
         self.wait(id);
-        let may_move = |it: &Member| self.is_working(id, it) && !self.has_pending_fork(id, it);
+        let may_move = |it: &Member| !self.is_failed(id, it) && !self.has_pending_fork(id, it);
         group.members().all(may_move)
             && self.place(id, group, leader, self.need_of_full(group, full))
     }

@@ -237,7 +237,10 @@ impl Planner {
             let others_work = |old: &ReplicaId| {
                 group.members().all(|it| it.slot == *old || self.is_working(id, it))
             };
-            match replaces.filter(others_work) {
+            // A member on a full disk goes in any case, because it helps no write.
+            let is_full =
+                |old: &ReplicaId| group.member(*old).is_some_and(|it| self.is_full(it.node));
+            match replaces.filter(|old| others_work(old) || is_full(old)) {
                 Some(old) => self.begin_remove(id, old),
                 None => self.edit(id, |group| group.task = Task::Idle),
             }

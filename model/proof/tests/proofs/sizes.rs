@@ -78,3 +78,20 @@ fn every_size_is_claimed_only_where_the_axioms_allow_it() {
         assert_eq!(proof.scope.replace(", and perhaps more", ""), scope, "{axiom}: {proof:?}");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn an_axiom_that_ties_two_sorts_together_limits_the_sizes() {
+    let tied = "sort a  sort b  axiom tied: forall v, w: a. forall x, y: b. v != w -> x == y";
+    let proof = prove(&format!("{LOCK} {tied}"));
+    assert!(proof.scope.contains("never three elements of every sort at once"), "{proof:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_query_does_not_blame_the_invariants_for_axioms_that_contradict_each_other() {
+    let proof =
+        prove(&format!("{LOCK} axiom wrong: forall c: client. c != c  reachable any: true"));
+    assert_eq!(proof.verdict, Verdict::Vacuous);
+    assert!(proof.explanation.contains("the axioms contradict each other"), "{proof:?}");
+}

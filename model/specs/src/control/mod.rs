@@ -367,6 +367,14 @@ fn with_disks_and_copies() -> Vec<Spec> {
         )
         .build(),
         spec(
+            "control-full-pause",
+            "whether a replica can leave a full disk while another member is silent",
+            "4 nodes, 1 partition, 1 disk filled, 1 node paused",
+            Control { zones: &[""; 4], ..model(Start::Partition, &[0, 1], Budget { pauses: 1, ..fill }) },
+        )
+        .tier(Tier::Standard)
+        .build(),
+        spec(
             "control-full-leader",
             "whether the leadership leaves a full disk when no replica can",
             "3 nodes, 1 table detached, 1 disk filled, 1 control failover",
