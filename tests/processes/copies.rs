@@ -156,3 +156,22 @@ fn a_lower_number_from_an_earlier_release_removes_no_replica() {
     operate(&cluster, 0, "settings --set copies=1");
     await_copies(&cluster, 0, 1);
 }
+
+#[test]
+#[ignore = "slow"]
+fn lowering_copies_just_after_a_node_has_died_keeps_the_living() {
+    let cluster = Cluster::new(3, SETTINGS.rsplit_once('\n').unwrap().0);
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    cluster.create_table("songs");
+    for key in 0..200 {
+        let item = json!({"id": {"S": key.to_string()}, "text": {"S": "x".repeat(600)}});
+        cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": item}));
+    }
+    until(|| cluster.text(0, "GET /ringleader/partitions").matches("epoch").count() > 4);
+    await_survives(&cluster, 0, 1);
+    let dead = if cluster.status(1)["role"] == "leader" { 2 } else { 1 };
+    nodes[dead] = None;
+    operate(&cluster, 0, "settings --set copies=1");
+    await_copies(&cluster, 0, 1);
+    assert_eq!(stored_keys(&cluster, 0).len(), 200);
+}

@@ -11,7 +11,7 @@ const PUNCTUATION: [&str; 20] = [
 
 /// Operators of other languages, each with ours.
 const FOREIGN: [(&str, &str); 5] =
-    [("<=>", "=="), ("==>", "->"), ("=>", "->"), ("&&", "&"), ("||", "|")];
+    [("<=>", "(a) == (b)"), ("==>", "->"), ("=>", "->"), ("&&", "&"), ("||", "|")];
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Token<'s> {

@@ -55,6 +55,9 @@ pub(super) async fn recover(
         sleep_ms(300).await;
         let Some(reply) = connections.http(at, ("POST", &path), &[], b"").await else { continue };
         report(format!("the recovery does not begin: {}", reply.body));
+        if let Some(id) = replaced_node(world, &reply.body) {
+            write!(path, "&lost={id}").expect("a String takes every text");
+        }
         if reply.body["outcome"] == "not needed" {
             return has_begun;
         }
@@ -66,6 +69,15 @@ pub(super) async fn recover(
             sleep_ms(300).await;
         }
     }
+}
+
+/// The node that a refusal of a recovery asks for, if no machine has that id any more. Its machine has joined as a new node, so
+/// the operator names the old id as lost, as the refusal says.
+fn replaced_node(world: &World, refusal: &serde_json::Value) -> Option<u64> {
+    let (id, _) =
+        refusal["reason"].as_str()?.strip_prefix("node ")?.split_once(" does not answer")?;
+    let id: u64 = id.parse().ok()?;
+    world.nodes().iter().all(|it| it.id.get().is_some_and(|own| own.0 != id)).then_some(id)
 }
 
 /// Follows the advice of the health report about a table whose deletion a rollback has partly undone. Never returns.

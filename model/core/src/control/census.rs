@@ -182,8 +182,10 @@ impl Planner {
         // A founder that has never run is a member without a record.
         let possible = storage_nodes.max(members.iter().filter(|it| !it.is_log).count());
         // A leader is not settled while it commits a change of members, but it serves.
-        let leader =
-            self.leader(id).filter(|it| it.report.is_settled || it.committed_members.is_none());
+        let leader = self
+            .leader(id)
+            .filter(|it| !it.has_stepped_down)
+            .filter(|it| it.report.is_settled || it.committed_members.is_none());
         let (leader, storage) = (leader.map(|it| it.node), shape.storage.min(possible));
         GroupHealth { id, leader, members, storage, logs: shape.logs }
     }

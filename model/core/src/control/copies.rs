@@ -5,7 +5,7 @@
 
 use super::planner::Planner;
 use super::state::{GroupRecord, Shape};
-use crate::host::GroupId;
+use crate::host::{GroupId, Member};
 
 /// The number of replicas that every group should have, log replicas included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -77,6 +77,32 @@ impl Planner {
     pub(super) fn child_shape(&self, parent: Shape) -> Shape {
         let least = if self.copies == Copies::Unset { self.policy.voters.into() } else { 0_usize };
         Shape { storage: parent.storage.max(least.saturating_sub(parent.logs)), ..parent }
+    }
+
+    /// Whether the other members that count as working have all reported since the planner first wanted to remove this one. If not, the group is looked
+    /// at again soon.
+    ///
+    /// A node that has just died still counts as live for some seconds, and Raft takes its replica of an idle group for up to
+    /// date. A group that shrank in that time could be left with a majority of dead members (`CONTROL-13`).
+    pub(super) fn may_shrink(
+        &mut self,
+        id: GroupId,
+        group: &GroupRecord,
+        surplus: &Member,
+    ) -> bool {
+        if !matches!(self.copies, Copies::Exactly(_)) {
+            return true;
+        }
+        let now = self.now;
+        let since = *self.observed(id).shrinking_since.get_or_insert(now);
+        let has_reported =
+            |it: &Member| self.node_table.get(it.node).is_some_and(|it| it.heard > since);
+        let may_shrink =
+            group.members().all(|it| it == surplus || !self.is_working(id, it) || has_reported(it));
+        if !may_shrink {
+            self.wait(id);
+        }
+        may_shrink
     }
 
     /// Records the wanted shape of a group. Returns whether the record has changed.

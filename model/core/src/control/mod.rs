@@ -32,6 +32,7 @@
 //!   leader that another member could replace.
 //! * `CONTROL-12` once the faults end, every group has the number of replicas that [`Copies`] asks for, as far
 //!   as there are nodes with room.
+//! * `CONTROL-13` a group that shrinks keeps a majority of members that were running when [`Copies`] was lowered.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, sections 5.1 and 6.1 (log replicas, automatic healing).
 

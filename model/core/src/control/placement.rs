@@ -163,7 +163,11 @@ impl Planner {
         let unwanted = control.members().find(|it| {
             (self.is_lost(id, it) || is_surplus(it)) && self.works_without(id, control, it.slot)
         });
-        unwanted.inspect(|it| self.begin_remove(id, it.slot)).is_some()
+        let Some(unwanted) = unwanted else { return false };
+        if self.may_shrink(id, control, unwanted) {
+            self.begin_remove(id, unwanted.slot);
+        }
+        true
     }
 
     /// Replaces a failed member: by a log replica, which needs no snapshot, if that leaves another
@@ -283,7 +287,11 @@ impl Planner {
         });
         let others_work =
             |old: &&Member| group.members().all(|it| it == *old || self.is_working(id, it));
-        surplus.filter(others_work).inspect(|it| self.begin_remove(id, it.slot)).is_some()
+        let Some(surplus) = surplus.filter(others_work) else { return false };
+        if self.may_shrink(id, group, surplus) {
+            self.begin_remove(id, surplus.slot);
+        }
+        true
     }
 
     pub(super) fn need(&self, is_log: bool, replaces: Option<ReplicaId>) -> Need {

@@ -36,6 +36,8 @@ pub(super) struct Leader {
     pub(super) roster: u64,
     pub(super) committed_members: Option<LogIndex>,
     pub(super) report: LeaderReport,
+    /// Whether its node has said since then that it no longer leads.
+    pub(super) has_stepped_down: bool,
 }
 
 /// What the planner knows about a group beyond its record. A new planner starts without it.
@@ -54,6 +56,8 @@ pub(super) struct Observed {
     pub(super) strays: BTreeSet<NodeId>,
     /// Since when some member has no replica.
     pub(super) missing_since: Option<Tick>,
+    /// Since when the group waits to hear from the members that would be left without a surplus one.
+    pub(super) shrinking_since: Option<Tick>,
     /// No fork and no transfer for balance begins before this.
     pub(super) rest_until: Tick,
     /// Tables and indexes whose partitions this home group no longer needs, with the revision that noticed it.
@@ -337,7 +341,8 @@ impl Planner {
                     self.note_new_leader(group, node);
                 }
                 self.count_requests(group, node, report.requests());
-                let leader = Leader { node, roster, committed_members, report };
+                let leader =
+                    Leader { node, roster, committed_members, report, has_stepped_down: false };
                 self.observed(group).leader = Some(leader);
                 self.count_leader(group, Some(node));
             }
@@ -370,7 +375,7 @@ impl Planner {
     /// The report stays for its term and its statistics, but no step is based on it.
     fn forget_leader(&mut self, node: NodeId, group: GroupId) {
         if let Some(leader) = self.observed(group).leader.as_mut().filter(|it| it.node == node) {
-            leader.report.is_settled = false;
+            (leader.report.is_settled, leader.has_stepped_down) = (false, true);
             self.count_requests(group, node, 0);
         }
     }
@@ -449,6 +454,7 @@ impl Planner {
             let observed = self.observed(id);
             observed.strays.retain(|&node| group.member_on(node).is_none());
             observed.strays.extend(strays);
+            observed.shrinking_since = None;
         }
         if !group.as_ref().is_some_and(|it| matches!(it.task, Task::Add { .. })) {
             self.count_sender(id, None);

@@ -131,8 +131,14 @@ impl<'s> Parser<'s> {
 
     fn comparison(&mut self) -> Result<Sorted> {
         let (left, sign) = (self.nested(Self::operand)?, self.peek());
-        if ["=", "<->"].contains(&sign.text) {
-            return Err(sign.error(format!("write `==` to compare, not `{}`", sign.text)));
+        match sign.text {
+            "=" => return Err(sign.error("write `==` to compare, not `=`")),
+            "<->" => {
+                return Err(sign.error(
+                    "write `(a) == (b)` for `a <-> b`; `==` binds tighter than `&`, `|` and `->`",
+                ));
+            }
+            _ => {}
         }
         if !["==", "!=", "<=", ">=", "<", ">"].into_iter().any(|it| self.accept(it)) {
             return Ok(left);

@@ -194,7 +194,10 @@ fn errors_name_their_place_and_cause() {
         ("invariant i: c => c", "column 16: write `->`, not `=>`"),
         ("invariant i: c && c", "column 16: write `&`, not `&&`"),
         ("action x { require c }", "column 20: a guard needs a name: `require NAME: FORMULA`"),
-        ("invariant i: c <-> c", "column 16: write `==` to compare, not `<->`"),
+        (
+            "invariant i: c <-> c",
+            "column 16: write `(a) == (b)` for `a <-> b`; `==` binds tighter than `&`, `|` and `->`",
+        ),
         (
             "# Hidden:\rinvariant i: c",
             "column 10: a line must end with LF or CRLF, not with CR alone",

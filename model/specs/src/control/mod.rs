@@ -100,6 +100,8 @@ struct Control {
     loads: &'static [u32],
     /// The nodes with small disks, each with the bytes that its disk takes. A replica has [`world::REPLICA_BYTES`].
     small_disks: &'static [(u64, u64)],
+    /// Whether no client writes. Raft then takes the replica of a dead node for up to date, and refuses no removal.
+    is_quiet: bool,
     rebalancing: Rebalancing,
     /// Faults strike only these nodes; the others are like them.
     victims: &'static [u64],
@@ -136,6 +138,7 @@ impl Control {
             ("CONTROL-10", leaves_full_disk || !self.small_disks.is_empty()),
             ("CONTROL-11", fills > 0),
             ("CONTROL-12", resizes > 0),
+            ("CONTROL-13", self.is_quiet),
         ];
         let rebalancing = match self.rebalancing {
             Rebalancing::Off => "no rebalancing",
@@ -159,6 +162,12 @@ impl Control {
             .trigger("CONTROL-10", |_, world| world.seen.placement_beside_small_disk)
             .trigger("CONTROL-11", |_, world| world.is_at_rest() && world.seen.fill)
             .trigger("CONTROL-12", |_, world| world.is_at_rest() && world.copies.is_some())
+            .trigger("CONTROL-13", |model, world| {
+                model.is_quiet
+                    && world.copies.is_some()
+                    && world.budget.kills == 0
+                    && world.has_removed_a_member()
+            })
             .disclaim(claims.into_iter().filter(|it| !it.1).map(|it| it.0))
             .leads_to(
                 "CONTROL-8",
@@ -199,7 +208,10 @@ impl Model for Control {
         offer(world.is_stalled, Action::Unstall);
         offer(left.drops > 0, Action::DropTable);
         offer(left.recreations > 0, Action::Recreate);
-        for copies in [1, 2, 3, 5] {
+        // The quiet model asks only about groups that shrink after a node has died.
+        let (counts, may_kill): (&[u8], _) =
+            if self.is_quiet { (&[1, 2], world.copies.is_none()) } else { (&[1, 2, 3, 5], true) };
+        for &copies in counts {
             offer(
                 left.resizes > 0 && world.copies.unwrap_or(3) != copies,
                 Action::SetCopies(copies),
@@ -208,7 +220,7 @@ impl Model for Control {
         for node in self.victims.iter().copied().map(NodeId) {
             let runs = world.runs(node);
             offer(runs && left.mutes > 0, Action::RoundWithout(node));
-            offer(runs && left.kills > 0, Action::Kill(node));
+            offer(runs && may_kill && left.kills > 0, Action::Kill(node));
             offer(runs && left.wipes > 0, Action::Wipe(node));
             offer(runs && left.pauses > 0, Action::Pause(node));
             offer(world.paused == Some(node), Action::Resume(node));
@@ -247,6 +259,9 @@ impl Model for Control {
             }),
             Property::always("CONTROL-12", |_, world: &World| {
                 !world.is_at_rest() || world.copies.is_none() || world.has_its_copies()
+            }),
+            Property::always("CONTROL-13", |model: &Self, world: &World| {
+                !model.is_quiet || world.majorities_run()
             }),
             Property::always("CONTROL-PROGRESS", |_, world: &World| {
                 world.now < ROUNDS_MAX && (!world.is_at_rest() || world.is_as_desired())
@@ -291,6 +306,7 @@ fn model(start: Start, victims: &'static [u64], budget: Budget) -> Control {
         zones: &[""; 5],
         loads: &[0],
         small_disks: &[],
+        is_quiet: false,
         rebalancing,
         victims,
         budget,
@@ -387,6 +403,13 @@ fn with_disks_and_copies() -> Vec<Spec> {
             "5 nodes, 1 table detached, the copies set twice to 1, 2, 3 or 5",
             // A home group leaves the first slots to the configured nodes.
             Control { slots: 12, ..model(Start::Home, &[], Budget { resizes: 2, ..none }) },
+        )
+        .build(),
+        spec(
+            "control-copies-kill",
+            "whether an idle group that shrinks can be left with a member that has just died",
+            "5 nodes, 1 partition without writes, 1 node killed, and then the copies set to 1 or 2",
+            Control { is_quiet: true, ..model(Start::Partition, &[1], Budget { kills: 1, resizes: 1, ..none }) },
         )
         .build(),
         spec(

@@ -115,6 +115,7 @@ pub(super) struct Seen {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct World {
     pub(super) now: u64,
     /// The state of the control group.
@@ -130,6 +131,7 @@ pub(super) struct World {
     /// Whether further rounds change nothing.
     pub(super) is_idle: bool,
     wants_fork: bool,
+    is_quiet: bool,
     /// The number of replicas that the operator has set, and the lowest that it has been.
     pub(super) copies: Option<u8>,
     fewest_copies: u8,
@@ -194,6 +196,7 @@ impl World {
             is_stalled: false,
             is_idle: false,
             wants_fork: false,
+            is_quiet: model.is_quiet,
             copies: None,
             fewest_copies: 3,
             origin,
@@ -531,7 +534,7 @@ impl World {
         });
         match group.learner {
             Some(add) if change == Change::Remove(slot_of(add)) => group.learner = None,
-            None if is_removal && lacks_copies => self.seen.refusal = true,
+            None if is_removal && lacks_copies && !self.is_quiet => self.seen.refusal = true,
             None if is_removal => self.reconfigure(id, change),
             None if change.applied_to(group.log.members).is_some() => group.learner = Some(change),
             Some(_) | None => {}
@@ -610,6 +613,13 @@ impl World {
     /// `CONTROL-12`: every group has the wanted number of voters, and all of them are working storage replicas.
     pub(super) fn has_its_copies(&self) -> bool {
         self.groups.keys().all(|&id| self.is_whole(id))
+    }
+
+    /// `CONTROL-13`: every group has a majority of running voters.
+    pub(super) fn majorities_run(&self) -> bool {
+        self.groups
+            .iter()
+            .all(|(&id, group)| Quorum::both_are_met(self.running(id), group.log.members.voters))
     }
 
     fn is_whole(&self, id: GroupId) -> bool {
