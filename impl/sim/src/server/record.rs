@@ -226,7 +226,7 @@ pub(super) const LOGGED: [&str; 27] = [
     GAP,
     "log: the disk hangs, so this node lets others lead its groups",
     "log: the disk has room again",
-    "log: the disk is full: writes that add data are refused",
+    "log: the disk is full: it gets no replica, and groups that need it refuse writes that add data",
     "log: this node's clock agrees with its cluster's again",
     "log: this node's clock differs from its cluster's; it uses the cluster's time",
     "log: transferring leadership",
