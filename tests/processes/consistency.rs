@@ -141,7 +141,7 @@ fn after_a_stop_of_all_nodes_an_index_is_mended_without_an_operator() {
         "not found",
     );
     cluster.apply_remedy(0, &["mended"], "ringleader check", || {
-        check(&cluster, 0, &["nothing differs"])
+        check(&cluster, 0, &["nothing differs"]);
     });
 }
 

@@ -14,7 +14,7 @@ const SETTINGS: &str = "split_bytes = 20000\nelection_timeout_ms = 1000\njoin_ti
 fn found(cluster: &Cluster) -> Node {
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            cluster.expect(&format!("init --join {}", cluster.peer_address(0)), 0, "founded")
+            cluster.expect(&format!("init --join {}", cluster.peer_address(0)), 0, "founded");
         });
         cluster.start(0, &["--join", &cluster.peer_address(0)])
     })
