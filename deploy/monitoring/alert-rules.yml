@@ -39,7 +39,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full, and writes are refused."
+          summary: "The disk of {{ $labels.instance }} is full. Groups that need it refuse writes."
 
       - alert: RingleaderNotScraped
         expr: absent(up{job=~".*ringleader.*"})
