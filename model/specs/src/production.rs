@@ -1,7 +1,7 @@
 //! One Raft group with the server's options, all at once: every replica runs [`Config::new`] unchanged.
 //!
 //! That is the leader's no-op, pipelining, trimming and snapshots, pre-vote, check-quorum and a lease. The other Raft
-//! models explore every schedule of a few of these. This one bounds the deviations, as [`crate::cluster`] describes.
+//! models explore every schedule of a few of these. This one bounds the deviations, as the module `cluster` describes.
 //!
 //! Time passes from one deadline of a lease, a promise or a pre-vote window to the next. The first leader's clock is a
 //! tenth slow and the others are a tenth fast, which is the drift that the defaults allow. Timers are not bound to
