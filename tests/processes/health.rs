@@ -87,7 +87,7 @@ fn a_leader_whose_disk_hangs_is_replaced_and_reported_until_the_disk_returns() {
         &format!("the disk is slow or has stalled on node {hung}"),
     );
 
-    cluster.apply_remedy(sound, &["disk_stalled"], "mend the disk", || set_disk(hung, 3, 0));
+    cluster.apply_remedy(sound, &["disk_stalled"], "repair the disk", || set_disk(hung, 3, 0));
     await_command(&cluster, "status --check", 0, "the cluster is healthy");
 }
 
@@ -99,8 +99,8 @@ fn the_report_names_the_node_whose_audit_log_fails() {
     cluster.create_table("songs");
     await_command(&cluster, "status --check", 1, "cannot be written; check node 0");
     await_command(&cluster, "status --check", 1, "\n    remedy: make the directory");
-    let mend = || std::fs::remove_file(cluster.path("data-0/audit")).unwrap();
-    cluster.apply_remedy(0, &["audit_full"], "writable", mend);
+    let unblock = || std::fs::remove_file(cluster.path("data-0/audit")).unwrap();
+    cluster.apply_remedy(0, &["audit_full"], "writable", unblock);
 }
 
 #[test]

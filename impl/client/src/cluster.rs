@@ -74,7 +74,7 @@ struct Current {
     /// Where to look first for another one.
     next: usize,
     /// How long the next search waits for a node, if that is longer than [`LOOK_TIMEOUT`].
-    patience: Duration,
+    connect_timeout: Duration,
 }
 
 impl Cluster {
@@ -208,9 +208,9 @@ impl Cluster {
 
     /// Asks one node after the other whether it leads.
     async fn look(&self) -> Result<Native, Reason> {
-        let (first, patience) = {
+        let (first, connect_timeout) = {
             let current = self.current();
-            (current.next, current.patience.max(LOOK_TIMEOUT))
+            (current.next, current.connect_timeout.max(LOOK_TIMEOUT))
         };
         let (mut any, mut reason) = (None, Reason::new("not connected", "no node answers"));
         let mut has_timed_out = false;
@@ -218,13 +218,13 @@ impl Cluster {
             let (at, began) = ((first + step) % self.nodes.len(), Instant::now());
             // Who is found now is the one to leave next time.
             self.current().next = at + 1;
-            match Native::connect_with(self.nodes[at], &self.access, patience).await {
+            match Native::connect_with(self.nodes[at], &self.access, connect_timeout).await {
                 Ok(node) => {
                     let Some(leads) = node.says_it_leads().await else {
                         has_timed_out = true;
                         continue;
                     };
-                    self.current().patience = (2 * began.elapsed()).min(LOOK_TIMEOUT_MAX);
+                    self.current().connect_timeout = (2 * began.elapsed()).min(LOOK_TIMEOUT_MAX);
                     if leads {
                         return Ok(node);
                     }
@@ -240,7 +240,7 @@ impl Cluster {
             }
         }
         if any.is_none() && has_timed_out {
-            self.current().patience = (2 * patience).min(LOOK_TIMEOUT_MAX);
+            self.current().connect_timeout = (2 * connect_timeout).min(LOOK_TIMEOUT_MAX);
         }
         any.ok_or(reason)
     }

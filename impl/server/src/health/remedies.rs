@@ -11,7 +11,7 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
     (
         "nodes",
         &["nodes_silent"],
-        "start the node, or mend its network; if it is gone for good, add a node and run `ringleader drain --node ID` for the old one",
+        "start the node, or repair its network; if it is gone for good, add a node and run `ringleader drain --node ID` for the old one",
     ),
     ("nodes", &["nodes_dead"], "start the node, or add a node to take over its replicas"),
     (
@@ -37,7 +37,7 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
     (
         "disk",
         &["disk_stalled"],
-        "mend the disk or take other work off it; otherwise add a node and run `ringleader drain --node ID` for this one",
+        "repair the disk or take other work off it; otherwise add a node and run `ringleader drain --node ID` for this one",
     ),
     (
         "clock",
@@ -54,7 +54,7 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
         &["certificate_expiring"],
         "replace the files of the certificates, which needs no restart",
     ),
-    ("network", &["link_broken"], "mend the network between the two, also for large packets"),
+    ("network", &["link_broken"], "repair the network between the two, also for large packets"),
     (
         "ring",
         &["ring_no_quorum", "ring_short_of_copies", "ring_transferring", "hints"],
@@ -63,7 +63,7 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
     (
         "regions",
         &["replication_failing"],
-        "start the other region or mend the way to it; after `ringleader region cut`, run `ringleader region restore`",
+        "start the other region or repair the connection to it; after `ringleader region cut`, run `ringleader region restore`",
     ),
     (
         "regions",
