@@ -144,6 +144,8 @@ pub enum Limit {
     AppendEntries,
     /// The bytes of one file of the archive.
     ArchiveFile,
+    /// The entries of one page of a list that nodes exchange.
+    Page,
 }
 
 thread_local! {

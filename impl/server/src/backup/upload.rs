@@ -7,6 +7,7 @@ use crate::archive::file_bytes;
 use crate::archive::manifest::{File, round_manifest, series_data};
 use crate::archive::snapshot::weight;
 use crate::router::Consistency;
+use crate::system::{Limit, limit};
 use ringleader_api::ErrorKind;
 use ringleader_core::host::GroupId;
 use ringleader_table::backup::{Found, Read, SeriesId, Span};
@@ -72,8 +73,9 @@ impl Backups {
     ) -> Result<Uploaded, Error> {
         let (mut all, mut bytes) = (Vec::new(), 0);
         while from < to && bytes < file_bytes() {
+            let until = to.min(from.saturating_add(limit(Limit::Page, usize::MAX) as u64));
             let found = self
-                .read(upload.group, Read::Records(upload.series, from, to), Consistency::Strong)
+                .read(upload.group, Read::Records(upload.series, from, until), Consistency::Strong)
                 .await?;
             let records = if let Found::Records(records) = found { records } else { Vec::new() };
             if records.is_empty()

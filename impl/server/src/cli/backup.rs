@@ -67,17 +67,20 @@ fn name(text: &str) -> Result<String, &'static str> {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     crate::system::process::create_private_files();
-    let is_good = super::serve::runtime()?.block_on(async {
-        let output = &Output::new(arguments.json);
-        match &arguments.action {
-            Action::Create(arguments) => create::run(arguments, output).await,
-            Action::Status(arguments) => status::run(arguments, output),
-            Action::List(arguments) => list::run(arguments, output).await,
-            Action::Verify(arguments) => verify::run(arguments, output).await,
-            Action::Copy(arguments) => verify::copy(arguments, output).await,
-            Action::RotateKey(arguments) => rotate_key::run(arguments, output).await,
-            Action::Restore(arguments) => restore::run(arguments, output).await,
-        }
-    })?;
+    let is_good = super::serve::runtime()?.block_on(perform(arguments))?;
     Ok(ExitCode::from(u8::from(!is_good)))
+}
+
+/// Returns whether the action has found no damage, and no table has failed.
+pub(super) async fn perform(arguments: &Arguments) -> Result<bool, Failure> {
+    let output = &Output::new(arguments.json);
+    match &arguments.action {
+        Action::Create(arguments) => create::run(arguments, output).await,
+        Action::Status(arguments) => status::run(arguments, output),
+        Action::List(arguments) => list::run(arguments, output).await,
+        Action::Verify(arguments) => verify::run(arguments, output).await,
+        Action::Copy(arguments) => verify::copy(arguments, output).await,
+        Action::RotateKey(arguments) => rotate_key::run(arguments, output).await,
+        Action::Restore(arguments) => restore::run(arguments, output).await,
+    }
 }

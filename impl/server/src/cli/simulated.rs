@@ -6,14 +6,18 @@
 pub use crate::archive::bucket::{Bucket, Error as BucketError, Opener, Reply, substitute_buckets};
 pub use crate::exit::Failure;
 
-use super::{init, repair, router, serve};
+use super::{backup, init, repair, router, serve};
 use crate::auth::credentials::Secret;
 use crate::auth::signature;
 use crate::config::flags::Flags;
 use crate::limits::CONNECTIONS_MAX;
+use crate::system::with_variable;
 use ringleader_node::{LocalBoxFuture, Node};
 use ringleader_state::NodeState;
+use serde_json::Value;
+use std::cell::RefCell;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The failure with which a node ends where the program would replace its own process.
@@ -72,6 +76,43 @@ pub fn router(config: PathBuf, stop: LocalBoxFuture<&'static str>) -> Command {
 #[must_use]
 pub fn repair(config: PathBuf, wait: Duration) -> Command {
     Box::pin(async move { repair::repair(&repair::load(&config, &Flags::default())?, wait).await })
+}
+
+/// Stands for the node and the terminal of a command that an operator runs.
+pub trait Console {
+    /// The id of the node's cluster.
+    fn cluster(&self) -> Option<String>;
+
+    /// Sends a request without a body to the node, and returns the status and the document of its answer.
+    fn ask(&self, method: &str, path: &str) -> LocalBoxFuture<(u16, Value)>;
+
+    /// Gets each line of the command's output, and each warning.
+    fn print(&self, line: &str);
+}
+
+thread_local! {
+    static CONSOLE: RefCell<Option<Rc<dyn Console>>> = RefCell::default();
+}
+
+/// Returns the console of this process, if a simulator runs the process.
+pub(super) fn console() -> Option<Rc<dyn Console>> {
+    with_variable(&CONSOLE, |it| it.borrow().clone())
+}
+
+/// `ringleader backup`, with the words that follow on its command line.
+#[must_use]
+pub fn backup(words: Vec<String>, console: Rc<dyn Console>) -> Command {
+    Box::pin(async move {
+        use clap::{Args as _, FromArgMatches as _};
+        with_variable(&CONSOLE, |it| it.replace(Some(console)));
+        let parser = backup::Arguments::augment_args(clap::Command::new("").no_binary_name(true));
+        let arguments = parser
+            .try_get_matches_from(words)
+            .and_then(|it| backup::Arguments::from_arg_matches(&it))
+            .map_err(|it| Failure::Configuration(it.to_string()))?;
+        let is_good = backup::perform(&arguments).await?;
+        is_good.then_some(()).ok_or_else(|| Failure::Storage("a table has failed".to_owned()))
+    })
 }
 
 /// The headers that sign a request to `localhost` with an access key and its secret.

@@ -10,7 +10,7 @@ use super::history::{HISTORY, Recorded};
 use super::messages::{Request, Response, decode, encode};
 use crate::config::agreed::{self, Agreed};
 use crate::peer_service::PeerService;
-use crate::system::Random;
+use crate::system::{Limit, Random, limit};
 use ringleader_core::control::{
     GroupRecord, NodeReport, NodeState, Overview, Planner, Policy, Record, Refusal, Task, Update,
 };
@@ -362,7 +362,7 @@ impl PlannerState {
         for index in planner.partitioned_indexes(table).filter(|index| index >= first) {
             let from = if index == *first { *from } else { Token(0) };
             for route in planner.routes(table, index.as_deref(), from) {
-                if routes.len() == PAGE {
+                if routes.len() == limit(Limit::Page, PAGE) {
                     let next = Some((index.clone(), route.descriptor.range.first()));
                     return Response::Routes { routes, next };
                 }
@@ -379,7 +379,7 @@ impl PlannerState {
         }
         let (mut partitions, mut last) = (Vec::new(), from);
         for partition in planner.partitions(from) {
-            if partitions.len() >= PAGE && partition.group != last {
+            if partitions.len() >= limit(Limit::Page, PAGE) && partition.group != last {
                 return Response::Partitions { partitions, next: Some(partition.group) };
             }
             last = partition.group;

@@ -10,7 +10,7 @@ use super::{Kv, Node};
 use crate::archive::file_bytes;
 use crate::archive::kv::Row;
 use crate::peer_service::PeerService;
-use crate::system::paced_timeout;
+use crate::system::{Limit, limit, paced_timeout};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringleader_core::dynamo::{Area, Blob, Key, Layout, Object, Pending, Table};
@@ -133,7 +133,7 @@ impl Kv {
             let objects;
             (objects, page.next) = self.read_owners(&layout, table, from, &mut page).await?;
             for (key, object) in objects {
-                if page.keys >= PAGE_KEYS_MAX || page.bytes > file_bytes() / 2 {
+                if page.keys >= limit(Limit::Page, PAGE_KEYS_MAX) || page.bytes > file_bytes() / 2 {
                     return Ok(Page { next: Some(key), ..page });
                 }
                 page.keys += 1;

@@ -3,6 +3,7 @@
 use super::output::{Output, text};
 use crate::cli::endpoint::{self, Signer, Trust};
 use crate::cli::key::Key;
+use crate::cli::simulated::console;
 use crate::exit::Failure;
 use hyper::Method;
 use serde_json::{Value, json};
@@ -15,6 +16,8 @@ const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// How long a cluster may stay unable to serve a request.
 const UNAVAILABLE_MAX: Duration = Duration::from_mins(1);
+
+const ROUTES: &str = "/ringleader/backups";
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -35,6 +38,9 @@ impl Address {
     }
 
     pub(super) fn connect<'a>(&'a self, output: &'a Output) -> Result<Cluster<'a>, Failure> {
+        if let Some(console) = console() {
+            return Ok(Cluster { id: console.cluster(), address: self, signer: None, output });
+        }
         let status =
             endpoint::status(&self.endpoint, &self.trust).map_err(|it| self.silent(&it))?;
         let id = status["cluster"].as_str().map(str::to_owned);
@@ -61,7 +67,7 @@ pub(super) fn list(value: &Value) -> &[Value] {
 impl Cluster<'_> {
     pub(super) fn send(&self, method: Method, route: &str) -> Result<(u16, Value), Failure> {
         let (Address { endpoint: at, trust, .. }, path) =
-            (self.address, format!("/ringleader/backups{route}"));
+            (self.address, format!("{ROUTES}{route}"));
         match endpoint::exchange(at, (method, &path), TIMEOUT, trust, self.signer.as_ref()) {
             Ok((403, refusal)) => Err(Failure::Configuration(text(&refusal["reason"]))),
             Err(error) if error.kind() == io::ErrorKind::Other => {
@@ -76,7 +82,10 @@ impl Cluster<'_> {
     pub(super) async fn ask(&self, method: Method, route: &str) -> Result<Value, Failure> {
         let begun = Instant::now();
         loop {
-            let (status, document) = self.send(method.clone(), route)?;
+            let (status, document) = match console() {
+                Some(console) => console.ask(method.as_str(), &format!("{ROUTES}{route}")).await,
+                None => self.send(method.clone(), route)?,
+            };
             let reason = text(&document["reason"]);
             match status {
                 200 => return Ok(document),

@@ -1,12 +1,21 @@
 //! Results on standard output, as text or JSON, and progress on standard error.
 
-use crate::system::process::{print, print_progress};
+use crate::cli::simulated::console;
+use crate::system::process;
 use serde_json::Value;
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+fn print(line: &str) {
+    console().map_or_else(|| process::print(line), |it| it.print(line));
+}
+
+fn print_progress(line: &str) {
+    console().map_or_else(|| process::print_progress(line), |it| it.print(line));
+}
 
 /// Names and errors come from files and requests, and must not control the terminal.
 pub(super) fn printable(text: &str) -> String {
