@@ -223,7 +223,7 @@ fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
     let id = crate::identity::id_at(&cluster, 0);
     for node in NODES {
         assert_eq!(crate::identity::id_at(&cluster, node), id);
-        assert_eq!(cluster.status(node)["feature_level"], 7);
+        assert_eq!(cluster.status(node)["feature_level"], 8);
     }
 }
 

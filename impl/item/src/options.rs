@@ -16,6 +16,7 @@ use crate::{
     AddedIndex, BillingMode, GlobalIndex, IndexName, KeyAttribute, Stream, StreamChange,
     TableDescription, TableReport, Throughput, UpdateTable,
 };
+use ringleader_core::history::Generation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -53,6 +54,10 @@ pub struct TableOptions {
     /// Its other regions, if it is a global table.
     #[doc(hidden)]
     pub replication: Option<Box<Replication>>,
+    /// Orders the table among the tables of its name. In the command that creates a table it names only the era, and
+    /// the home group chooses the number. It needs feature level 8.
+    #[doc(hidden)]
+    pub generation: Option<Generation>,
 }
 
 /// The source of a restored or imported table.

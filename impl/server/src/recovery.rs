@@ -5,18 +5,17 @@
 //! | `survey` | the node that the operator asks | asks every other node what it holds |
 //! | `plan` | the same | says what a recovery would do, and what it may lose |
 //! | `coordinator` | the same | takes the steps, and surveys again after each |
-//! | `tree` | the same | finds the steps that give every token one owner again |
+//! | `holdings` | the same | describes the surveyed groups to the core's planner |
 //! | `participant` | every node and router | keeps the fence, and answers the coordinator |
 //! | `fenced` | a lost node that returns | stops it |
 
 mod coordinator;
 mod fenced;
+mod holdings;
 mod messages;
-mod namesakes;
 mod participant;
 mod plan;
 mod survey;
-mod tree;
 
 pub(crate) use fenced::refuse_if_fenced;
 pub(crate) use messages::{Order, Progress, Stage};

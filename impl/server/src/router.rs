@@ -38,6 +38,7 @@ mod tracking;
 mod walk;
 mod write;
 
+pub(crate) use home::place;
 pub(crate) use read::Consistency;
 pub(crate) use retry::Retries;
 pub(crate) use target::{Key, Target};
@@ -45,9 +46,9 @@ pub(crate) use tracking::{NamedItem, Tracker};
 pub(crate) use write::{Sent, Settled};
 
 use encoding::Encoder;
-use home::place;
 use link::Link;
 use map::TableMap;
+use ringleader_core::history::Era;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::KeyRange;
@@ -69,6 +70,7 @@ struct State {
     node: Node<NodeState>,
     /// How long global indexes lag on purpose.
     index_lag: Duration,
+    era: Cell<Era>,
     homes: Vec<Rc<Link>>,
     partitions: RefCell<BTreeMap<GroupId, Rc<Link>>>,
     tables: RefCell<BTreeMap<TableName, TableMap>>,
@@ -104,6 +106,7 @@ impl Router {
             homes: (0..u64::from(home_groups)).map(home).collect(),
             node,
             index_lag,
+            era: Cell::default(),
             partitions: RefCell::default(),
             tables: RefCell::default(),
             directory: RefCell::default(),
@@ -120,7 +123,12 @@ impl Router {
     }
 
     pub(crate) fn encoder(&self) -> Encoder {
-        Encoder::new(self.0.node.cluster(), self.0.index_lag)
+        Encoder::new(self.0.node.cluster(), self.0.era.get(), self.0.index_lag)
+    }
+
+    /// Has the tables that this process creates from now on belong to an era, or to a later one.
+    pub(crate) fn enter_era(&self, era: Era) {
+        self.0.era.update(|it| it.max(era));
     }
 
     /// All home groups.

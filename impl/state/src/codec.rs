@@ -131,6 +131,11 @@ pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, En
     if level < FeatureLevel::SEVENTH && needs_level_7(&command.operation) {
         return Err(EncodeError::NeedsLevel(FeatureLevel::SEVENTH));
     }
+    if level < FeatureLevel::EIGHTH
+        && matches!(&command.operation, Operation::CreateTable(table) if table.1.generation.is_some())
+    {
+        return Err(EncodeError::NeedsLevel(FeatureLevel::EIGHTH));
+    }
     // Only transactions have tokens, which are all that the gap affects.
     let tells_gap = command.doubted_gap_ms > 0
         && matches!(command.operation, Operation::Transact { .. } | Operation::TwoPhase(_));

@@ -85,8 +85,10 @@ impl FeatureLevel {
     pub const SIXTH: Self = Self(6);
     /// Adds the commands that bound the work of replication and of loads, and that never restart a resend.
     pub const SEVENTH: Self = Self(7);
+    /// Adds the generations of tables, and the steps of a recovery that set a table aside or rescue outdated items.
+    pub const EIGHTH: Self = Self(8);
     /// The highest level that this release supports.
-    pub const SUPPORTED: Self = Self::SEVENTH;
+    pub const SUPPORTED: Self = Self::EIGHTH;
 
     /// The level with this number, supported or not.
     #[must_use]

@@ -35,6 +35,7 @@ pub mod pins;
 pub mod production;
 mod rebuild;
 mod recovery;
+mod recovery_plan;
 // For the check that the rules of resending refine their proved protocol. It is no part of the stable interface.
 #[doc(hidden)]
 pub mod resend;
@@ -60,6 +61,7 @@ pub fn all() -> Vec<Spec> {
         changes::specs,
         resend::specs,
         recovery::specs,
+        recovery_plan::specs,
         rebuild::specs,
         founding::specs,
         forgetting::specs,

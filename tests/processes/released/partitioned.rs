@@ -66,7 +66,7 @@ fn opens_with_everything(engine: &str) {
     for id in NODES {
         eventually(|| {
             let status = cluster.status(id);
-            (status["feature_level"] == 7).then_some(()).ok_or(status.to_string())
+            (status["feature_level"] == 8).then_some(()).ok_or(status.to_string())
         });
     }
 }

@@ -15,6 +15,7 @@ const HAS_LEVEL_3: u8 = 2;
 const HAS_ORIGIN: u8 = 4;
 const HAS_SECURITY: u8 = 8;
 const IS_GLOBAL: u8 = 16;
+const HAS_GENERATION: u8 = 32;
 
 /// Bits of the number that level 2 reads as the length of `attributes`.
 const HAS_STREAM: u64 = 1 << 63;
@@ -31,7 +32,8 @@ impl Serialize for TableOptions {
             + u8::from(has_level_3) * HAS_LEVEL_3
             + u8::from(self.origin.is_some()) * HAS_ORIGIN
             + u8::from(!self.security.is_unset()) * HAS_SECURITY
-            + u8::from(self.replication.is_some()) * IS_GLOBAL;
+            + u8::from(self.replication.is_some()) * IS_GLOBAL
+            + u8::from(self.generation.is_some()) * HAS_GENERATION;
         let mut fields =
             serializer.serialize_tuple(3 + (flags & !CLASS_IS_EXPLICIT).count_ones() as usize)?;
         fields.serialize_element(&(&self.capacity, &self.indexes, self.on_demand_since_unix_ms))?;
@@ -45,6 +47,7 @@ impl Serialize for TableOptions {
             fields.serialize_element(&self.security)?;
         }
         self.replication.iter().try_for_each(|it| fields.serialize_element(it))?;
+        self.generation.iter().try_for_each(|it| fields.serialize_element(it))?;
         fields.end()
     }
 }
@@ -62,7 +65,7 @@ impl<'de> Visitor<'de> for OptionsVisitor {
         let mut options = TableOptions::default();
         (options.capacity, options.indexes, options.on_demand_since_unix_ms) = next(&mut fields)?;
         let flags: u8 = next(&mut fields)?;
-        if flags > CLASS_IS_EXPLICIT | HAS_LEVEL_3 | HAS_ORIGIN | HAS_SECURITY | IS_GLOBAL {
+        if flags >= HAS_GENERATION << 1 {
             return Err(A::Error::custom("the options of a table have an unknown flag"));
         }
         options.class_is_explicit = flags & CLASS_IS_EXPLICIT != 0;
@@ -79,13 +82,16 @@ impl<'de> Visitor<'de> for OptionsVisitor {
         if flags & IS_GLOBAL != 0 {
             options.replication = Some(next(&mut fields)?);
         }
+        if flags & HAS_GENERATION != 0 {
+            options.generation = Some(next(&mut fields)?);
+        }
         Ok(options)
     }
 }
 
 impl<'de> Deserialize<'de> for TableOptions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(7, OptionsVisitor)
+        deserializer.deserialize_tuple(8, OptionsVisitor)
     }
 }
 
@@ -135,6 +141,7 @@ mod tests {
     use super::*;
     use crate::{KeyAttribute, KeyKind, Stream, StreamChange, StreamView, TableName, UpdateTable};
     use bincode::config::legacy;
+    use ringleader_core::history::{Era, Generation};
     use serde::de::DeserializeOwned;
 
     fn bytes(value: &impl Serialize) -> Vec<u8> {
@@ -161,6 +168,8 @@ mod tests {
         options.stream = Some(Stream::new(StreamView::OldImage));
         assert_round_trip(options.clone());
         options.security.policies.insert(0, (1, "{}".into()));
+        assert_round_trip(options.clone());
+        options.generation = Some(Generation::new(Era(2), 3));
         assert_round_trip(options);
     }
 

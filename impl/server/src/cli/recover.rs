@@ -274,6 +274,11 @@ fn describe(plan: &Plan) -> String {
             list(&plan.deleted_tables)
         ));
     }
+    for (name, old) in &plan.set_aside_tables {
+        lines.push(format!(
+            "\nA survivor holds a table {old} that is no longer the live one. It is kept as {name}, until you delete it."
+        ));
+    }
     if !plan.no_survivor.is_empty() {
         lines.push(
             "\nNO COPY IS LEFT of the following. With --create-empty it starts again empty:"
@@ -285,7 +290,7 @@ fn describe(plan: &Plan) -> String {
         "\nWhat may be lost:
   - acknowledged writes and table changes after each last entry; the survivors cannot tell how many there were
   - a part of each transaction that was among those writes
-  - the new partition of each split that was among those changes, even if a survivor holds its items
+  - the new partition of a split that an earlier rollback has undone, even if a survivor holds its items
   - keys of /kv that only the lost nodes held"
             .to_owned(),
     );

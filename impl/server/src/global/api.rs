@@ -174,7 +174,9 @@ impl Global {
             staying(table).filter(|it| updates.regions.iter().all(|update| update.0 != **it));
         let added = updates.regions.iter().filter(|it| it.1 && it.0 != *region).map(|it| &it.0);
         let others = kept.chain(added).chain([&self.service.place.region]).cloned().collect();
-        let schema = Schema::new(table.description().clone(), table.options.clone());
+        let mut schema = Schema::new(table.description().clone(), table.options.clone());
+        // The other region may be below feature level 8.
+        schema.options.generation = None;
         self.call(region, Request::MayCreate(Box::new(schema), others)).await.map(drop)
     }
 

@@ -8,15 +8,14 @@
 //! 5. The control plane's state is rebuilt, and the survivors go on.
 
 use super::Node;
+use super::holdings::Chosen as Leaders;
 use super::messages::{
     Attempt, Order, Progress, Replica, Request, Response, Stage, ask, not_understood,
 };
 use super::plan::{Plan, lost_home, name_of};
-use super::survey::{Group, Survey};
-use super::tree::{Fix, Trees};
+use super::survey::{Group, Survey, outdated_peers};
 use crate::clock::unix_ms;
 use crate::control::messages::encode;
-use crate::router::Router;
 use crate::system::task::concurrently;
 use ringleader_core::control::{Extent, NodeState, State, child_roster};
 use ringleader_core::history::Era;
@@ -25,11 +24,13 @@ use ringleader_core::ids::Term;
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_core::recovery;
-use ringleader_core::recovery::{Force, Rebuild, Verdict};
+use ringleader_core::recovery::{Force, PartId, Rebuild, Step, Verdict};
 use ringleader_replica::ReplicatedState as _;
 use ringleader_state::{cluster, control, restore};
-use ringleader_table::partition::Operation;
-use ringleader_table::restore::Part;
+use ringleader_table::partition::{Operation, SchemaChange};
+use ringleader_table::restore::{Part, Restore};
+use ringleader_wire::Command;
+use ringleader_wire::cluster::{FeatureLevel, Identity};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -48,7 +49,8 @@ const PULL_MAX: Duration = Duration::from_secs(10);
 
 const CONCURRENT_STEPS_MAX: usize = 256;
 
-type Leaders<'s> = BTreeMap<GroupId, &'s Replica>;
+/// How often a group is asked to rescue the items of a lost partition, before that partition starts empty.
+const RESCUES_MAX: u8 = 3;
 
 /// Why a round has not finished the recovery.
 enum Unfinished {
@@ -64,7 +66,6 @@ impl From<String> for Unfinished {
 
 struct Coordinator<'c> {
     node: &'c Node,
-    router: &'c Router,
     order: &'c Order,
     progress: &'c RefCell<Progress>,
     attempt: Attempt,
@@ -73,22 +74,24 @@ struct Coordinator<'c> {
     has_passed_barrier: bool,
     /// The node that was asked to start each group again. No other may be.
     recreated: BTreeMap<GroupId, NodeId>,
+    /// How often the items of each lost partition were to be rescued.
+    rescues: BTreeMap<GroupId, u8>,
     next_group: u64,
     /// The groups that may have a replica with forgotten entries, and the latest term of each before this attempt.
     doubted: BTreeMap<GroupId, Term>,
 }
 
 /// Runs a recovery to its end, and says in `progress` how far it is.
-pub(super) async fn run(router: &Router, order: &Order, progress: &RefCell<Progress>) {
+pub(super) async fn run(node: &Node, order: &Order, progress: &RefCell<Progress>) {
     let coordinator = Coordinator {
-        node: router.node(),
-        router,
+        node,
         order,
         progress,
         attempt: Attempt::default(),
         advanced: Instant::now(),
         has_passed_barrier: false,
         recreated: BTreeMap::new(),
+        rescues: BTreeMap::new(),
         next_group: 0,
         doubted: BTreeMap::new(),
     };
@@ -159,22 +162,22 @@ impl Coordinator<'_> {
             return Err("checking the partitions of each table".to_owned().into());
         }
         let state = self.control_state(leaders[&GroupId::CONTROL].raft.member.node).await?;
-        let attempt = self.attempt.clone();
-        let Trees { fixes, reached, .. } =
-            Trees::walk(&leaders, &attempt, |it| self.router.home(it));
-        if fixes.is_empty() {
+        let holdings = survey.holdings_of(&leaders, |it| self.attempt.rewound.contains(&it));
+        let recovery::Plan { steps, reached, .. } =
+            recovery::plan(&holdings, self.attempt.recovery.floor());
+        if steps.is_empty() {
             return Ok(self.rebuild(survey, &leaders, &reached, state).await?);
         }
-        let used = survey.groups.keys().chain(fixes.keys()).map(|it| it.0 + 1);
-        let floors = [state.counters.next_group, attempt.recovery.group_floor()];
+        let used = survey.groups.keys().chain(steps.keys()).map(|it| it.0 + 1);
+        let floors = [state.counters.next_group, self.attempt.recovery.group_floor()];
         self.next_group = used.chain(floors).fold(self.next_group, u64::max);
         let parts: usize = leaders.values().map(|it| it.parts.len()).sum();
         let detail = format!(
             "repairing {} groups; {parts} ranges found, {} partitions in place",
-            fixes.len(),
+            steps.len(),
             reached.len()
         );
-        self.repair(survey, &leaders, fixes).await?;
+        self.repair(survey, &leaders, steps).await?;
         Err(detail.into())
     }
 
@@ -192,7 +195,7 @@ impl Coordinator<'_> {
                 }
                 (Verdict::NoSurvivor, _) if id > GroupId::CONTROL => continue,
                 (Verdict::NoSurvivor, _) if id.is_home() => {
-                    self.give_up(&lost_home(id, group))?;
+                    self.give_up(&lost_home(id, group), true)?;
                     steps.push(self.recreate(survey, id)?);
                 }
                 // Group 0 may still hold the fork that starts the control group.
@@ -257,8 +260,8 @@ impl Coordinator<'_> {
         }
     }
 
-    fn give_up(&self, what: &str) -> Result<(), Unfinished> {
-        if !self.order.create_empty {
+    fn give_up(&self, what: &str, needs_consent: bool) -> Result<(), Unfinished> {
+        if needs_consent && !self.order.create_empty {
             return Err(Unfinished::Fails(format!(
                 "no survivor holds {what}; run the command again with --create-empty"
             )));
@@ -299,41 +302,121 @@ impl Coordinator<'_> {
         &mut self,
         survey: &Survey,
         leaders: &Leaders<'_>,
-        fixes: BTreeMap<GroupId, Fix<'_>>,
+        steps: BTreeMap<GroupId, Step>,
     ) -> Result<(), Unfinished> {
-        let mut steps = Vec::new();
-        for (id, fix) in fixes {
-            let entry = match fix {
-                Fix::Recreate(what) => {
-                    self.give_up(&what)?;
-                    steps.push(self.recreate(survey, id)?);
-                    continue;
-                }
-                Fix::Restore(change) => restore::entry(&change, unix_ms()),
-                Fix::Fork { part, after, to } => {
-                    let birth = self.birth(survey, leaders[&id], to);
-                    control::partition_entry(fork(part, after, birth), unix_ms())
-                }
-            };
-            let entry = entry.map_err(|error| Unfinished::Fails(format!("group {id}: {error}")))?;
-            steps.push((leaders[&id].raft.member.node, Request::Write(id, entry)));
+        if steps.values().any(|it| matches!(it, Step::SetAside(_) | Step::Rescue(..))) {
+            self.raise_level(leaders).await?;
+        }
+        let mut requests = Vec::new();
+        for (id, step) in steps {
+            requests.push(self.request(survey, leaders, id, step)?);
         }
         self.publish(survey).await?;
-        Ok(self.take(steps).await?)
+        Ok(self.take(requests).await?)
+    }
+
+    /// Returns the request that takes a group's step, and the node that gets it.
+    fn request(
+        &mut self,
+        survey: &Survey,
+        leaders: &Leaders<'_>,
+        id: GroupId,
+        step: Step,
+    ) -> Result<(NodeId, Request), Unfinished> {
+        let part = |(group, position): PartId| &leaders[&group].parts[position];
+        let source = |at| part(at).info.placement.source.clone();
+        let schema = |at| part(at).schema.clone().expect("the group defines a partitioned table");
+        let write = |entry: Result<Command, String>| match entry {
+            Ok(entry) => Ok((leaders[&id].raft.member.node, Request::Write(id, entry))),
+            Err(error) => Err(Unfinished::Fails(format!("group {id}: {error}"))),
+        };
+        let operate = |operation| {
+            write(control::partition_entry(operation, unix_ms()).map_err(|it| it.to_string()))
+        };
+        let change = match step {
+            Step::Recreate { root, needs_consent } => {
+                self.give_up(
+                    &format!("partition {id} of {}", name_of(&part(root).info)),
+                    needs_consent,
+                )?;
+                return self.recreate(survey, id);
+            }
+            Step::Fork { part: at, after, to } => {
+                let child = to.unwrap_or(GroupId(self.next_group));
+                self.next_group += u64::from(to.is_none());
+                let birth = self.birth(survey, leaders[&id], child, to.is_some());
+                return operate(fork(part(at), after, birth));
+            }
+            Step::Rescue(at, child, range) => {
+                let what = format!("partition {child} of {}", name_of(&part(at).info));
+                // A node that has held the lost partition before does not start it from a fork.
+                let attempts = self.rescues.entry(child).or_default();
+                if *attempts == RESCUES_MAX {
+                    self.give_up(&what, true)?;
+                    return self.recreate(survey, child);
+                }
+                *attempts += 1;
+                self.note(format!("continues from an older copy in group {id}: {what}"));
+                let mut birth = self.birth(survey, leaders[&id], child, false);
+                birth.roster.version = self.attempt.recovery.floor();
+                Restore::Rescue(source(at), range, birth)
+            }
+            Step::Define(at) => {
+                // A home group gives away no table while it waits for a backfill. The partitions go on filling the
+                // index, and the rebuild after the recovery compares it.
+                let mut schema = schema(at);
+                for added in schema.options.added_indexes.values_mut() {
+                    added.active_since.get_or_insert(0);
+                }
+                Restore::Define(schema)
+            }
+            Step::SetAside(at) => {
+                let (info, name) = (&part(at).info, survey.set_aside_name(&part(at).info));
+                self.note(format!("set aside as {name}: an earlier table {}", info.name));
+                Restore::SetAside(source(at).table, name)
+            }
+            Step::Own(root, owned) => {
+                Restore::Own(source(root), owned, schema(root), part(root).confirmed)
+            }
+            Step::Delete(at) if id.is_home() => Restore::Delete(source(at).table),
+            Step::Delete(at) => {
+                let deletion = SchemaChange::deletion(source(at).table, part(at).version + 1);
+                return operate(Operation::SetSchema(Box::new(deletion)));
+            }
+            Step::RaiseEpochs(at, first) => Restore::RaiseEpochs(source(at), first),
+            Step::RaiseSchema(at, version) => Restore::RaiseSchema(source(at).table, version),
+            Step::SkipSequences => Restore::SkipSequences(self.attempt.recovery.floor()),
+            Step::RecordCreations => Restore::RecordCreations,
+        };
+        write(restore::entry(&change, unix_ms()).map_err(|it| it.to_string()))
+    }
+
+    /// Raises the feature level for a step that needs level 8. The cluster cannot do so by itself while nodes are lost.
+    async fn raise_level(&self, leaders: &Leaders<'_>) -> Result<(), Unfinished> {
+        let Identity { cluster, level, .. } = self.node.cluster().identity();
+        if level >= FeatureLevel::EIGHTH {
+            return Ok(());
+        }
+        if let Some(outdated) = outdated_peers(self.node).next() {
+            return Err(Unfinished::Fails(format!(
+                "node {outdated} runs a release that would lose surviving data; upgrade it, and run the command again"
+            )));
+        }
+        let (home, entry) =
+            (GroupId(0), cluster::raise(Identity::new(cluster, FeatureLevel::EIGHTH)));
+        Ok(self.take(vec![(leaders[&home].raft.member.node, Request::Write(home, entry))]).await?)
     }
 
     /// The initial configuration of a child. For one that exists it names no store, so that the fork starts nothing.
-    fn birth(&mut self, survey: &Survey, parent: &Replica, existing: Option<GroupId>) -> Birth {
-        let replicas = survey.groups[&existing.unwrap_or(parent.group)].storage();
+    fn birth(&mut self, survey: &Survey, parent: &Replica, child: GroupId, exists: bool) -> Birth {
+        let replicas = survey.groups[if exists { &child } else { &parent.group }].storage();
         let mut members: Vec<_> = replicas.into_iter().map(|it| it.raft.member).collect();
-        let child = existing.unwrap_or(GroupId(self.next_group));
-        if existing.is_some() {
+        if exists {
             for member in &mut members {
                 member.store = 0;
             }
         } else {
             members.retain(|it| parent.raft.members.voters.contains(it.slot));
-            self.next_group += 1;
             self.rewind(survey, child);
         }
         Birth::new(child, child_roster(&members, ReplicaSet::default()), parent.raft.members)
@@ -360,7 +443,7 @@ impl Coordinator<'_> {
         &self,
         survey: &Survey,
         leaders: &Leaders<'_>,
-        reached: &BTreeMap<GroupId, &Part>,
+        reached: &[GroupId],
         state: State,
     ) -> Result<(), String> {
         let mut rebuild = Rebuild::new(&self.attempt.recovery, state, survey.cache());
@@ -368,7 +451,11 @@ impl Coordinator<'_> {
         survey.nodes.keys().chain(&survey.lost).for_each(|&it| rebuild.note_node(it));
         survey.groups.keys().for_each(|&it| rebuild.note_group(it));
         for (&id, leader) in leaders {
-            let info = reached.get(&id).map(|it| &it.info);
+            let info = leader
+                .parts
+                .first()
+                .filter(|_| reached.binary_search(&id).is_ok())
+                .map(|it| &it.info);
             if id > GroupId::CONTROL && info.is_none() {
                 for part in leader.parts.iter().filter(|it| !it.info.is_deleted) {
                     self.note(format!(
@@ -383,7 +470,7 @@ impl Coordinator<'_> {
                 rebuild.keep_table(
                     source.table.0,
                     info.name.to_string(),
-                    self.router.home(&info.name),
+                    survey.home_of(&info.name),
                 );
                 Some(Extent::new(
                     source.table.0,

@@ -4,13 +4,14 @@ use super::Node;
 use crate::control::messages::{decode, encode};
 use crate::peer_service::{PeerService, has_few_services};
 use ringleader_core::control::{Overview, Record};
+use ringleader_core::history::Creations;
 use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::recovery::{Force, Recovery, Survivor};
 use ringleader_node::CallError;
 use ringleader_table::restore::Part;
 use ringleader_wire::Command;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What an operator asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +70,8 @@ pub(super) enum Request {
     Holdings,
     /// Gives a replica a later peer list of its group. Earlier releases do not know this request either.
     Peers(GroupId, PeerList),
+    /// Asks for the creations that the node's replicas of home groups have applied. It is new with feature level 8.
+    Creations,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -80,6 +83,7 @@ pub(super) enum Response {
     Records(Vec<Record>),
     Written(Command),
     Holdings(Holdings),
+    Creations(BTreeMap<GroupId, Creations>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,6 +104,9 @@ pub(super) struct Replica {
     pub(super) is_settled_leader: bool,
     pub(super) last_child: Option<GroupId>,
     pub(super) parts: Vec<Part>,
+    /// It comes in an answer of its own, which earlier releases do not give.
+    #[serde(skip)]
+    pub(super) creations: Creations,
 }
 
 /// What a node has or knows of beside its replicas.

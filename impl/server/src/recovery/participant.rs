@@ -17,6 +17,7 @@ use crate::store::aside;
 use crate::system::task::{concurrently, spawn_until_stopped};
 use crate::system::{Work, blocking, files, paced_timeout};
 use bytes::Bytes;
+use ringleader_core::history::{Creations, Era};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::Outcome;
 use ringleader_replica::host::{Host, WriteFilter};
@@ -101,6 +102,7 @@ impl Participant {
             if std::mem::replace(&mut era, self.registry.era()) != self.registry.era() {
                 self.router.forget_all();
             }
+            self.router.enter_era(era);
             if let Some(recovery) = self.registry.value(VALUE).and_then(|it| decode(&it.1)) {
                 self.adopt(Attempt { recovery, ..Attempt::default() });
             }
@@ -125,6 +127,7 @@ impl Participant {
         }
         self.node.fence_nodes(&attempt.recovery.fenced, PeerService::Fenced.into());
         self.node.set_recovering(attempt.is_open.then(|| write_filter(attempt.rewound.clone())));
+        self.router.enter_era(Era(attempt.recovery.number));
         // The cache may name partitions that no survivor has heard of.
         self.router.forget_all();
         if let Some(store) = self.node.store() {
@@ -152,6 +155,9 @@ impl Participant {
                     .records(first)
                     .await
                     .ok_or(format!("node {id} cannot read the control group"));
+            }
+            Request::Creations => {
+                return node.with_host(creations).ok_or(format!("node {id} is stopping"));
             }
             Request::Holdings => {
                 let (is_outdated, set_aside) =
@@ -193,7 +199,7 @@ impl Participant {
         }
         self.progress.replace(Progress { state: Stage::Running, ..Progress::default() });
         let this = Rc::clone(self);
-        let running = async move { coordinator::run(&this.router, &order, &this.progress).await };
+        let running = async move { coordinator::run(&this.node, &order, &this.progress).await };
         spawn_until_stopped(&self.node, Box::pin(running));
     }
 
@@ -290,6 +296,13 @@ fn replicas(host: &Host<NodeState>, first: GroupId) -> Response {
     Response::Replicas { replicas, next: groups.next(), is_changing: host.is_registry_changing() }
 }
 
+fn creations(host: &Host<NodeState>) -> Response {
+    let homes = host.groups().filter(|it| it.is_home()).filter_map(|home| {
+        Some((home, host.replica(home)?.readable_eventually()?.tables().creations().clone()))
+    });
+    Response::Creations(homes.collect())
+}
+
 fn describe(host: &Host<NodeState>, group: GroupId) -> Option<Replica> {
     let replica = host.replica(group)?;
     let (raft, applied) = (replica.group(), replica.status().applied);
@@ -302,5 +315,6 @@ fn describe(host: &Host<NodeState>, group: GroupId) -> Option<Replica> {
         is_settled_leader: raft.is_leader() && is_current && tables.is_some(),
         last_child: tables.and_then(Tables::last_child),
         parts: tables.map(Tables::parts).unwrap_or_default(),
+        creations: Creations::default(),
     })
 }

@@ -1,10 +1,11 @@
 //! What a recovery would do and may lose, for the operator. The fields are those of the JSON document.
 
+use super::holdings::Chosen;
 use super::messages::Replica;
 use super::survey::{Group, Survey};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::keyspace::range::KeyRange;
-use ringleader_core::recovery::Verdict;
+use ringleader_core::recovery::{Fate, Verdict, fates, lost_ranges};
 use ringleader_table::partition::PartitionInfo;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,9 @@ pub(crate) struct Plan {
     pub(crate) no_survivor: Vec<String>,
     /// The tables that an outdated survivor still holds, although another knows of their deletion.
     pub(crate) deleted_tables: BTreeSet<String>,
+    /// The tables that are kept under another name: each new name, with the old one.
+    #[serde(default)]
+    pub(crate) set_aside_tables: BTreeMap<String, String>,
     /// The tables whose global indexes may disagree with them afterwards.
     pub(crate) indexed_tables: BTreeSet<String>,
     /// The nodes whose outdated stores an operator has kept. Each of their groups may have lost entries.
@@ -77,48 +81,58 @@ impl Plan {
             rebuilds_itself: survey.has_history,
             ..Self::default()
         };
-        let (mut best, mut affected) = (Vec::new(), BTreeSet::new());
+        let (mut best, mut affected) = (Chosen::new(), BTreeSet::new());
         for (&id, group) in &survey.groups {
             match group.verdict() {
                 Verdict::Works => {
                     plan.intact_groups += 1;
-                    best.extend(group.storage().into_iter().max_by_key(|it| it.raft.end));
+                    best.extend(
+                        group.storage().into_iter().max_by_key(|it| it.raft.end).map(|it| (id, it)),
+                    );
                 }
                 Verdict::Force(force) => {
                     let Some(chosen) = group.on_node(force.node) else { continue };
                     plan.forced_groups
                         .push(ForcedGroup::new(chosen, force.members.voters.iter().count()));
                     affected.extend(held(chosen).map(|it| &it.name));
-                    best.push(chosen);
+                    best.insert(id, chosen);
                 }
                 Verdict::NoSurvivor if id == GroupId::CONTROL => plan.rebuilds_control = true,
                 Verdict::NoSurvivor if id.is_home() => plan.no_survivor.push(lost_home(id, group)),
                 Verdict::NoSurvivor => {}
             }
         }
-        let parts = best.iter().flat_map(|it| &it.parts);
-        let deleted = super::tree::deleted_tables(&parts);
-        let (outdated, parts): (Vec<_>, Vec<_>) = parts
-            .filter(|it| !it.info.is_deleted)
-            .partition(|it| deleted.contains(&it.info.placement.source.table));
-        plan.deleted_tables = outdated.iter().map(|it| it.info.name.to_string()).collect();
-        let parts = parts.iter();
-        let mut gaps = BTreeMap::new();
-        for info in with_deleted_descendants(parts.clone().map(|it| &it.info).collect(), &best) {
-            let (_, ranges) =
-                gaps.entry(&info.placement.source).or_insert((info, vec![KeyRange::EVERYTHING]));
-            if let Some(owned) = info.placement.owned {
-                let rest = ranges.iter().flat_map(|it| <[_; 2]>::from(it.without(owned.range)));
-                *ranges = rest.flatten().collect();
-            }
-        }
-        for (info, ranges) in gaps.into_values().filter(|it| !it.1.is_empty()) {
+        let mut rewound = survey.attempt().rewound;
+        rewound.extend(plan.forced_groups.iter().map(|it| it.group));
+        let is_outdated =
+            |id| plan.outdated_nodes.iter().any(|&it| survey.groups[&id].on_node(it).is_some());
+        let chosen = survey.holdings_of(&best, |id| rewound.contains(&id) || is_outdated(id));
+        for ((group, position), range) in lost_ranges(&chosen) {
+            let info = &best[&group].parts[position].info;
             affected.insert(&info.name);
-            plan.no_survivor.extend(ranges.into_iter().map(|it| describe_range(info, it)));
+            plan.no_survivor.push(describe_range(info, range));
+        }
+        let (fates, mut parts) = (fates(&chosen), Vec::new());
+        for (replica, holding) in best.values().zip(chosen.values()) {
+            for (part, planned) in
+                replica.parts.iter().zip(&holding.parts).filter(|it| !it.1.is_deleted)
+            {
+                match fates.get(&planned.source.0) {
+                    Some(Fate::Deleted) => {
+                        plan.deleted_tables.insert(planned.name.to_owned());
+                    }
+                    Some(Fate::SetAside) if !planned.is_set_aside => {
+                        let name = survey.set_aside_name(&part.info).to_string();
+                        plan.set_aside_tables.insert(name, planned.name.to_owned());
+                    }
+                    Some(Fate::Stays | Fate::SetAside) | None => parts.push(part),
+                }
+            }
         }
         let has_lost_home =
             survey.groups.iter().any(|it| it.0.is_home() && it.1.verdict() == Verdict::NoSurvivor);
-        let definitions = parts.filter_map(|it| Some(&it.schema.as_ref()?.description.definition));
+        let definitions =
+            parts.into_iter().filter_map(|it| Some(&it.schema.as_ref()?.description.definition));
         let indexed = definitions.filter(|it| !it.global_indexes.is_empty()).map(|it| &it.name);
         plan.indexed_tables = indexed
             .filter(|it| has_lost_home || !plan.outdated_nodes.is_empty() || affected.contains(it))
@@ -157,28 +171,6 @@ impl ForcedGroup {
             holds: held(chosen).map(name_of).collect(),
         }
     }
-}
-
-/// Adds the surviving partitions that these parts lead to, but that have applied a deletion which the parts have not.
-///
-/// Their ranges do not lack a survivor, and no recovery brings them back. The cluster's next check handles the deletion.
-fn with_deleted_descendants<'s>(
-    mut parts: Vec<&'s PartitionInfo>,
-    replicas: &[&'s Replica],
-) -> Vec<&'s PartitionInfo> {
-    let mut deleted: BTreeMap<_, _> = replicas
-        .iter()
-        .flat_map(|replica| replica.parts.iter().map(|part| (replica.group, &part.info)))
-        .filter(|(_, info)| info.is_deleted)
-        .map(|(group, info)| ((group, &info.placement.source), info))
-        .collect();
-    let mut next = 0;
-    while let Some(parent) = parts.get(next).map(|&it| &it.placement) {
-        let children = parent.children.iter();
-        parts.extend(children.filter_map(|it| deleted.remove(&(it.group, &parent.source))));
-        next += 1;
-    }
-    parts
 }
 
 fn held(replica: &Replica) -> impl Iterator<Item = &PartitionInfo> {

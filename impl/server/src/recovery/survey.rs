@@ -1,19 +1,27 @@
 //! Asks the surviving nodes what they hold.
 
+use super::Node;
 use super::messages::Holdings;
 use super::messages::{Attempt, NodeFacts, Replica, Request, Response, ask, not_understood};
-use super::{Node, namesakes};
 use crate::system::task::concurrently;
 use ringleader_core::control::{NodeState, Overview};
 use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::Term;
-use ringleader_core::recovery::{Survivor, Verdict, decide, force, newest_peers, usable};
+use ringleader_core::recovery::{
+    Survivor, Verdict, decide, force, newest_peers, strangers, usable,
+};
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// The most nodes that may have joined without any survivor hearing of them.
 const UNKNOWN_NODES_MAX: u64 = 32;
+
+/// How long a survey waits for replicas that are about to start, and how often it looks.
+const START_MAX: Duration = Duration::from_secs(20);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The surviving replicas of one group.
 #[derive(Default)]
@@ -25,11 +33,11 @@ impl Group {
     }
 
     pub(super) fn verdict(&self) -> Verdict {
-        // A namesake only counts as halted. It goes on leading, so the others would hold no election.
-        let is_led_by_namesake = self.0.iter().any(|it| {
+        // A replica of another partition only counts as halted. It goes on leading, so the others would hold no election.
+        let is_led_by_stranger = self.0.iter().any(|it| {
             it.raft.is_halted && it.is_settled_leader && Some(it.raft.term) == self.latest_term()
         });
-        if is_led_by_namesake { force(&self.survivors()) } else { decide(&self.survivors()) }
+        if is_led_by_stranger { force(&self.survivors()) } else { decide(&self.survivors()) }
     }
 
     pub(super) fn latest_term(&self) -> Option<Term> {
@@ -83,8 +91,24 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Asks every node that any survivor knows. Each must answer unless it is lost or drained, and no lost one may.
+    /// Surveys the cluster at a moment when no replica is about to start. The items of a new partition are in no replica
+    /// until then, and would look lost.
     pub(super) async fn first(node: &Node, lost: &BTreeSet<NodeId>) -> Result<Self, String> {
+        let deadline = Instant::now() + START_MAX;
+        loop {
+            let survey = Self::of_all(node, lost).await?;
+            if !survey.is_changing {
+                return Ok(survey);
+            }
+            if Instant::now() > deadline {
+                return Err("new replicas are still starting; try again".to_owned());
+            }
+            sleep(START_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Asks every node that any survivor knows. Each must answer unless it is lost or drained, and no lost one may.
+    async fn of_all(node: &Node, lost: &BTreeSet<NodeId>) -> Result<Self, String> {
         if node.is_client() {
             return Err("this is a router; ask a surviving node".to_owned());
         }
@@ -108,7 +132,7 @@ impl Survey {
                 .filter(|it| !lost.contains(it) && !fenced.contains(it) && !is_drained(it))
                 .collect();
         }
-        namesakes::exclude(&mut survey.groups);
+        survey.exclude_strangers();
         for &other in survey.nodes.keys() {
             if let Ok(Response::Holdings(holdings)) = ask(node, other, &Request::Holdings).await {
                 survey.holdings.insert(other, holdings);
@@ -134,7 +158,7 @@ impl Survey {
     pub(super) async fn again(&self, node: &Node) -> Result<Self, String> {
         let mut survey = Self { lost: self.lost.clone(), ..Self::default() };
         survey.add(node, self.nodes.keys().copied().collect()).await?;
-        namesakes::exclude(&mut survey.groups);
+        survey.exclude_strangers();
         Ok(survey)
     }
 
@@ -158,6 +182,17 @@ impl Survey {
             self.is_changing |= is_changing;
         }
         Ok(())
+    }
+
+    /// Counts the replicas as halted that have their group's id, but hold another partition.
+    fn exclude_strangers(&mut self) {
+        let replicas = self.groups.values().flat_map(Group::storage);
+        let parts: Vec<_> = replicas.clone().map(|it| (it.group, self.parts_of(it))).collect();
+        let found = replicas.zip(strangers(&parts)).filter(|it| it.1);
+        let found: Vec<_> = found.map(|(it, _)| (it.group, it.raft.member.node)).collect();
+        for replica in self.groups.values_mut().flat_map(|it| &mut it.0) {
+            replica.raft.is_halted |= found.contains(&(replica.group, replica.raft.member.node));
+        }
     }
 
     /// The nodes that run with an outdated store.
@@ -205,6 +240,11 @@ impl Survey {
     }
 }
 
+/// The connected nodes and routers whose release does not support feature level 8.
+pub(super) fn outdated_peers(node: &Node) -> impl Iterator<Item = NodeId> {
+    node.supported_levels().into_iter().filter(|it| it.1 < FeatureLevel::EIGHTH).map(|it| it.0)
+}
+
 /// What a node knows, its replicas, and whether those are changing.
 async fn ask_node(
     node: Node,
@@ -220,6 +260,12 @@ async fn ask_node(
     if facts.is_coordinator && other != node.id() {
         return Err(format!("node {other} is running a recovery; ask that node"));
     }
+    // The creations come first. If they were later than the replicas, a new table would look deleted.
+    let mut creations = match ask(&node, other, &Request::Creations).await {
+        Ok(Response::Creations(creations)) => creations,
+        _ if outdated_peers(&node).any(|it| it == other) => BTreeMap::new(),
+        answer => return Err(answer.err().unwrap_or_else(|| not_understood(other))),
+    };
     let (mut all, mut from, mut is_any_changing) = (Vec::new(), Some(GroupId(0)), false);
     while let Some(first) = from {
         let Response::Replicas { replicas, next, is_changing } =
@@ -227,7 +273,10 @@ async fn ask_node(
         else {
             return Err(not_understood(other));
         };
-        all.extend(replicas);
+        all.extend(replicas.into_iter().map(|replica| Replica {
+            creations: creations.remove(&replica.group).unwrap_or_default(),
+            ..replica
+        }));
         from = next;
         is_any_changing |= is_changing;
     }
@@ -238,6 +287,7 @@ async fn ask_node(
 mod tests {
     use super::*;
     use ringleader_core::group::Membership;
+    use ringleader_core::history::Creations;
     use ringleader_core::host::Member;
     use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId};
 
@@ -257,8 +307,8 @@ mod tests {
             start: LogIndex::ZERO,
             end: LogEnd::default(),
         };
-        let group = GroupId(128);
-        Replica { group, raft, is_settled_leader: false, last_child: None, parts: Vec::new() }
+        let (group, parts, creations) = (GroupId(128), Vec::new(), Creations::default());
+        Replica { group, raft, is_settled_leader: false, last_child: None, parts, creations }
     }
 
     #[test]

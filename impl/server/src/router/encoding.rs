@@ -2,6 +2,7 @@
 
 use crate::clock::{doubted_gap_ms, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::history::{Era, Generation};
 use ringleader_core::session_token::Position;
 use ringleader_item::TableName;
 use ringleader_item::allowance::{self, EXPRESSION_STRUCTURE_MAX};
@@ -18,6 +19,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Encoder {
     level: FeatureLevel,
+    era: Era,
     now_unix_ms: u64,
     doubted_gap_ms: u64,
     index_lag_ms: u32,
@@ -25,9 +27,10 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
-    pub(crate) fn new(cluster: &Cluster, index_lag: Duration) -> Self {
+    pub(crate) fn new(cluster: &Cluster, era: Era, index_lag: Duration) -> Self {
         Self {
             level: cluster.identity().level,
+            era,
             now_unix_ms: unix_ms(),
             doubted_gap_ms: doubted_gap_ms(),
             index_lag_ms: index_lag.as_millis().try_into().unwrap_or(u32::MAX),
@@ -66,7 +69,11 @@ impl Encoder {
     }
 
     /// The log entry of an operation, in the version that the cluster's feature level allows.
-    pub(crate) fn command(self, operation: Operation) -> Result<Command, ApiError> {
+    pub(crate) fn command(self, mut operation: Operation) -> Result<Command, ApiError> {
+        if let Operation::CreateTable(table) = &mut operation {
+            table.1.generation =
+                (self.level >= FeatureLevel::EIGHTH).then_some(Generation::new(self.era, 0));
+        }
         let mut command = request::Command::new(operation, self.now_unix_ms);
         (command.index_lag_ms, command.session) = (self.index_lag_ms, self.session);
         command.doubted_gap_ms = self.doubted_gap_ms;
@@ -187,6 +194,7 @@ mod tests {
 
     const LEVEL_1: Encoder = Encoder {
         level: FeatureLevel::FIRST,
+        era: Era(0),
         now_unix_ms: 0,
         doubted_gap_ms: 0,
         index_lag_ms: 0,

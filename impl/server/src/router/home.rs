@@ -4,7 +4,7 @@ use ring::digest::{SHA256, digest};
 use ringleader_item::TableName;
 
 /// In which of so many groups a table is. Stored tables rest on it: it never changes.
-pub(super) fn place(table: &TableName, groups: usize) -> usize {
+pub(crate) fn place(table: &TableName, groups: usize) -> usize {
     if groups == 1 {
         return 0;
     }

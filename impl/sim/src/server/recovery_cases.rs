@@ -451,9 +451,64 @@ fn an_outdated_home_group_does_not_displace_a_table_that_was_created_again() {
         case.machines[0].stays_away.set(false);
         sleep_ms(4_000).await;
         case.at = 4;
-        assert_eq!(case.recover("&create_empty").await["deleted_tables"], json!(["large"]));
+        let plan = case.recover("&create_empty").await;
         assert_eq!(case.scan("large", None).await, kept);
         case.check_writes(&kept).await;
+
+        // No survivor has applied the deletion of the earlier table, so that table is set aside.
+        let (aside, name) = plan["set_aside_tables"].as_object().unwrap().iter().next().unwrap();
+        assert!(aside.starts_with("large.recovered-") && name == "large", "{plan}");
+        case.put(aside, 112..113).await;
+        sleep_ms(3_000).await;
+        for index in [None, Some("tags")] {
+            assert_eq!(case.scan(aside, index).await, (100..113).collect());
+        }
+        case.call("DeleteTable", &json!({ "TableName": aside })).await;
+        sleep_ms(3_000).await;
+        assert_eq!(
+            case.call("ListTables", &json!({})).await["TableNames"],
+            json!(["large", "small"])
+        );
+        case.regrow().await;
+    });
+}
+
+#[test]
+fn an_outdated_home_group_provides_the_items_of_lost_partitions() {
+    run(&[], false, |mut case| async move {
+        // These items are too few for a partition.
+        case.put("large", 0..4).await;
+        sleep_ms(500).await;
+        assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
+        case.at = 1;
+        (0..3).for_each(|_| supervisor::start(&case.world, Role::Joiner));
+        case.machines = case.world.machines();
+        case.put("large", 4..OLD.end).await;
+        sleep_ms(25_000).await;
+        // The other survivor has a partition that leads to a lost one.
+        let leads_to_lost = |machine: usize| {
+            let parts = each_replica(&case.machines[machine], |_, it| it.state().tables().parts());
+            let tables =
+                parts.into_iter().flatten().filter(|it| it.info.placement.source.index.is_none());
+            let mut children = tables.flat_map(|it| it.info.placement.children);
+            let groups = case.groups(machine);
+            !groups.contains(&GroupId(0)) && children.any(|it| !groups.contains(&it.group))
+        };
+        case.at = (1..6).find(|&it| leads_to_lost(it)).unwrap();
+        let lost: Vec<_> = (1..6).filter(|&it| it != case.at).collect();
+        case.lose(&lost, Sequel::Retire).await;
+        let mut kept = case.stored_on(&[case.at]);
+        kept.extend(0..4);
+        case.machines[0].stays_away.set(false);
+        sleep_ms(4_000).await;
+        assert_eq!(case.recover("").await["no_survivor"], json!([]));
+        assert_says(
+            &case.http("GET", "/ringleader/recover", "").await.body,
+            "continues from an older copy",
+        );
+        assert_eq!(case.scan("large", None).await, kept);
+        case.check_writes(&kept).await;
+        case.regrow().await;
     });
 }
 

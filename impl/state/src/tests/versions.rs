@@ -2,6 +2,7 @@
 
 use super::state;
 use crate::codec::{self, EncodeError, VERSION_2_TAG, VERSION_3_TAG, encode};
+use ringleader_core::history::{Era, Generation};
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_item::{
@@ -146,4 +147,31 @@ fn a_token_outlasts_a_doubted_gap_by_its_own_ten_minutes() {
     assert!(is_known("after", GAP + 11 * MINUTE, GAP));
     assert!(!is_known("before", GAP + 11 * MINUTE, GAP));
     assert!(!is_known("after", GAP + 12 * MINUTE, GAP));
+}
+
+#[test]
+fn a_home_group_numbers_its_tables_from_the_first_creation_at_level_8() {
+    let (mut state, mut index) = (state(), 0);
+    let mut apply = |operation| {
+        index += 1;
+        let entry =
+            codec::encode_command(Command::new(operation, 0), FeatureLevel::EIGHTH).unwrap();
+        let answer = codec::decode_answer(state.apply(LogIndex(index), &entry).unwrap().as_bytes());
+        let Ok(Answer::Table(table)) = answer else { panic!("{answer:?}") };
+        table.options.generation.map(|it| (it.era.0, it.number))
+    };
+    let in_era = |era: Option<u64>| {
+        let Operation::CreateTable(mut table) = create() else { unreachable!() };
+        table.1.generation = era.map(|it| Generation::new(Era(it), 0));
+        Operation::CreateTable(table)
+    };
+    let asked = [None, Some(0), None, Some(2), Some(1)];
+    let given = [None, Some((0, 1)), Some((0, 2)), Some((2, 1)), Some((2, 2))];
+    for (era, generation) in asked.into_iter().zip(given) {
+        assert_eq!(apply(in_era(era)), generation);
+        assert_eq!(apply(Operation::DeleteTable(songs())), generation);
+    }
+    assert!(
+        codec::encode_command(Command::new(in_era(Some(0)), 0), FeatureLevel::SEVENTH).is_err()
+    );
 }

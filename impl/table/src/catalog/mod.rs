@@ -9,6 +9,7 @@ use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::set_table;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
 use ringleader_core::global::{State, View};
+use ringleader_core::history::Generation;
 use ringleader_item::limits::TAGS_MAX;
 use ringleader_item::{
     Extent, ListTables, Refusal, TableChangeError, TableDescription, TableDetails, TableName,
@@ -55,6 +56,10 @@ impl<E: Engine> Tables<E> {
             batch.count(counted, CountChange::Begin);
         }
         let mut table = Table { description: table.clone(), options: options.clone() };
+        // Once the group has begun to number its tables, it also numbers those of a node that is not aware of that.
+        let era = options.generation.or(self.creations.latest()).map(|it| it.era);
+        table.options.generation = era.map(|era| self.creations.next(era));
+        self.record_creations(batch, table.options.generation);
         table.options.stream = options.stream.map(|stream| self.labelled(batch, name, stream));
         for (revision, _) in table.options.security.policies.values_mut() {
             *revision = table.description.created_unix_ms;
@@ -63,6 +68,19 @@ impl<E: Engine> Tables<E> {
         let details = created(&table);
         set_table(batch, table);
         Ok(details)
+    }
+
+    /// Notes that this home group has applied the creation of tables with these generations.
+    pub(crate) fn record_creations(
+        &self,
+        batch: &mut WriteBatch,
+        generations: impl IntoIterator<Item = Generation>,
+    ) {
+        let mut creations = self.creations.clone();
+        generations.into_iter().for_each(|it| creations.record(it));
+        if creations != self.creations {
+            batch.set_creations(creations);
+        }
     }
 
     pub(crate) fn delete_table(

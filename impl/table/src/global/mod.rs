@@ -75,7 +75,10 @@ impl<E: Engine> Tables<E> {
     #[doc(hidden)]
     #[must_use]
     pub fn global_schema(&self, replica: &Replica) -> Option<Schema> {
-        self.share_of(replica).map(|(table, _)| table.schema())
+        let mut schema = self.share_of(replica)?.0.schema();
+        // The schema goes to other regions, where a generation has no meaning and may be unknown.
+        schema.options.generation = None;
+        Some(schema)
     }
 
     fn share_of(&self, replica: &Replica) -> Option<(&Table, &Stored)> {

@@ -59,7 +59,7 @@ impl<E: Engine> Tables<E> {
         self.last_child
     }
 
-    fn check_initial_config(&self, config: &Birth) -> Result<(), ForkRefusal> {
+    pub(crate) fn check_initial_config(&self, config: &Birth) -> Result<(), ForkRefusal> {
         if !self.members.is_some_and(|members| config.is_allowed_under(members)) {
             return Err(ForkRefusal::MembersChanged);
         }

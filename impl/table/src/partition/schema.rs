@@ -43,7 +43,11 @@ impl<E: Engine> Tables<E> {
         if let Some(old) = self.by_id(change.table).filter(|_| change.version > known.version) {
             let mut partitioning = Partitioning { version: change.version, ..known.clone() };
             let new = change.schema.clone();
-            let new = new.map(|it| Table { description: it.description, options: it.options });
+            let mut new = new.map(|it| Table { description: it.description, options: it.options });
+            if let Some(new) = &mut new {
+                // A recovery renames a table in one group after another, while schemas may be on their way.
+                new.description.definition.name = known.name.clone();
+            }
             let mut indexes = known.placements.keys().flatten();
             if let Some(new) = new.filter(|new| indexes.all(|index| new.has_global_index(index))) {
                 self.install_schema(batch, old, new, known);

@@ -113,6 +113,15 @@ pub struct SchemaChange {
     pub schema: Option<Schema>,
 }
 
+impl SchemaChange {
+    /// The change that deletes a table.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn deletion(table: TableId, version: u64) -> Self {
+        Self { table, version, schema: None }
+    }
+}
+
 /// A command about partitions. All are safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -16,6 +16,7 @@
 //! | `0b` | the floor of session sequence numbers (8) |
 //! | `0b`, session id (16) | its last sequence number (8), and the answer if that is short |
 //! | `0c`, session id | its last answer, if that is long |
+//! | `0d` | in a home group: the last generation that it has given out in each era |
 //! | `0e`, table id, maybe index name | as `09`, for the keys that a recount has passed |
 //! | `0f` | the group that the latest fork created (8) |
 //! | `0f`, group id (8) | nothing: this group has created that empty group |
@@ -53,6 +54,7 @@ const COUNTS: u8 = 9;
 const PARTITIONINGS: u8 = 0x0a;
 const SESSIONS: u8 = 0x0b;
 const SESSION_ANSWERS: u8 = 0x0c;
+const CREATIONS: u8 = 0x0d;
 pub(crate) const PARTIAL_COUNTS: u8 = 0x0e;
 const CREATED_GROUPS: u8 = 0x0f;
 const CONTROL: u8 = 0xfd;
@@ -90,6 +92,10 @@ pub(crate) fn session(id: u128) -> Vec<u8> {
 
 pub(crate) fn session_answer(id: u128) -> Vec<u8> {
     [&[SESSION_ANSWERS][..], &id.to_be_bytes()].concat()
+}
+
+pub(crate) fn creations() -> Vec<u8> {
+    vec![CREATIONS]
 }
 
 pub(crate) fn last_child() -> Vec<u8> {

@@ -52,6 +52,7 @@ use self::samplers::Samplers;
 use self::sessions::Sessions;
 use self::tasks::{Task, Turns};
 use ringleader_core::group::Membership;
+use ringleader_core::history::Creations;
 use ringleader_core::host::{Birth, GroupId};
 use ringleader_core::ids::LogIndex;
 use ringleader_item::{Refusal, TableDescription, TableId, TableName};
@@ -83,6 +84,8 @@ pub struct Tables<E> {
     counts: BTreeMap<Counted, Count>,
     /// The records of tables of which anything was detached: as in the engine.
     pub(crate) partitionings: BTreeMap<TableId, Partitioning>,
+    /// The creations of tables that a home group has applied: as in the engine.
+    pub(crate) creations: Creations,
     pub(crate) sessions: Sessions,
     /// The locks and commit records of transactions: as in the engine.
     pub(crate) open: Open,
@@ -123,6 +126,7 @@ impl<E: Engine> Tables<E> {
             outboxes: BTreeMap::new(),
             counts: BTreeMap::new(),
             partitionings: BTreeMap::new(),
+            creations: Creations::default(),
             sessions: Sessions::default(),
             open: Open::default(),
             samplers: Samplers::default(),
@@ -145,6 +149,7 @@ impl<E: Engine> Tables<E> {
         self.floors = Floors::default();
         self.counts.clear();
         self.partitionings.clear();
+        self.creations = Creations::default();
         self.sessions = Sessions::default();
         self.samplers = Samplers::default();
         self.due_unix_ms = Some(0);
@@ -167,10 +172,16 @@ impl<E: Engine> Tables<E> {
         while let Some((name, table)) = batch.catalog.pop_first() {
             if let Some(table) = table {
                 self.insert_table(table);
-            } else if let Some(old) = self.catalog.remove(&name) {
+            } else if let Some(old) = self.catalog.remove(&name)
+                // A table that is set aside may have its new name already.
+                && self.names.get(&old.id) == Some(&name)
+            {
                 self.names.remove(&old.id);
                 self.samplers.forget(old.id);
             }
+        }
+        if let Some(creations) = batch.creations.take() {
+            self.creations = creations;
         }
         self.changes.update(&mut batch.log_changes);
         self.journals.update(&mut batch.journals);

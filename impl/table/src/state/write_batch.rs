@@ -9,6 +9,7 @@ use super::sessions::Stored;
 use super::tasks::{Task, Work};
 use super::{Table, layout};
 use crate::request::Session;
+use ringleader_core::history::Creations;
 use ringleader_core::host::Birth;
 use ringleader_item::{PackedItem, Semantics, TableId, TableName};
 use ringleader_storage::engine::Change;
@@ -58,6 +59,8 @@ pub(crate) struct WriteBatch {
     pub(crate) background: Option<Work>,
     /// Records of partitioned tables that change, and `None` for those that go. The last one counts.
     pub(crate) partitionings: Vec<(TableId, Option<Partitioning>)>,
+    /// The creations of a home group after this entry, if they change.
+    pub(crate) creations: Option<Creations>,
     /// What changes about change records, beside the records themselves.
     pub(crate) log_changes: ChangesBatch,
     pub(crate) journals: JournalsBatch,
@@ -88,6 +91,11 @@ impl WriteBatch {
 
     pub(crate) fn delete(&mut self, key: Vec<u8>) {
         self.changes.push(Change::Delete { key });
+    }
+
+    pub(crate) fn set_creations(&mut self, creations: Creations) {
+        self.put(layout::creations(), super::record::encode(&creations));
+        self.creations = Some(creations);
     }
 
     /// Adds an entry to the outbox.

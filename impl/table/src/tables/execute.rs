@@ -46,25 +46,31 @@ impl<E: Engine> Tables<E> {
             self.engine.note_pending_entry();
         }
         let answer = answer?;
+        if self.store(&mut batch)? { Ok(answer) } else { self.execute(index, command) }
+    }
+
+    /// Stores the changes of an entry. Returns false, and has no effect, if the engine declines the entry's fork. The
+    /// entry must then be evaluated again.
+    pub(super) fn store(&mut self, batch: &mut WriteBatch) -> Result<bool, TableError<E::Error>> {
+        let index = batch.context.log_index;
         batch.finish(|counted| self.count(counted));
         if let Some(mut fork) = batch.fork.take() {
             fork.initial.finish(|_| Count::default());
-            let child =
-                self.engine.fork(index.0, &batch.changes, &fork.moved, &fork.initial.changes);
+            let child = self.engine.fork(index, &batch.changes, &fork.moved, &fork.initial.changes);
             let Some(child) = child.map_err(TableError::Engine)? else {
                 self.can_fork = false;
-                return self.execute(index, command);
+                return Ok(false);
             };
             self.last_child = Some(fork.config.group);
             self.open.hand_over(&fork.moved);
             self.forked = Some((fork.config, child));
-            self.update_memory(&mut batch);
+            self.update_memory(batch);
             debug_assert!(self.owns_locked_items(), "PARTITION-1: a fork has left a lock behind");
         } else {
-            self.engine.apply(index.0, &batch.changes).map_err(TableError::Engine)?;
-            self.update_memory(&mut batch);
+            self.engine.apply(index, &batch.changes).map_err(TableError::Engine)?;
+            self.update_memory(batch);
         }
-        Ok(answer)
+        Ok(true)
     }
 
     /// Evaluates a command, unless its session has seen it. A rejection or a redirect discards its changes.

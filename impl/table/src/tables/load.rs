@@ -46,6 +46,14 @@ impl<E: Engine> Tables<E> {
             tables.partitionings.insert(id, record::decode(value)?);
             Some(())
         })?;
+        self.load(
+            "record of creations",
+            &layout::under(&layout::creations()),
+            |_, value, tables| {
+                tables.creations = record::decode(value)?;
+                Some(())
+            },
+        )?;
         self.load("session", &layout::under(&layout::sessions()), |key, value, tables| {
             tables.sessions.load(key, value)
         })?;

@@ -4,11 +4,15 @@
 use crate::request::partition::{PartitionInfo, Placement, Schema, Source};
 use crate::state::counts::{Change as CountChange, Counted};
 use crate::state::ownership::Partitioning;
-use crate::state::write_batch::{Context, set_table};
-use crate::state::{Table, TableError, Tables, WriteBatch};
+use crate::state::tasks::{Task, TaskKind};
+use crate::state::write_batch::{Context, Fork, set_table};
+use crate::state::{Table, TableError, Tables, WriteBatch, layout, locks};
+use ringleader_core::history::Creations;
+use ringleader_core::host::Birth;
 use ringleader_core::ids::LogIndex;
+use ringleader_core::keyspace::range::KeyRange;
 use ringleader_core::keyspace::{Descriptor, Epoch};
-use ringleader_item::{Semantics, TableId};
+use ringleader_item::{Semantics, TableId, TableName};
 use ringleader_storage::engine::Engine;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -28,6 +32,13 @@ pub enum Restore {
     SkipSequences(u64),
     /// A home group drops a table whose deletion it has lost, and the way to its partitions.
     Delete(TableId),
+    /// A group gives a table another name, and ends the table's stream, replication and archiving. This and the
+    /// following changes need feature level 8.
+    SetAside(TableId, TableName),
+    /// A group hands its items of a range to a new group, which [`Restore::Own`] later makes a partition.
+    Rescue(Source, KeyRange, Birth),
+    /// A home group records the creations of the tables that it has defined again.
+    RecordCreations,
 }
 
 /// What a recovery needs to know about a table or a global index in one group.
@@ -35,9 +46,9 @@ pub enum Restore {
 pub struct Part {
     /// What the group holds of it.
     pub info: PartitionInfo,
-    /// The schema, if the table has partitions and still exists.
+    /// The schema, if the table still exists, and has partitions or a generation that the group has not recorded.
     pub schema: Option<Box<Schema>>,
-    /// When the table was created, if the group still defines it.
+    /// When the table was created, if the group still defines it. No decision may rest on that time.
     pub created_unix_ms: Option<u64>,
     /// The version of that schema.
     pub version: u64,
@@ -66,7 +77,10 @@ impl<E: Engine> Tables<E> {
         let part = |info: PartitionInfo| {
             let Source { table: id, index } = &info.placement.source;
             let partitioning = self.partitionings.get(id);
-            let table = partitioning.and(self.by_id(*id));
+            let is_unrecorded = |table: &Table| {
+                table.options.generation.is_some_and(|it| !self.creations.include(Some(it)))
+            };
+            let table = self.by_id(*id).filter(|it| partitioning.is_some() || is_unrecorded(it));
             Part {
                 schema: table.map(|it| Box::new(it.schema())),
                 created_unix_ms: self.by_id(*id).map(|it| it.created_unix_ms),
@@ -78,6 +92,12 @@ impl<E: Engine> Tables<E> {
             }
         };
         self.partitions().into_iter().map(part).collect()
+    }
+
+    /// The creations of tables that this home group has applied.
+    #[must_use]
+    pub fn creations(&self) -> &Creations {
+        &self.creations
     }
 
     /// Applies the entry at `index` of the log. It fails as [`Tables::execute`] does.
@@ -123,12 +143,69 @@ impl<E: Engine> Tables<E> {
                 }
             }
             Restore::SkipSequences(first) => self.skip_sequences(batch, first),
+            Restore::SetAside(id, name) => {
+                self.set_aside(batch, id, name)?;
+                return self.store(batch).map(drop);
+            }
+            Restore::Rescue(source, range, birth) => self.rescue(batch, &source, range, &birth),
+            Restore::RecordCreations => {
+                let tables = self.descriptions().filter_map(|it| self.by_id(it.id));
+                self.record_creations(batch, tables.filter_map(|it| it.options.generation));
+            }
         }
         self.follow_definitions(batch)?;
-        batch.finish(|counted| self.count(counted));
-        self.engine.apply(index.0, &batch.changes).map_err(TableError::Engine)?;
-        self.update_memory(batch);
+        if !self.store(batch)? {
+            // The engine cannot fork, so the entry has no effect.
+            self.store(&mut WriteBatch::new(context))?;
+        }
         Ok(())
+    }
+
+    fn set_aside(
+        &self,
+        batch: &mut WriteBatch,
+        id: TableId,
+        name: TableName,
+    ) -> Result<(), TableError<E::Error>> {
+        let Some(mut table) = self.by_id(id).filter(|_| self.find(&name).is_err()).cloned() else {
+            return Ok(());
+        };
+        // Streams and other regions know the table by its old name, so they end under that name.
+        let old_name = table.definition.name.clone();
+        if let Some(stream) = &mut table.options.stream {
+            stream.disabled_unix_ms.get_or_insert(batch.context.now_unix_ms);
+        }
+        table.options.replication = None;
+        batch.catalog.insert(old_name.clone(), Some(table.clone()));
+        self.follow_definitions(batch)?;
+        self.journals.remove(batch, id);
+
+        batch.delete(layout::table_key(&old_name));
+        batch.catalog.insert(old_name, None);
+        (table.description.definition.name, table.options.stream) = (name.clone(), None);
+        set_table(batch, table);
+        self.edit_partitioning(batch, id, |it| {
+            it.name = name;
+            // A schema from before this entry may still reach a partition, so the home group sends a later one.
+            it.version += u64::from(it.is_home);
+        });
+        Ok(())
+    }
+
+    fn rescue(&self, batch: &mut WriteBatch, source: &Source, range: KeyRange, birth: &Birth) {
+        let Some(table) = self.by_id(source.table) else { return };
+        let owns_range = self.owns(source, range.first()) && self.owns(source, range.last());
+        if !owns_range || self.check_initial_config(birth).is_err() {
+            return;
+        }
+        let (mut fork, locks) = (Fork::new(birth, batch), locks::prefixes(table.id));
+        let prefixes = layout::by_token(table, source).into_iter().filter(|it| !locks.contains(it));
+        fork.moved.extend(prefixes.map(|prefix| layout::token_range(&prefix, range)));
+        // The counts tell `become_partition` that the group is not empty.
+        for counted in table.counted_in(source) {
+            fork.initial.count(counted, CountChange::Begin);
+        }
+        batch.fork = Some(Box::new(fork));
     }
 
     fn define_again(&self, batch: &mut WriteBatch, Schema { description, options }: Schema) {
@@ -151,7 +228,17 @@ impl<E: Engine> Tables<E> {
             return;
         }
         let table = Table { description: schema.description, options: schema.options };
-        for counted in table.counted_in(&placement.source) {
+        let counts = table.counted_in(&placement.source);
+        if counts.iter().any(|it| self.is_counted(it)) {
+            batch.begin_recount(&table, &placement.source);
+            if placement.source.index.is_none() && table.expiry_attribute.is_some() {
+                batch.set_task(
+                    Task { table: table.id, kind: TaskKind::FillExpiries },
+                    Some(Vec::new()),
+                );
+            }
+        }
+        for counted in counts {
             batch.count(counted, CountChange::Begin);
         }
         let partitioning = Partitioning {

@@ -16,9 +16,11 @@
 
 mod discard;
 pub mod founding;
+mod generation;
 mod runs;
 
 pub use discard::{Ground, may_discard};
+pub use generation::{Creations, Generation};
 pub use runs::{Mark, Runs};
 
 use crate::control::{Counters, Record, State, Update, Value};

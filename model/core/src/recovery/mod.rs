@@ -1,8 +1,8 @@
 //! Recovery from the permanent loss of a majority. It gives up Raft's guarantee that committed entries survive, so
 //! only an operator starts it. This module is no part of the stable interface.
 //!
-//! [`decide`] chooses the replica from which a group continues, and [`Rebuild`] makes the control plane's state
-//! agree with the groups afterwards.
+//! [`decide`] chooses the replica from which a group continues. [`plan`] then makes the groups agree on the tables and
+//! on the owner of each token, and [`Rebuild`] makes the control plane's state agree with the groups.
 //!
 //! * `RECOVER-1` the chosen replica has a state, and holds every entry that was committed in its own term and that a
 //!   surviving storage replica holds.
@@ -11,11 +11,29 @@
 //!   lacks.
 //! * `RECOVER-4` no id of a node or a partition is given out twice, although the state that gave it out may be lost.
 //! * `RECOVER-5` after a rebuild, every cache learns the rebuilt state, and that state has removed every lost node.
+//! * `RECOVER-6` the steps of the plan come to an end.
+//! * `RECOVER-7` then the home group leads to exactly one owner of each token, with the highest epoch, and the schema
+//!   reaches that owner.
+//! * `RECOVER-8` that owner has the latest surviving copy of the token's items, unless a survivor has applied the
+//!   table's deletion.
+//! * `RECOVER-9` a name belongs to the latest table that is left, and no table whose deletion a survivor has applied
+//!   comes back.
+//! * `RECOVER-10` [`lost_ranges`] names beforehand exactly the tokens of that table which end empty.
 
+mod fates;
+mod holding;
+mod losses;
 mod rebuild;
+mod reused_ids;
+mod steps;
 mod survivors;
 
+pub use fates::{Fate, fates};
+pub use holding::{Holding, Holdings, Part, PartId, Source};
+pub use losses::lost_ranges;
 pub use rebuild::Rebuild;
+pub use reused_ids::strangers;
+pub use steps::{Plan, Step, plan};
 pub use survivors::{Force, Survivor, Verdict, decide, force, newest_peers, usable};
 
 use crate::history::Era;

@@ -7,6 +7,7 @@ use ringleader_item::{
     AddedIndex, AttributeValue, Capacity, IndexName, IndexOptions, KeyAttribute, Rates, Stream,
     StreamView, TableOptions,
 };
+use serde::de::DeserializeOwned;
 
 fn map<const N: usize>(entries: [(&str, Option<AttributeValue>); N]) -> AttributeValue {
     let present = entries.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
@@ -33,6 +34,7 @@ pub(super) fn encode(options: &TableOptions) -> AttributeValue {
             "replication",
             options.replication.as_ref().map(|it| AttributeValue::B(record::encode(it))),
         ),
+        ("generation", options.generation.map(|it| AttributeValue::B(record::encode(&it)))),
     ])
 }
 
@@ -152,9 +154,8 @@ pub(super) fn decode(value: &AttributeValue) -> Option<TableOptions> {
         let AttributeValue::B(token) = token else { return None };
         Some(u128::from_be_bytes(token.as_slice().try_into().ok()?))
     })?;
-    read(&mut options.replication, stored.get("replication"), |it| {
-        if let AttributeValue::B(bytes) = it { record::decode(bytes) } else { None }
-    })?;
+    read(&mut options.replication, stored.get("replication"), decode_record)?;
+    read(&mut options.generation, stored.get("generation"), decode_record)?;
     read(&mut options.stream, stored.get("stream"), decode_stream)?;
     for (name, index) in stored.get("added_indexes").and_then(entry).into_iter().flatten() {
         let stored = entry(index)?;
@@ -163,6 +164,10 @@ pub(super) fn decode(value: &AttributeValue) -> Option<TableOptions> {
         options.added_indexes.insert(IndexName::new(name).ok()?, index);
     }
     Some(options)
+}
+
+fn decode_record<T: DeserializeOwned>(value: &AttributeValue) -> Option<T> {
+    if let AttributeValue::B(bytes) = value { record::decode(bytes) } else { None }
 }
 
 fn decode_stream(value: &AttributeValue) -> Option<Stream> {

@@ -1,0 +1,88 @@
+//! Decides which tables a recovery keeps, and which of several tables gets their common name.
+//!
+//! A table is deleted only on the word of a survivor that has applied its deletion. If a table merely loses its name to
+//! a later one, its deletion is a conclusion and may be wrong, so the table is kept under another name.
+
+use super::holding::{Holdings, parts};
+use crate::history::Generation;
+use crate::host::GroupId;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+/// What a recovery does with a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// The table goes on under its name.
+    Stays,
+    /// The table goes on under another name, until the operator deletes it.
+    SetAside,
+    /// A survivor has applied the table's deletion.
+    Deleted,
+}
+
+/// What the survivors together know of a table.
+#[derive(Default)]
+struct Table<'a> {
+    name: &'a str,
+    home: GroupId,
+    generation: Option<Generation>,
+    /// The lowest id of a partition. Ids rise, so it orders the partitioned tables that have no generation.
+    first_partition: Option<GroupId>,
+    is_defined_at_home: bool,
+    is_deleted_at_home: bool,
+    is_deleted_in_partition: bool,
+    is_set_aside: bool,
+}
+
+/// Returns the fate of each table of which a survivor holds the definition or items.
+#[must_use]
+pub fn fates(holdings: &Holdings<'_>) -> BTreeMap<u128, Fate> {
+    let mut fates = BTreeMap::new();
+    let mut rivals = BTreeMap::<&str, Vec<_>>::new();
+    for (id, table) in tables(holdings) {
+        let home = holdings.get(&table.home);
+        let is_home_rewound = home.is_none_or(|it| it.is_rewound);
+        let is_deleted = if table.is_defined_at_home {
+            // A home group that has lost nothing is the authority on its own tables.
+            table.is_deleted_at_home || table.is_deleted_in_partition && is_home_rewound
+        } else {
+            let has_seen_creation = home.is_some_and(|it| it.creations.include(table.generation))
+                || table.generation.is_none() && !is_home_rewound;
+            table.is_deleted_at_home || table.is_deleted_in_partition || has_seen_creation
+        };
+        // Clients have gone on using the name of a table that a working home group has never heard of.
+        let may_have_name = !table.is_set_aside && (table.is_defined_at_home || is_home_rewound);
+        fates.insert(id, if is_deleted { Fate::Deleted } else { Fate::SetAside });
+        if may_have_name && !is_deleted {
+            // A table in the home group was still the live one when that group created its latest table.
+            let alive_at =
+                home.filter(|_| table.is_defined_at_home).and_then(|it| it.creations.latest());
+            let first_partition = table.first_partition.unwrap_or(GroupId(u64::MAX));
+            let rank = (table.generation.max(alive_at), first_partition);
+            rivals.entry(table.name).or_default().push((rank, id));
+        }
+    }
+    let latest = rivals.into_values().filter_map(|it| it.into_iter().max());
+    fates.extend(latest.map(|(_, id)| (id, Fate::Stays)));
+    fates
+}
+
+fn tables<'a>(holdings: &Holdings<'a>) -> BTreeMap<u128, Table<'a>> {
+    let mut tables = BTreeMap::<u128, Table<'a>>::new();
+    for ((group, _), part) in parts(holdings).filter(|it| it.1.source.1.is_none()) {
+        let table = tables.entry(part.source.0).or_default();
+        (table.name, table.home) = (part.name, part.home);
+        table.generation = table.generation.max(part.generation);
+        table.is_set_aside |= part.is_set_aside;
+        if group.is_home() {
+            (table.is_defined_at_home, table.is_deleted_at_home) =
+                (part.is_defined, part.is_deleted);
+        } else {
+            table.is_deleted_in_partition |= part.is_deleted;
+        }
+        let partitions =
+            part.children.iter().map(|it| it.0).chain((!group.is_home()).then_some(group));
+        table.first_partition = partitions.chain(table.first_partition).min();
+    }
+    tables
+}

@@ -1,0 +1,82 @@
+//! What the surviving groups hold, as far as the plan of a recovery depends on it.
+
+use crate::history::{Creations, Generation};
+use crate::host::GroupId;
+use crate::keyspace::{Descriptor, Epoch, range::KeyRange};
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+/// The groups that have a survivor.
+pub type Holdings<'a> = BTreeMap<GroupId, Holding<'a>>;
+
+/// What the best survivor of a group holds.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Holding<'a> {
+    /// A home group has one part for each table and global index. A partition has one part, or none if it is empty.
+    pub parts: Vec<Part<'a>>,
+    /// The creations that a home group has applied.
+    pub creations: Creations,
+    /// Whether the group may have lost log entries. It takes no writes of clients until the recovery ends.
+    pub is_rewound: bool,
+}
+
+/// Names a part: its group, and its position in [`Holding::parts`].
+pub type PartId = (GroupId, usize);
+
+/// A table's id, and the name of one of its global indexes or `None` for its items.
+pub type Source<'a> = (u128, Option<&'a str>);
+
+/// What one group holds of a table or of a global index.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Part<'a> {
+    /// The table or index.
+    pub source: Source<'a>,
+    /// Tells a global index from others of its name.
+    pub index_serial: Option<u64>,
+    /// The table's name.
+    pub name: &'a str,
+    /// The table's home group.
+    pub home: GroupId,
+    /// The table's generation, if it has one. A home group may omit one that its creations include.
+    pub generation: Option<Generation>,
+    /// Whether the group has the table's definition.
+    pub is_defined: bool,
+    /// Whether the group has applied the deletion of the table or index.
+    pub is_deleted: bool,
+    /// Whether a recovery has given the table another name.
+    pub is_set_aside: bool,
+    /// The tokens that the group owns.
+    pub owned: Option<Descriptor>,
+    /// The groups that it has forked, oldest first, each with the tokens that it got.
+    pub children: Vec<(GroupId, Descriptor)>,
+    /// The version of the schema.
+    pub version: u64,
+    /// In the home group: the version that every partition has had.
+    pub confirmed: u64,
+    /// The sequence number of the table's next change record, if the group writes any.
+    pub next_sequence: Option<u64>,
+}
+
+impl Part<'_> {
+    /// The epoch with which a partition began. Each split has added one.
+    pub(super) fn first_epoch(&self) -> Epoch {
+        Epoch(self.owned.map_or(0, |it| it.epoch.0).saturating_sub(self.children.len() as u64))
+    }
+
+    /// The tokens with which a partition began. Each split has given away the end of its range.
+    pub(super) fn first_range(&self) -> Option<KeyRange> {
+        let owned = self.owned?.range;
+        KeyRange::new(owned.first(), self.children.first().map_or(owned, |it| it.1.range).last())
+    }
+}
+
+/// Every part of every group, those of the home groups first.
+pub(super) fn parts<'h, 'a>(
+    holdings: &'h Holdings<'a>,
+) -> impl Iterator<Item = (PartId, &'h Part<'a>)> + Clone {
+    holdings.iter().flat_map(|(&group, holding)| {
+        holding.parts.iter().enumerate().map(move |(position, part)| ((group, position), part))
+    })
+}
