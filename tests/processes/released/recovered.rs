@@ -80,6 +80,11 @@ fn they_do_so_with_all_of_feature_level_7() {
 }
 
 #[test]
+fn they_do_so_at_feature_level_8() {
+    opens_and_goes_on("v8");
+}
+
+#[test]
 fn they_do_so_as_release_28a16aad_wrote_them() {
     opens_and_goes_on("28a16aad");
 }
