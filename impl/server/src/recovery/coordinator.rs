@@ -356,7 +356,12 @@ impl Coordinator<'_> {
                     return self.recreate(survey, child);
                 }
                 *attempts += 1;
-                self.note(format!("continues from an older copy in group {id}: {what}"));
+                let start = if part(at).info.items > 0 {
+                    "continues from an older copy"
+                } else {
+                    "started empty"
+                };
+                self.note(format!("{start}: {what}"));
                 let mut birth = self.birth(survey, leaders[&id], child, false);
                 birth.roster.version = self.attempt.recovery.floor();
                 Restore::Rescue(source(at), range, birth)

@@ -123,6 +123,11 @@ impl Case {
     }
 
     pub(super) async fn create(&mut self, table: &str) {
+        self.create_with(table, json!({ "StreamEnabled": true, "StreamViewType": "KEYS_ONLY" }))
+            .await;
+    }
+
+    async fn create_with(&mut self, table: &str, stream: Value) {
         let key = |name| json!([{ "AttributeName": name, "KeyType": "HASH" }]);
         let request = json!({
             "TableName": table,
@@ -135,7 +140,7 @@ impl Case {
             "GlobalSecondaryIndexes": [
                 { "IndexName": "tags", "KeySchema": key("tag"), "Projection": { "ProjectionType": "KEYS_ONLY" } },
             ],
-            "StreamSpecification": { "StreamEnabled": true, "StreamViewType": "KEYS_ONLY" },
+            "StreamSpecification": stream,
         });
         self.call("CreateTable", &request).await;
     }
@@ -430,46 +435,74 @@ fn a_log_replica_alone_can_only_start_an_empty_cluster() {
     });
 }
 
+/// Writes some items, creates `large` again while a founder is away, and recovers with that founder as the only copy
+/// of the home group. Returns the plan.
+async fn recover_a_replaced_table(case: &mut Case, items: Range<usize>) -> Value {
+    case.put("large", items).await;
+    sleep_ms(2_000).await;
+    assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
+    case.at = 1;
+    supervisor::start(&case.world, Role::Joiner);
+    sleep_ms(8_000).await;
+    case.call("DeleteTable", &json!({ "TableName": "large" })).await;
+    case.create("large").await;
+    supervisor::start(&case.world, Role::Joiner);
+    case.machines = case.world.machines();
+    case.put("large", OLD).await;
+    sleep_ms(10_000).await;
+    let mut others = (1..5).filter(|&it| !case.groups(it).contains(&GroupId(0)));
+    case.at = others.next_back().unwrap();
+    let lost: Vec<_> = (1..5).filter(|&it| it != case.at).collect();
+    case.lose(&lost, Sequel::Retire).await;
+    let kept = case.stored_on(&[case.at]);
+    assert!(!kept.is_empty());
+    case.machines[0].stays_away.set(false);
+    sleep_ms(4_000).await;
+    let plan = case.recover("&create_empty").await;
+    assert_eq!(case.scan("large", None).await, kept);
+    case.check_writes(&kept).await;
+    plan
+}
+
+/// The earlier table of the name `large` works under its new name, and can be deleted.
+async fn check_set_aside(mut case: Case, items: Range<usize>) {
+    let plan = recover_a_replaced_table(&mut case, items.clone()).await;
+    let (aside, name) = plan["set_aside_tables"].as_object().unwrap().iter().next().unwrap();
+    assert!(aside.starts_with("large.recovered-") && name == "large", "{plan}");
+    case.put(aside, items.end..items.end + 1).await;
+    sleep_ms(3_000).await;
+    for index in [None, Some("tags")] {
+        assert_eq!(case.scan(aside, index).await, (items.start..=items.end).collect());
+    }
+    case.call("DeleteTable", &json!({ "TableName": aside })).await;
+    sleep_ms(3_000).await;
+    assert_eq!(case.call("ListTables", &json!({})).await["TableNames"], json!(["large", "small"]));
+    case.regrow().await;
+}
+
 #[test]
 fn an_outdated_home_group_does_not_displace_a_table_that_was_created_again() {
     run(&[], false, |mut case| async move {
-        case.put("large", 100..112).await;
-        sleep_ms(2_000).await;
-        assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
-        case.at = 1;
-        supervisor::start(&case.world, Role::Joiner);
-        sleep_ms(8_000).await;
-        case.call("DeleteTable", &json!({ "TableName": "large" })).await;
-        case.create("large").await;
-        supervisor::start(&case.world, Role::Joiner);
-        case.machines = case.world.machines();
-        case.put("large", OLD).await;
-        sleep_ms(10_000).await;
-        case.lose(&[1, 2, 3], Sequel::Retire).await;
-        let kept = case.stored_on(&[4]);
-        assert!(!kept.is_empty() && !case.groups(4).contains(&GroupId(0)));
-        case.machines[0].stays_away.set(false);
-        sleep_ms(4_000).await;
-        case.at = 4;
-        let plan = case.recover("&create_empty").await;
-        assert_eq!(case.scan("large", None).await, kept);
-        case.check_writes(&kept).await;
-
-        // No survivor has applied the deletion of the earlier table, so that table is set aside.
-        let (aside, name) = plan["set_aside_tables"].as_object().unwrap().iter().next().unwrap();
-        assert!(aside.starts_with("large.recovered-") && name == "large", "{plan}");
-        case.put(aside, 112..113).await;
-        sleep_ms(3_000).await;
-        for index in [None, Some("tags")] {
-            assert_eq!(case.scan(aside, index).await, (100..113).collect());
-        }
-        case.call("DeleteTable", &json!({ "TableName": aside })).await;
-        sleep_ms(3_000).await;
+        // The partitions of the earlier table stay for its stream, so a survivor knows of its deletion.
+        let plan = recover_a_replaced_table(&mut case, 100..112).await;
         assert_eq!(
-            case.call("ListTables", &json!({})).await["TableNames"],
-            json!(["large", "small"])
+            (&plan["deleted_tables"], &plan["set_aside_tables"]),
+            (&json!(["large"]), &json!({}))
         );
-        case.regrow().await;
+    });
+}
+
+#[test]
+fn a_table_in_the_home_group_is_set_aside_if_no_survivor_knows_of_its_deletion() {
+    run(&[], false, |case| check_set_aside(case, 100..102));
+}
+
+#[test]
+fn a_partitioned_table_is_set_aside_if_no_survivor_knows_of_its_deletion() {
+    run(&[], false, |mut case| async move {
+        case.call("DeleteTable", &json!({ "TableName": "large" })).await;
+        case.create_with("large", json!({ "StreamEnabled": false })).await;
+        check_set_aside(case, 100..112).await;
     });
 }
 
@@ -481,21 +514,26 @@ fn an_outdated_home_group_provides_the_items_of_lost_partitions() {
         sleep_ms(500).await;
         assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
         case.at = 1;
-        (0..3).for_each(|_| supervisor::start(&case.world, Role::Joiner));
-        case.machines = case.world.machines();
         case.put("large", 4..OLD.end).await;
-        sleep_ms(25_000).await;
-        // The other survivor has a partition that leads to a lost one.
-        let leads_to_lost = |machine: usize| {
+        // Nodes join until one has no replica of the home group, but a partition whose child it lacks.
+        let leads_to_lost = |case: &Case, machine: usize| {
             let parts = each_replica(&case.machines[machine], |_, it| it.state().tables().parts());
-            let tables =
-                parts.into_iter().flatten().filter(|it| it.info.placement.source.index.is_none());
-            let mut children = tables.flat_map(|it| it.info.placement.children);
+            let placements = parts.into_iter().flatten().map(|it| it.info.placement);
+            let mut children =
+                placements.filter(|it| it.source.index.is_none()).flat_map(|it| it.children);
             let groups = case.groups(machine);
             !groups.contains(&GroupId(0)) && children.any(|it| !groups.contains(&it.group))
         };
-        case.at = (1..6).find(|&it| leads_to_lost(it)).unwrap();
-        let lost: Vec<_> = (1..6).filter(|&it| it != case.at).collect();
+        case.at = loop {
+            assert!(case.machines.len() < 10, "the partitions never spread");
+            supervisor::start(&case.world, Role::Joiner);
+            case.machines = case.world.machines();
+            sleep_ms(10_000).await;
+            if let Some(found) = (1..case.machines.len()).find(|&it| leads_to_lost(&case, it)) {
+                break found;
+            }
+        };
+        let lost: Vec<_> = (1..case.machines.len()).filter(|&it| it != case.at).collect();
         case.lose(&lost, Sequel::Retire).await;
         let mut kept = case.stored_on(&[case.at]);
         kept.extend(0..4);
