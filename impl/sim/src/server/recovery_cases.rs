@@ -435,6 +435,26 @@ fn a_log_replica_alone_can_only_start_an_empty_cluster() {
     });
 }
 
+#[test]
+fn a_partition_that_is_about_to_start_does_not_count_as_lost() {
+    run(&[], false, |mut case| async move {
+        let mut writer = Connections::new(&case.world, "client".to_owned());
+        let writing = tokio::task::spawn_local(async move {
+            for number in OLD {
+                writer
+                    .native(1, "PutItem", put_request("large", number).to_string().as_bytes())
+                    .await;
+                sleep_ms(50).await;
+            }
+        });
+        while !writing.is_finished() {
+            let answer = case.ask("").await;
+            assert_eq!(answer["plan"]["no_survivor"], json!([]), "{answer}");
+        }
+        assert!(case.groups(0).len() > 5, "the table has split meanwhile");
+    });
+}
+
 /// Writes some items, creates `large` again while a founder is away, and recovers with that founder as the only copy
 /// of the home group. Returns the plan.
 async fn recover_a_replaced_table(case: &mut Case, items: Range<usize>) -> Value {
