@@ -13,7 +13,6 @@
 //! | `receiver` | answering another region |
 //! | `history` | noticing a region that has gone back or was replaced, and stamps that are ahead of the clocks |
 //! | `compare` | comparing and mending the items of two regions |
-//! | `membership` | activating and removing replicas |
 //! | `api` | `ReplicaUpdates`, and the checks of changes that reach all replicas |
 //! | `clients` | asking another region to authorize or execute a client's request |
 //! | `report`, `switch` | the lag; cutting and evacuating a region |
@@ -26,7 +25,6 @@ mod groups;
 mod history;
 mod jobs;
 mod link;
-mod membership;
 mod messages;
 mod receiver;
 mod report;

@@ -40,6 +40,7 @@
 //! | `keyspace` | Which partition owns a key, and how a partition splits |
 //! | `load` | When and where a partition should split |
 //! | `resend` | Retries that take effect once |
+//! | `routing` | A router's maps, and what it does after each answer and failure |
 //! | `transaction` | Two-phase commit across groups |
 //! | `changes` | Change records, for streams and global indexes |
 //! | `control` | The control plane: placement, healing and splits |
@@ -88,6 +89,8 @@ pub mod quorum;
 pub mod recovery;
 #[doc(hidden)]
 pub mod resend;
+#[doc(hidden)]
+pub mod routing;
 #[doc(hidden)]
 pub mod session_token;
 #[doc(hidden)]

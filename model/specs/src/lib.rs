@@ -39,6 +39,7 @@ mod recovery_plan;
 // For the check that the rules of resending refine their proved protocol. It is no part of the stable interface.
 #[doc(hidden)]
 pub mod resend;
+mod routing;
 mod session_token;
 mod sleep;
 // For the check that the coordinator refines its proved protocol. It is no part of the stable interface.
@@ -60,6 +61,7 @@ pub fn all() -> Vec<Spec> {
         control::specs,
         changes::specs,
         resend::specs,
+        routing::specs,
         recovery::specs,
         recovery_plan::specs,
         rebuild::specs,

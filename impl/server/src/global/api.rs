@@ -29,12 +29,6 @@ fn view_of(table: &TableDetails) -> Option<&View> {
     table.options.replication.as_ref().map(|it| &it.view)
 }
 
-/// Whether the own replica could be deleted before any other has heard that `member` is to leave.
-fn may_end_first(view: &View, member: MemberId) -> bool {
-    view.state(view.own) == State::Leaving
-        && view.staying().any(|(id, it)| id != member && it.state == State::Active)
-}
-
 /// The regions of the other replicas that stay.
 fn staying(table: &TableDetails) -> impl Iterator<Item = &String> {
     view_of(table).into_iter().flat_map(View::staying).map(|it| &it.1.region)
@@ -152,7 +146,7 @@ impl Global {
                 "Replica specified in the Replica Update or Replica Delete action of the request was not found.",
             )),
             (Some((member, _)), false)
-                if view_of(table).is_some_and(|it| may_end_first(it, member)) =>
+                if view_of(table).is_some_and(|it| it.may_end_before(member)) =>
             {
                 let message =
                     "This replica is being deleted; send the request to a region that stays";

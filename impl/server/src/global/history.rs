@@ -5,26 +5,25 @@
 //! when they meet, before either deletes stamps, and before one believes that the other has removed its replica.
 
 use super::groups::command;
-use super::jobs::{Job, Running};
+use super::jobs::Job;
 use super::messages::{Request, Response, Vouched};
 use super::signature::SKEW_MS_MAX;
 use super::{Global, unavailable};
 use crate::clock::unix_ms;
 use crate::router::Consistency;
 use crate::router::encoding::not_understood;
-use crate::service::notices::Condition;
 use crate::service::redating::may_redate;
 use ringleader_api::ApiError;
-use ringleader_core::global::{MemberId, View};
-use ringleader_core::history::{Acquaintance, Era, Mark};
+use ringleader_core::global::MemberId;
+use ringleader_core::history::{Acquaintance, Mark};
 use ringleader_table::check::AHEAD_MAX_MS;
 use ringleader_table::global::{Found, Read, Replica, Share, Step};
 use ringleader_table::request;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-/// The pause before a region that did not vouch, or has lost its replica, is asked again.
-const PAUSE: Duration = Duration::from_secs(3);
+/// The pause before a region that has lost its replica is asked again.
+pub(super) const PAUSE: Duration = Duration::from_secs(3);
 
 const BELOW_LEVEL: &str = "it has not reached feature level 6";
 
@@ -46,7 +45,7 @@ impl Global {
         self.service.registry.has_history().then_some(()).ok_or_else(|| unavailable(BELOW_LEVEL))
     }
 
-    fn is_comparing(&self) -> bool {
+    pub(super) fn is_comparing(&self) -> bool {
         self.service.registry.may_have_gone_back()
     }
 
@@ -62,7 +61,7 @@ impl Global {
         })
     }
 
-    async fn acquaintance(
+    pub(super) async fn acquaintance(
         &self,
         own: &Replica,
         peer: MemberId,
@@ -120,75 +119,6 @@ impl Global {
             .await?;
         }
         Ok(answer)
-    }
-
-    /// Exchanges marks with a peer that has just answered, unless that was done since its last failure.
-    pub(super) async fn keep_acquainted(&self, own: &Replica, running: &Running, peer: Peer<'_>) {
-        running.notice.take();
-        if running.vouches_at.get().is_some_and(|it| it <= Instant::now()) {
-            running
-                .vouches_at
-                .set(self.vouch(own, peer).await.is_err().then(|| Instant::now() + PAUSE));
-        }
-    }
-
-    /// Fails unless the cluster that says that it has no such replica is the one that had the replica.
-    pub(super) async fn confirm_removal(
-        &self,
-        own: &Replica,
-        running: &Running,
-        peer: Peer<'_>,
-    ) -> Result<(), ApiError> {
-        if !self.service.registry.has_history() {
-            return Ok(());
-        }
-        let Some(known) = self.acquaintance(own, peer.0).await? else { return Ok(()) };
-        let answer = self.vouch(own, peer).await?;
-        if answer.has_replica {
-            return Err(unavailable(format!(
-                "the addresses of region {} lead to different clusters",
-                peer.1
-            )));
-        }
-        if known.is_continued_by(answer.own) {
-            return Ok(());
-        }
-        let cause = if known.cluster == answer.own.cluster {
-            "has gone back to a state"
-        } else {
-            "is another cluster,"
-        };
-        let message = format!(
-            "region {} {cause} without its replica of table {}; bring its data back, or delete that replica with UpdateTable and add it again",
-            peer.1, own.table
-        );
-        if running
-            .notice
-            .replace(Some(self.service.notices.post(Condition::ReplicaLost, message.clone())))
-            .is_some()
-        {
-            sleep(PAUSE).await;
-        }
-        Err(unavailable(message))
-    }
-
-    /// Returns the eras of all regions, unless one of them still needs the stamps for a comparison. A region of an
-    /// earlier release has none.
-    pub(super) async fn settled_eras(
-        &self,
-        own: &Replica,
-        view: &View,
-    ) -> Result<Option<Vec<Era>>, ApiError> {
-        let mut eras = Vec::new();
-        for (peer, member) in view.peers() {
-            match self.vouch(own, (peer, &member.region)).await {
-                Ok(answer) if answer.is_comparing || self.is_comparing() => return Ok(None),
-                Ok(answer) => eras.extend([answer.own.mark.era(), self.service.registry.era()]),
-                Err(error) if is_of_earlier_release(&error) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(Some(eras))
     }
 
     /// Refuses to seal a time that is far ahead of this region's.

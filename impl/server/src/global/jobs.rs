@@ -6,7 +6,7 @@ use crate::router::encoding;
 use crate::service::notices::Notice;
 use crate::system::task::spawn_until_stopped;
 use ringleader_api::ApiError;
-use ringleader_core::global::{MemberId, Roll, State};
+use ringleader_core::global::coordinator::{Contact, Duty};
 use ringleader_core::host::GroupId;
 use ringleader_node::{LocalBoxFuture, Outcome};
 use ringleader_state::NodeState;
@@ -24,19 +24,7 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Job {
     pub(super) group: GroupId,
     pub(super) replica: Replica,
-    pub(super) kind: Kind,
-}
-
-/// The last three run in the home group for as long as the table is global.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
-    SendLog(MemberId),
-    SendPasses(MemberId),
-    Tidy,
-    Shift,
-    Exchange(MemberId),
-    Reconcile,
-    Collect,
+    pub(super) kind: Duty,
 }
 
 /// What a job keeps in memory, across its failures.
@@ -51,16 +39,10 @@ pub(super) struct Running {
     pub(super) error: RefCell<Option<String>>,
     /// When it began or last succeeded.
     pub(super) succeeded: Cell<Instant>,
-    /// The replicas in the last answer of the peer.
-    pub(super) peer_knows: RefCell<Roll>,
-    /// How long the peer had been silent at the last relay.
-    pub(super) relayed_after: Cell<Duration>,
-    /// When the exchange next asks the peer to vouch for its history, unless the peer has done so since the last failure.
-    pub(super) vouches_at: Cell<Option<Instant>>,
-    /// Whether the peer has been shown that this replica is active.
-    pub(super) is_announced: Cell<bool>,
-    /// When a dismissed peer was last known to reach a region that stays, or was first seen as dismissed.
-    pub(super) could_deliver: Cell<Option<Instant>>,
+    /// When it began.
+    pub(super) begun: Instant,
+    /// What an exchange remembers of its peer.
+    pub(super) contact: RefCell<Contact>,
     /// Present while the peer's region answers without the replica.
     pub(super) notice: RefCell<Option<Notice>>,
 }
@@ -69,28 +51,16 @@ impl Running {
     pub(super) fn note_success(&self) {
         self.error.take();
         self.succeeded.set(Instant::now());
-        self.relayed_after.take();
     }
 }
 
 impl Global {
-    fn needed(&self, share: Share<'_>) -> Vec<Kind> {
-        let mut kinds = Vec::from_iter(self.needed_shift(&share).map(|_| Kind::Shift));
+    fn needed(&self, share: Share<'_>) -> Vec<Duty> {
         let Share { outbox, replication, is_home, has_garbage, .. } = share;
-        let exists = |peer| replication.is_some_and(|it| it.view.state(peer) > State::Invited);
-        for (&peer, link) in &outbox.links {
-            kinds
-                .extend((exists(peer) && link.cursor < outbox.next).then_some(Kind::SendLog(peer)));
-            kinds.extend(
-                (exists(peer) && !link.passes.is_empty()).then_some(Kind::SendPasses(peer)),
-            );
-            kinds.extend(is_home.then_some(Kind::Exchange(peer)));
-        }
+        let mut kinds = Duty::all(outbox, replication.map(|it| &it.view), is_home);
+        kinds.extend(self.needed_shift(&share).map(|_| Duty::Shift));
         if has_garbage || outbox.next - outbox.needed_from() > self.backlog_bytes_max() {
-            kinds.push(Kind::Tidy);
-        }
-        if is_home && replication.is_some() {
-            kinds.extend([Kind::Reconcile, Kind::Collect]);
+            kinds.push(Duty::Tidy);
         }
         kinds
     }
@@ -137,20 +107,17 @@ impl Global {
     pub(crate) fn wake(self: &Rc<Self>, group: GroupId) {
         for job in self.needed_jobs(group) {
             let start = |job: &Job| {
-                let (woken, delivered, oldest_ms, error, peer_knows, relayed_after) =
-                    Default::default();
+                let (woken, delivered, oldest_ms, error, contact, notice) = Default::default();
+                let (begun, succeeded) = (Instant::now(), Instant::now().into());
                 let running = Rc::new(Running {
                     woken,
                     delivered,
                     oldest_ms,
                     error,
-                    succeeded: Instant::now().into(),
-                    peer_knows,
-                    relayed_after,
-                    vouches_at: Some(Instant::now()).into(),
-                    is_announced: Cell::default(),
-                    could_deliver: Cell::default(),
-                    notice: RefCell::default(),
+                    succeeded,
+                    begun,
+                    contact,
+                    notice,
                 });
                 spawn_until_stopped(
                     &self.service.node,
@@ -166,17 +133,17 @@ impl Global {
         let (job, running, mut pause) = (&job, &*running, RETRY_MIN);
         while self.with_share(job, |it| Some(self.needed(it).contains(&job.kind))) == Some(true) {
             let result = match job.kind {
-                Kind::SendLog(peer) => Box::pin(self.send_log(job, running, peer)).await,
-                Kind::SendPasses(peer) => Box::pin(self.send_pass(job, running, peer)).await,
-                Kind::Tidy => {
+                Duty::SendLog(peer) => Box::pin(self.send_log(job, running, peer)).await,
+                Duty::SendPasses(peer) => Box::pin(self.send_pass(job, running, peer)).await,
+                Duty::Tidy => {
                     let tidy =
                         if self.service.has_level_7() { Step::TidyInTurn } else { Step::Tidy };
                     self.propose(job, tidy(self.backlog_bytes_max())).await
                 }
-                Kind::Shift => Box::pin(self.shift(job)).await,
-                Kind::Exchange(peer) => Box::pin(self.exchange(job, running, peer)).await,
-                Kind::Reconcile => Box::pin(self.reconcile(job)).await,
-                Kind::Collect => Box::pin(self.collect(job)).await,
+                Duty::Shift => Box::pin(self.shift(job)).await,
+                Duty::Exchange(_) | Duty::Reconcile | Duty::Collect => {
+                    Box::pin(self.coordinate(job, running)).await
+                }
             };
             let Err(error) = result else {
                 running.error.take();
@@ -184,12 +151,12 @@ impl Global {
             };
             let (table, cause) = (job.replica.table.as_str(), error.message());
             let is_first = running.error.replace(Some(cause.to_owned())).is_none();
-            if is_first && matches!(job.kind, Kind::Exchange(_) | Kind::Reconcile) {
+            if is_first && matches!(job.kind, Duty::Exchange(_) | Duty::Reconcile) {
                 tracing::warn!(table, cause, "replication has to wait");
             }
             pause = if is_first { RETRY_MIN } else { RETRY_MAX.min(2 * pause) };
             sleep(pause).await;
-            if matches!(job.kind, Kind::SendLog(_)) {
+            if matches!(job.kind, Duty::SendLog(_)) {
                 // The disk may have filled up, although the group has applied nothing since.
                 self.wake(job.group);
             }

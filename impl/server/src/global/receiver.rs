@@ -11,7 +11,8 @@ use bytes::Bytes;
 use futures_util::future::{join_all, select_ok, try_join_all};
 use hyper::header::HeaderValue;
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_core::global::{MemberId, State};
+use ringleader_core::global::MemberId;
+use ringleader_core::global::coordinator::Reception;
 use ringleader_core::host::GroupId;
 use ringleader_item::options::{Replication, Setting};
 use ringleader_item::{TableDetails, TableName};
@@ -159,22 +160,20 @@ impl Global {
         other: Box<Replication>,
         source: Option<Box<Schema>>,
     ) -> Result<Response, ApiError> {
-        if let Some(table) = self.table(&replica.table).await? {
-            let Some(known) = table.options.replication.filter(|it| it.view.own == replica.id)
-            else {
-                return Ok(Response::Gone);
-            };
-            let is_news = other.view.state(replica.id) < State::Active;
-            self.merge(replica, &known, other).await?;
-            return Ok(Response::Exchanged(if is_news {
-                self.presentable(replica, &known).await
-            } else {
-                known
-            }));
-        }
-        let Some((source, membership)) = source.zip(other.membership().for_invited(replica.id))
-        else {
-            return Ok(Response::Gone);
+        let table = self.table(&replica.table).await?;
+        let (has_table, known) = (table.is_some(), table.and_then(|it| it.options.replication));
+        let here = (has_table, known.as_ref().map(|it| &it.view));
+        let reception = Reception::of(replica.id, here, &other.view, source.is_some());
+        let (membership, source) = match (reception, known, source) {
+            (Reception::Create(membership), _, Some(source)) => (membership, source),
+            (reception @ (Reception::Merge | Reception::Announce), Some(mut known), _) => {
+                self.merge(replica, &known, other).await?;
+                if reception == Reception::Announce && self.propagate(replica).await.is_err() {
+                    known.view = known.view.before_activation();
+                }
+                return Ok(Response::Exchanged(known));
+            }
+            _ => return Ok(Response::Gone),
         };
         self.may_create(&source, &[]).await?;
         self.service.router.await_clock().await?;

@@ -1,7 +1,7 @@
 //! What this region owes each other one. A node knows that for the groups that it leads.
 
 use super::Global;
-use super::jobs::{Job, Kind};
+use super::jobs::Job;
 use crate::clock::{dispute, unix_ms};
 use crate::peer_service::PeerService;
 use crate::service::notices::Condition;
@@ -9,6 +9,7 @@ use crate::system::paced_timeout;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringleader_core::control::NodeState;
+use ringleader_core::global::coordinator::Duty;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +60,7 @@ impl Global {
     /// Describes the first region that does not get the writes of a group which this node leads.
     fn problem(&self) -> Option<String> {
         self.jobs.borrow().iter().find_map(|(job, running)| {
-            let (Kind::SendLog(peer) | Kind::SendPasses(peer) | Kind::Exchange(peer)) = job.kind
+            let (Duty::SendLog(peer) | Duty::SendPasses(peer) | Duty::Exchange(peer)) = job.kind
             else {
                 return None;
             };
@@ -69,7 +70,7 @@ impl Global {
                 .borrow()
                 .clone()
                 .filter(|_| running.succeeded.get().elapsed() >= FAILING_AFTER);
-            let lags = matches!(job.kind, Kind::SendLog(_)) && age_ms > LAG_MAX_MS;
+            let lags = matches!(job.kind, Duty::SendLog(_)) && age_ms > LAG_MAX_MS;
             let cause =
                 error.or_else(|| lags.then(|| format!("it is {} s behind", age_ms / 1_000)))?;
             Some(format!(
@@ -89,7 +90,7 @@ impl Global {
         // A job may not have started yet, and none starts during a dispute about the time. Its writes are owed all the same.
         let needed = self.service.node.groups().into_iter().flat_map(|it| self.needed_jobs(it));
         for job in &needed.chain(jobs.keys().cloned()).collect::<BTreeSet<_>>() {
-            let (Kind::SendLog(peer) | Kind::SendPasses(peer) | Kind::Exchange(peer)) = job.kind
+            let (Duty::SendLog(peer) | Duty::SendPasses(peer) | Duty::Exchange(peer)) = job.kind
             else {
                 continue;
             };
@@ -98,18 +99,18 @@ impl Global {
             };
             lag.tables.insert(job.replica.table.to_string());
             let of_settings =
-                || jobs.get(&Job { kind: Kind::Reconcile, ..job.clone() })?.error.borrow().clone();
+                || jobs.get(&Job { kind: Duty::Reconcile, ..job.clone() })?.error.borrow().clone();
             let running = jobs.get(job);
             let of_job = || running?.error.borrow().clone();
             lag.error = lag.error.take().or_else(of_job).or_else(of_settings).or_else(dispute);
-            if job.kind == Kind::SendLog(peer) {
+            if job.kind == Duty::SendLog(peer) {
                 let delivered = running.map_or(0, |it| it.delivered.get());
                 let left = self.with_share(job, |it| {
                     it.outbox.next.checked_sub(it.outbox.links.get(&peer)?.cursor.max(delivered))
                 });
                 lag.backlog_bytes += left.unwrap_or(0);
             }
-            lag.seeding += u64::from(job.kind == Kind::SendPasses(peer));
+            lag.seeding += u64::from(job.kind == Duty::SendPasses(peer));
             let oldest_ms = running.and_then(|it| it.oldest_ms.get());
             lag.age_ms = lag.age_ms.max(oldest_ms.map_or(0, |it| unix_ms().saturating_sub(it)));
         }

@@ -10,7 +10,6 @@ use ringleader_core::control::Route;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_item::{IndexName, TableId, TableName};
 use ringleader_node::LocalBoxFuture;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -78,24 +77,15 @@ impl Router {
     }
 
     fn learn_routes(&self, table: &TableName, id: TableId, routes: &Routes) {
-        let mut tables = self.0.tables.borrow_mut();
-        let Some(map) = tables.get_mut(table).filter(|it| it.schema.description.id == id) else {
-            return;
-        };
-        let mut is_current = BTreeMap::new();
-        for (index, route) in routes.iter() {
-            let Ok(index) = index.as_ref().map(IndexName::new).transpose() else { continue };
-            // The control plane may still list the partitions of an earlier index of this name.
-            let is_root =
-                |it: &(Option<String>, Route)| Some(it.1.group) == map.root(index.as_ref());
-            if !*is_current.entry(index.clone()).or_insert_with(|| routes.iter().any(is_root)) {
-                continue;
+        let named = routes.iter().filter_map(|(index, route)| {
+            Some((index.as_ref().map(IndexName::new).transpose().ok()?, route))
+        });
+        let named: Vec<_> = named.collect();
+        self.with_maps(|maps| {
+            maps.learn_routes((table, id.0), &named, |it| self.connect(it));
+            for (_, route) in named {
+                maps.partition(route.group).inspect(|it| it.1.set_hints(self.node(), &route.nodes));
             }
-            self.introduce(table, route.group, &route.nodes);
-            self.link(route.group).set_hints(self.node(), &route.nodes);
-            if map.learn_owner(index.as_ref(), route.descriptor, route.group) {
-                increment(&self.0.generation);
-            }
-        }
+        });
     }
 }

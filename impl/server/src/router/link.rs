@@ -3,10 +3,9 @@
 //! A session has one command outstanding. A link reuses the session that was freed last, so a group stores
 //! as many sessions of this router as it has had concurrent writes from it.
 
-use super::monotonic::Floor;
 use crate::system::Random;
 use ringleader_core::host::{GroupId, NodeId};
-use ringleader_item::TableName;
+use ringleader_core::routing::Floor;
 use ringleader_node::{Handle, Node, Outcome, Reader};
 use ringleader_state::NodeState;
 use ringleader_wire::Command;
@@ -15,11 +14,9 @@ use std::rc::Rc;
 
 pub(super) struct Link {
     pub(super) group: GroupId,
-    /// The table, if the group is a partition.
-    pub(super) table: Option<TableName>,
     pub(super) reader: Reader<NodeState>,
     pub(super) hints: RefCell<Vec<NodeId>>,
-    pub(super) floor: Floor,
+    pub(super) floor: Cell<Floor>,
     handle: RefCell<Rc<Handle>>,
     free_sessions: RefCell<Vec<u128>>,
     /// The id of the newest session, once there is one.
@@ -34,19 +31,13 @@ pub(super) struct SessionGuard {
 
 impl Link {
     /// Without `hints`, the node searches among all its peers.
-    pub(super) fn new(
-        node: &Node<NodeState>,
-        group: GroupId,
-        table: Option<TableName>,
-        hints: &[NodeId],
-    ) -> Self {
+    pub(super) fn new(node: &Node<NodeState>, group: GroupId, hints: &[NodeId]) -> Self {
         let hosted = node.group(group, hints);
         Self {
             group,
-            table,
             reader: hosted.reader,
             hints: RefCell::new(hints.to_vec()),
-            floor: Floor::default(),
+            floor: Cell::default(),
             handle: RefCell::new(Rc::new(hosted.handle)),
             free_sessions: RefCell::default(),
             last_session: Cell::new(None),

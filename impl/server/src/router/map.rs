@@ -1,84 +1,113 @@
-//! The cached owners of one table's tokens: the core's [`Owners`] for the table and for each global index.
+//! The router's cache of partitions, whose rules are those of [`ringleader_core::routing::Maps`].
 
-use super::Target;
+use super::link::Link;
+use super::{Router, Target, increment, monotonic};
+use ringleader_core::control::Route;
 use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::KeyRange;
-use ringleader_core::keyspace::{Descriptor, Owners};
-use ringleader_item::IndexName;
-use ringleader_table::partition::{Placement, Schema};
-use std::collections::BTreeMap;
+use ringleader_core::routing::{self, Report};
+use ringleader_item::{IndexName, TableName};
+use ringleader_table::partition::{Placement, Redirect, Schema};
 use std::rc::Rc;
 
-/// A table of which something was detached.
-pub(super) struct TableMap {
-    /// As of the last redirect. The key schema never changes.
-    pub(super) schema: Rc<Schema>,
-    /// By global index, and `None` for the table. What is missing is in the home group.
-    sources: BTreeMap<Option<IndexName>, Owners>,
+pub(super) type Maps = routing::Maps<TableName, IndexName, Rc<Schema>, Rc<Link>>;
+
+fn report(from: GroupId, redirect: Redirect) -> Report<TableName, IndexName, Rc<Schema>> {
+    let Redirect { schema, placement: Placement { source, owned, children, .. }, .. } = redirect;
+    let (table, id) = (schema.description.definition.name.clone(), schema.description.id.0);
+    let children = children.into_iter().map(|it| Route::new(it.descriptor, it.group, it.nodes));
+    let (index, children) = (source.index, children.collect());
+    Report { from, table, id, schema: Rc::new(schema), index, owned, children }
 }
 
-impl TableMap {
-    pub(super) fn new(schema: Rc<Schema>) -> Self {
-        Self { schema, sources: BTreeMap::new() }
+impl Router {
+    /// The group that owns a target, as far as the cache knows. A local index is in its table's partitions.
+    pub(crate) fn group_of(&self, target: &Target<'_>) -> GroupId {
+        let cached = self.0.maps.borrow().table(target.table).and_then(|map| {
+            let global = &map.schema.description.definition.global_indexes;
+            let index = target.index.filter(|name| global.iter().any(|it| it.name == **name));
+            Some(map.owners(index)?.at(target.token(&map.schema)).1)
+        });
+        cached.unwrap_or_else(|| self.home(target.table))
     }
 
-    /// The index whose partitions a target is in: none for a table and its local indexes.
-    pub(super) fn index_of(&self, target: &Target<'_>) -> Option<IndexName> {
-        let global = &self.schema.description.definition.global_indexes;
-        target.index.filter(|name| global.iter().any(|it| it.name == **name)).cloned()
+    /// The schema of a table that the cache knows to be partitioned. It may be stale.
+    pub(crate) fn cached_schema(&self, table: &TableName) -> Option<Rc<Schema>> {
+        self.0.maps.borrow().table(table).map(|map| Rc::clone(&map.schema))
     }
 
-    /// `None` if the target is in the home group.
-    pub(super) fn owner(&self, target: &Target<'_>) -> Option<GroupId> {
-        let owners = self.sources.get(&self.index_of(target))?;
-        Some(owners.at(target.token(&self.schema)).1)
-    }
-
-    pub(super) fn ranges(&self, index: Option<&IndexName>) -> Option<Vec<(KeyRange, GroupId)>> {
-        Some(self.sources.get(&index.cloned())?.ranges().collect())
-    }
-
-    /// The first partition of a detached source. It tells the source from earlier and later ones of its name.
-    pub(super) fn root(&self, index: Option<&IndexName>) -> Option<GroupId> {
-        self.sources.get(&index.cloned()).map(Owners::root)
-    }
-
-    /// The first partition of each detached source.
-    pub(super) fn roots(&self) -> Vec<(Option<IndexName>, GroupId)> {
-        self.sources.iter().map(|(index, owners)| (index.clone(), owners.root())).collect()
-    }
-
-    /// Takes in what the group `from` knows. Returns whether anything was new.
-    pub(super) fn learn(
-        &mut self,
-        from: GroupId,
-        schema: Rc<Schema>,
-        placement: &Placement,
-    ) -> bool {
-        let mut is_new = self.schema != schema;
-        self.schema = schema;
-        let index = &placement.source.index;
-        if let Some(root) = placement.children.first().filter(|_| from.is_home())
-            && self.sources.get(index).is_none_or(|owners| owners.root() != root.group)
-        {
-            self.sources.insert(index.clone(), Owners::new(root.group));
-            is_new = true;
-        }
-        let children = placement.children.iter().map(|child| (child.descriptor, child.group));
-        for (descriptor, group) in children.chain(placement.owned.map(|owned| (owned, from))) {
-            is_new |= self.learn_owner(index.as_ref(), descriptor, group);
-        }
-        is_new
-    }
-
-    /// Takes in one owner of a detached source. Returns whether anything was new.
-    pub(super) fn learn_owner(
-        &mut self,
+    /// The ranges of a table or a global index and their groups, as far as the cache knows.
+    pub(crate) fn cached_partitions(
+        &self,
+        table: &TableName,
         index: Option<&IndexName>,
-        descriptor: Descriptor,
-        group: GroupId,
-    ) -> bool {
-        let owners = self.sources.get_mut(&index.cloned());
-        owners.is_some_and(|owners| owners.learn(descriptor, group))
+    ) -> Vec<(KeyRange, GroupId)> {
+        match self.0.maps.borrow().table(table).and_then(|map| map.owners(index)) {
+            Some(owners) => owners.ranges().collect(),
+            None => vec![(Descriptor::WHOLE.range, self.home(table))],
+        }
+    }
+
+    /// The same without the groups.
+    pub(crate) fn cached_ranges(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Vec<KeyRange> {
+        self.cached_partitions(table, index).into_iter().map(|it| it.0).collect()
+    }
+
+    pub(super) fn link(&self, group: GroupId) -> Rc<Link> {
+        let home = usize::try_from(group.0).ok().and_then(|number| self.0.homes.get(number));
+        let maps = self.0.maps.borrow();
+        let known = home.or_else(|| maps.partition(group).map(|it| it.1));
+        known.map_or_else(|| Rc::new(Link::new(self.node(), group, &[])), Rc::clone)
+    }
+
+    pub(super) fn connect(&self, route: &Route) -> Rc<Link> {
+        Rc::new(Link::new(self.node(), route.group, &route.nodes))
+    }
+
+    /// Changes the cache.
+    pub(super) fn with_maps<T>(&self, change: impl FnOnce(&mut Maps) -> T) -> T {
+        let mut maps = self.0.maps.borrow_mut();
+        let result = change(&mut maps);
+        if maps.take_lapse() {
+            monotonic::log_lapse("a map is outdated");
+        }
+        result
+    }
+
+    /// Takes what `from` knows of a table into the cache.
+    pub(super) fn learn(&self, from: GroupId, redirect: Redirect) {
+        self.with_maps(|maps| maps.learn(report(from, redirect), |it| self.connect(it)));
+    }
+
+    /// Learns from a redirect.
+    pub(super) fn redirected(&self, from: GroupId, redirect: Redirect) {
+        increment(&self.0.counters.misses);
+        let report = report(from, redirect);
+        // The redirect of a partition says all that has changed. Only a cold cache needs the whole map.
+        let cold = from.is_home().then(|| report.table.clone());
+        self.with_maps(|maps| maps.redirected(report, |it| self.connect(it)));
+        cold.inspect(|table| self.look_up(table));
+    }
+
+    /// Returns whether a table that a group does not have is missing. Otherwise the request has to be routed again.
+    pub(super) fn believes_missing(&self, from: GroupId, table: &TableName) -> bool {
+        let is_missing = self.with_maps(|maps| maps.believes_missing(from, table));
+        self.0.counters.misses.update(|it| it + u64::from(!is_missing));
+        is_missing
+    }
+
+    /// Forgets a table, so that its next request goes to its home group.
+    pub(crate) fn forget(&self, table: &TableName) {
+        self.with_maps(|maps| maps.forget(table));
+    }
+
+    /// Forgets every table.
+    pub(crate) fn forget_all(&self) {
+        self.with_maps(Maps::forget_all);
     }
 }

@@ -10,7 +10,6 @@ use crate::system::paced_timeout;
 use ringleader_core::ids::LogIndex;
 use ringleader_table::partition;
 use ringleader_table::request::{Found, Read};
-use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -29,36 +28,12 @@ const CONFIRM_MAX: Duration = Duration::from_millis(200);
 /// What a replica has found, and the applied index of its state if it has found items.
 type Answer = (Found, Option<LogIndex>);
 
-/// The applied index of the latest state of a group that an eventual read has returned.
-#[derive(Debug, Default)]
-pub(super) struct Floor(Cell<LogIndex>);
-
-impl Floor {
+impl Link {
     /// Returns whether a state may be shown, and raises the floor to it if so.
     pub(super) fn admits(&self, applied: LogIndex) -> bool {
-        self.raise(applied);
-        !is_below(applied, self.0.get())
+        self.floor.update(|it| it.raised(applied));
+        !self.floor.get().is_above(applied)
     }
-
-    fn raise(&self, applied: LogIndex) {
-        self.0.set(self.0.get().max(applied));
-    }
-
-    /// Notes the state that a read returns, which began when the floor was at `floor`. If that state is older, the floor
-    /// is lowered, so that later reads do not wait for entries that are out of reach, or that a recovery has lost.
-    fn settle(&self, floor: LogIndex, applied: LogIndex) {
-        if is_below(applied, floor) {
-            log_lapse("no replica has what an earlier read returned");
-            if self.0.get() == floor {
-                self.0.set(applied);
-            }
-        }
-        self.raise(applied);
-    }
-}
-
-fn is_below(applied: LogIndex, floor: LogIndex) -> bool {
-    applied < floor
 }
 
 /// Logs that a floor is given up.
@@ -69,14 +44,14 @@ pub(super) fn log_lapse(cause: &str) {
 impl Router {
     /// Asks a replica that has reached the link's floor, and otherwise the leader.
     pub(super) async fn ask_monotonic(&self, link: &Link, read: &Read) -> Result<Found, Unread> {
-        let (floor, tables) = (link.floor.0.get(), tracking::tables_of(read));
+        let (floor, tables) = (link.floor.get(), tracking::tables_of(read));
         let ask = async |read: &Read, consistency: Consistency| -> Result<Answer, Unread> {
             let (found, positions) = self.ask_group(link, read, &tables, consistency).await?;
             let position = positions.into_iter().flatten().next();
             let applied = position.filter(|_| tracking::has_items(&found)).map(|it| it.applied);
             Ok((found, applied))
         };
-        let is_behind = |answer: &Answer| answer.1.is_some_and(|applied| is_below(applied, floor));
+        let is_behind = |answer: &Answer| answer.1.is_some_and(|applied| floor.is_above(applied));
         let mut answer = ask(read, Consistency::Eventual).await?;
         let deadline = Instant::now() + CATCH_UP_MAX;
         while is_behind(&answer) {
@@ -95,7 +70,12 @@ impl Router {
             }
         }
         match answer {
-            (_, Some(applied)) => link.floor.settle(floor, applied),
+            (_, Some(applied)) => {
+                if floor.is_above(applied) {
+                    log_lapse("no replica has what an earlier read returned");
+                }
+                link.floor.update(|it| it.settled(floor, applied));
+            }
             (ref found, None) if tracking::has_items(found) => {
                 log_lapse("a replica has reported no position");
             }
@@ -114,13 +94,12 @@ impl Router {
         } else {
             return false;
         };
-        let cached = self.cached_schema(&schema.description.definition.name);
-        let starts_map = link.group.is_home()
-            && !placement.children.is_empty()
-            && cached.is_none_or(|it| it.description.id != schema.description.id);
+        let (name, id) = (&schema.description.definition.name, schema.description.id.0);
+        let has_children = !placement.children.is_empty();
+        let starts_map = self.0.maps.borrow().is_begun_by(link.group, name, id, has_children);
         // Such an answer has no position, so only a local replica is known to have reached the floor.
         let applied = link.reader.read_eventual(|state| state.tables().applied());
-        starts_map && is_below(applied.unwrap_or_default(), link.floor.0.get())
+        starts_map && link.floor.get().is_above(applied.unwrap_or_default())
     }
 
     /// Returns what the leader finds, if the leader answers soon.
@@ -132,7 +111,7 @@ impl Router {
             let tables = tracking::tables_of(read);
             let (found, positions) =
                 self.ask_group(link, read, &tables, Consistency::Strong).await?;
-            positions.into_iter().flatten().for_each(|it| link.floor.raise(it.applied));
+            positions.into_iter().flatten().for_each(|it| _ = link.admits(it.applied));
             Ok(found)
         };
         let found = paced_timeout(CONFIRM_MAX, asking).await.ok().and_then(Result::ok);
@@ -140,28 +119,5 @@ impl Router {
             log_lapse("no leader has confirmed the map of a table");
         }
         found
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_state_below_the_floor_is_refused_until_a_read_gives_the_floor_up() {
-        let floor = Floor::default();
-        assert!(floor.admits(LogIndex(9)) && floor.admits(LogIndex(9)));
-        assert!(!floor.admits(LogIndex(5)));
-        floor.settle(LogIndex(9), LogIndex(5));
-        assert!(floor.admits(LogIndex(5)) && !floor.admits(LogIndex(4)));
-    }
-
-    #[test]
-    fn a_slow_read_does_not_lower_a_floor_that_has_risen_meanwhile() {
-        let floor = Floor::default();
-        assert!(floor.admits(LogIndex(12)));
-        floor.settle(LogIndex(9), LogIndex(5));
-        floor.settle(LogIndex(9), LogIndex(10));
-        assert!(!floor.admits(LogIndex(11)));
     }
 }

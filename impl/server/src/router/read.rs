@@ -2,12 +2,13 @@
 
 use super::encoding;
 use super::link::Link;
-use super::retry::{Retries, is_transient};
-use super::{Router, Target, eventual, tracking};
+use super::retry::{Retries, Stopwatch, miss_of};
+use super::{Router, Target, tracking};
 use crate::system::{Hint, loses};
 use crate::workers;
-use ringleader_api::ApiError;
+use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
+use ringleader_core::routing::{Attempts, Finding, Miss, Next, Reading, Request, Verdict};
 use ringleader_core::session_token::Position;
 use ringleader_item::{Refusal, Rejection, TableName};
 use ringleader_node::Outcome;
@@ -51,6 +52,15 @@ impl From<ApiError> for Unread {
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "all others are what a read asks for")]
+const fn finding_of(found: &Found) -> Finding {
+    match found {
+        Found::Rejected(_) => Finding::Rejected,
+        Found::Moved(_) => Finding::Moved,
+        _ => Finding::Found,
+    }
+}
+
 impl Router {
     /// Reads from the group that owns a target. A rejection is an error.
     pub(crate) async fn read_at(
@@ -90,9 +100,8 @@ impl Router {
             return Ok(Some(found));
         };
         if let Rejection::Refused(Refusal::TableNotFound(table)) = &rejection
-            && !group.is_home()
+            && !self.believes_missing(group, table)
         {
-            self.table_gone(group, table);
             return Ok(None);
         }
         Err(rejection.into())
@@ -109,7 +118,7 @@ impl Router {
         match consistency {
             Consistency::Strong => link.reader.read(look),
             Consistency::Eventual | Consistency::Fresh => link.reader.read_eventual(|state| {
-                link.floor.admits(state.tables().applied()).then(|| look(state))
+                link.admits(state.tables().applied()).then(|| look(state))
             })?,
         }
     }
@@ -147,18 +156,26 @@ impl Router {
         while let Some(read) = again {
             if !retries.wait().await {
                 let message = "a transaction has locked the item, and cannot be finished yet";
-                return Err(
-                    ApiError::new(ringleader_api::ErrorKind::ServiceUnavailable, message).into()
-                );
+                return Err(ApiError::new(ErrorKind::ServiceUnavailable, message).into());
             }
             found = self.ask(link, &read, consistency).await?;
             again = read.again(&found);
         }
-        if consistency == Consistency::Strong || !eventual::is_rejection(&found) {
-            return Ok(found);
+        let is_strong = consistency == Consistency::Strong;
+        let mut reading = if is_strong { Reading::Strong } else { Reading::Eventual };
+        let mut stopwatch = Stopwatch::default();
+        loop {
+            match reading.after(finding_of(&found), || stopwatch.read()) {
+                Verdict::Accept => return Ok(found),
+                Verdict::Ask(Duration::ZERO) => {}
+                Verdict::Ask(delay) => sleep(delay).await,
+                Verdict::Fail => {
+                    let message = "this node is far behind the leader";
+                    return Err(ApiError::new(ErrorKind::ServiceUnavailable, message).into());
+                }
+            }
+            found = self.ask(link, read, Consistency::of(reading.needs_leader())).await?;
         }
-        let any_replica = async || self.ask(link, read, Consistency::Eventual).await;
-        Box::pin(eventual::confirm(any_replica, self.ask(link, read, Consistency::Strong))).await
     }
 
     async fn ask(
@@ -206,12 +223,13 @@ impl Router {
             return Ok(found);
         }
         let mut query = self.encoder().positioned_read(read, tables)?;
-        let (mut retries, mut has_positions) = (Retries::default(), !tables.is_empty());
+        let mut attempts = (Attempts::new(Request::Read), Stopwatch::default());
+        let mut has_positions = !tables.is_empty();
         loop {
             let (handle, sent) = (link.handle(), query.clone());
             let outcome =
                 if is_strong { handle.read(sent).await } else { handle.read_eventual(sent).await };
-            let error = match outcome {
+            let miss = match outcome {
                 Outcome::Done(bytes) => {
                     let found =
                         workers::run(bytes.len(), move || encoding::positioned(&bytes)).await;
@@ -226,19 +244,11 @@ impl Router {
                     positions.resize(tables.len(), None);
                     return Ok((found, positions));
                 }
-                Outcome::Unknown => ApiError::outcome_unknown(),
-                Outcome::Refused(because) if !is_transient(because) => {
-                    return Err(encoding::refused(because).into());
-                }
-                Outcome::Refused(because) => {
-                    if self.is_gone(link, because, &retries).await {
-                        return Err(Unread::Gone);
-                    }
-                    encoding::refused(because)
-                }
+                Outcome::Unknown => (Miss::Unknown, None),
+                Outcome::Refused(because) => (miss_of(because), Some(because)),
             };
-            if !retries.wait().await {
-                return Err(error.into());
+            if self.after_miss(link, &mut attempts, miss).await? == Next::Reroute {
+                return Err(Unread::Gone);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! When the router tries again, and for how long.
+//! Waits between the attempts of a request, for as long as [`ringleader_core::routing`] says.
 
 use super::Router;
 use super::encoding;
@@ -6,83 +6,67 @@ use super::link::Link;
 use crate::clock;
 use crate::system::{Hint, loses, paced};
 use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::routing::{Attempts, Backoff, Elapsed, Miss, Next};
 use ringleader_node::RefusedBecause;
 use ringleader_replica::Refusal;
 use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-/// No attempt begins later than this after the first one has failed: several elections.
-const RETRY_MAX: Duration = Duration::from_secs(3);
+/// Measures the time since it was first read.
+#[derive(Default)]
+pub(super) struct Stopwatch(Option<Instant>);
 
-const DELAY_MIN: Duration = Duration::from_millis(1);
-const DELAY_MAX: Duration = Duration::from_millis(100);
+impl Stopwatch {
+    pub(super) fn read(&mut self) -> Elapsed {
+        let waited = self.0.get_or_insert_with(Instant::now).elapsed();
+        Elapsed { waited, slack: paced(Duration::ZERO) }
+    }
+}
 
-/// Attempts that need no delay if the map has improved. A redirect names one table, so this is more than the 100
-/// tables of a request and the depth of their trees of forks together.
-const IMMEDIATE_MAX: u32 = 256;
-
-/// How long a partition may be missing, as a new one briefly is, before the router doubts its map.
-const MISSING_MAX: Duration = Duration::from_millis(250);
+/// Waits before an attempt. False if there is to be none.
+async fn pause(delay: Option<Duration>) -> bool {
+    match delay {
+        Some(Duration::ZERO) => yield_now().await,
+        Some(delay) => sleep(delay).await,
+        None => return false,
+    }
+    delay == Some(Duration::ZERO) || !loses(Hint::Retry)
+}
 
 /// The failed attempts of one request.
 #[derive(Default)]
-pub(crate) struct Retries {
-    first_failure: Option<Instant>,
-    count: u32,
-    delay: Duration,
-    /// The generation of the map at the last failure.
-    generation: u64,
-}
+pub(crate) struct Retries(Backoff, Stopwatch);
 
 impl Retries {
-    /// Whether the time for attempts has run out. The first call starts that time.
-    fn is_exhausted(&mut self) -> bool {
-        self.first_failure.get_or_insert_with(Instant::now).elapsed() >= paced(RETRY_MAX)
-    }
-
     /// Waits before the next attempt. False if there is to be none.
     pub(crate) async fn wait(&mut self) -> bool {
-        if self.is_exhausted() {
-            return false;
-        }
-        self.delay = (self.delay * 2).clamp(DELAY_MIN, DELAY_MAX);
-        sleep(self.delay).await;
-        !loses(Hint::Retry)
+        pause(self.0.next(self.1.read())).await
     }
 
     /// Waits before the attempt that follows a redirect, unless the map has changed since the last one.
     pub(crate) async fn redirected(&mut self, router: &Router) -> Result<(), ApiError> {
-        let generation = router.0.generation.get();
-        self.count += 1;
-        if std::mem::replace(&mut self.generation, generation) != generation
-            && self.count <= IMMEDIATE_MAX
-        {
-            yield_now().await;
-        } else if !self.wait().await {
-            // If all nodes have gone back together, the map may name an owner from a split that they have lost.
-            // Their own splits may have the same epochs, and then no redirect replaces that owner.
-            if self.is_exhausted() {
-                router.forget_all();
-            }
-            let message = "no partition that owns the key was found";
-            return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
-        }
-        Ok(())
+        let delay = router.with_maps(|maps| self.0.redirected(maps, || self.1.read()));
+        let message = "no partition that owns the key was found";
+        let failure = || ApiError::new(ErrorKind::ServiceUnavailable, message);
+        pause(delay).await.then_some(()).ok_or_else(failure)
     }
 }
 
-/// Whether a refusal is likely to pass by itself. Overload goes back to the client, which must slow down.
-pub(super) fn is_transient(because: RefusedBecause) -> bool {
-    !matches!(
-        because,
+/// A refusal that will not pass by itself goes back to the client, which must slow down.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other refusals pass")]
+pub(super) fn miss_of(because: RefusedBecause) -> Miss {
+    match because {
+        RefusedBecause::NoReplica => Miss::NoReplica,
+        RefusedBecause::NoLeader => Miss::NoLeader,
         RefusedBecause::Replica(Refusal::Overloaded | Refusal::TooLong)
-            | RefusedBecause::Overloaded
-            | RefusedBecause::Stalled
-            | RefusedBecause::Stopping
-            | RefusedBecause::Behind
-            | RefusedBecause::DiskFull(_)
-    )
+        | RefusedBecause::Overloaded
+        | RefusedBecause::Stalled
+        | RefusedBecause::Stopping
+        | RefusedBecause::Behind
+        | RefusedBecause::DiskFull(_) => Miss::Overloaded,
+        _ => Miss::Unavailable,
+    }
 }
 
 impl Router {
@@ -101,34 +85,32 @@ impl Router {
         Ok(())
     }
 
-    /// Reacts to a group that was not reached. True if it has left the map, with its table or index.
-    pub(super) async fn is_gone(
+    /// Returns what follows a miss at a group, once its delay has passed. `cause` is the node's refusal, if any.
+    pub(super) async fn after_miss(
         &self,
         link: &Link,
-        because: RefusedBecause,
-        retries: &Retries,
-    ) -> bool {
-        if !matches!(because, RefusedBecause::NoReplica | RefusedBecause::NoLeader) {
-            return false;
+        (attempts, stopwatch): &mut (Attempts, Stopwatch),
+        (miss, cause): (Miss, Option<RefusedBecause>),
+    ) -> Result<Next, ApiError> {
+        if miss.is_unreached() {
+            self.search_elsewhere(link);
         }
-        // Its replicas may have moved.
-        self.search_elsewhere(link);
-        if let Some(table) = &link.table
-            && retries.first_failure.is_some_and(|first| first.elapsed() >= MISSING_MAX)
+        if miss.casts_doubt(stopwatch.read())
+            && let Some(table) = self.with_maps(|it| Some(it.partition(link.group)?.0.clone()))
         {
-            self.look_up(table);
-            Box::pin(self.revalidate(table)).await;
+            self.look_up(&table);
+            Box::pin(self.revalidate(&table)).await;
         }
-        let is_gone =
-            !link.group.is_home() && !self.0.partitions.borrow().contains_key(&link.group);
-        // If all nodes have gone back together, the map may name a partition from a split that they have lost. This
-        // request fails, and the next one learns the map anew.
-        if let Some(table) = link.table.as_ref().filter(|_| !is_gone && !link.group.is_home())
-            && matches!(because, RefusedBecause::NoReplica)
-            && retries.first_failure.is_some_and(|first| first.elapsed() >= paced(RETRY_MAX))
-        {
-            self.forget(table);
+        let next = self.with_maps(|it| attempts.after((link.group, miss), it, stopwatch.read()));
+        let busy = || ApiError::new(ErrorKind::ServiceUnavailable, "too many concurrent writes");
+        match next {
+            Next::Reroute => Ok(next),
+            Next::Resend(delay) | Next::Renumber(delay) if pause(Some(delay)).await => Ok(next),
+            Next::Resend(_) | Next::Renumber(_) | Next::Fail => Err(if attempts.is_unknown() {
+                ApiError::outcome_unknown()
+            } else {
+                cause.map_or_else(busy, encoding::refused)
+            }),
         }
-        is_gone
     }
 }

@@ -65,7 +65,7 @@ impl Router {
         let schema = paced_timeout(PARTITION_MAX, self.schema_at(group, table, consistency)).await;
         let schema = schema.ok()?.ok()?;
         if schema.is_none() {
-            self.table_gone(group, table);
+            self.believes_missing(group, table);
         }
         schema
     }

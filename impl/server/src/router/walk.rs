@@ -109,9 +109,18 @@ impl Router {
             // The replicas may have moved, and the search for them may take longer than this waits.
             self.look_up(&source.0);
         }
-        let silent =
-            |_| ApiError::new(ErrorKind::ServiceUnavailable, "a partition does not answer");
-        Ok(answer.map_err(silent)??.ok_or(Refusal::TableNotFound(source.0))?)
+        let silent = || ApiError::new(ErrorKind::ServiceUnavailable, "a partition does not answer");
+        let (table, index) = source;
+        match answer.map_err(|_| silent())?? {
+            Some(described) => Ok(described),
+            // A partition without a leader counts as gone if another request has made the router forget its map.
+            None if self.with_maps(|it| it.lacks(group))
+                && !self.live_roots(&table, index.as_ref()).await?.is_empty() =>
+            {
+                Err(silent())
+            }
+            None => Err(Refusal::TableNotFound(table).into()),
+        }
     }
 
     /// A strong read of a deleted table's stream, which follows the forks from `child` to the owner of a token.
@@ -176,7 +185,7 @@ impl Router {
     }
 
     async fn read_child(&self, child: &Child, read: &Read) -> Result<Found, ApiError> {
-        let link = Link::new(self.node(), child.group, None, &child.nodes);
+        let link = Link::new(self.node(), child.group, &child.nodes);
         let mut retries = Retries::default();
         loop {
             match self.find(&link, read, Consistency::Strong).await {
@@ -194,16 +203,14 @@ impl Router {
 
     /// Forgets a table if its home group says that the cached partitions are not its partitions any more.
     pub(crate) async fn revalidate(&self, table: &TableName) {
-        let roots = self.0.tables.borrow().get(table).map(super::TableMap::roots);
-        for (index, root) in roots.into_iter().flatten() {
-            let asking =
-                self.describe(self.home(table), (table.clone(), index), Consistency::Strong);
+        let sources =
+            self.with_maps(|it| Some(it.table(table)?.sources().cloned().collect::<Vec<_>>()));
+        for index in sources.into_iter().flatten() {
+            let source = (table.clone(), index.clone());
+            let asking = self.describe(self.home(table), source, Consistency::Strong);
             let Ok(Ok(described)) = paced_timeout(REVALIDATION_MAX, asking).await else { return };
-            let is_root = |child: &Child| child.group == root;
-            if !described.is_some_and(|(_, it)| it.placement.children.first().is_some_and(is_root))
-            {
-                return self.forget(table);
-            }
+            let root = described.and_then(|(_, it)| Some(it.placement.children.first()?.group));
+            self.with_maps(|maps| maps.revalidate(table, index.as_ref(), root));
         }
     }
 

@@ -7,13 +7,13 @@
 
 use super::encoding::{self, Encoder};
 use super::link::{Link, SessionGuard};
-use super::retry::{Retries, is_transient};
+use super::retry::{Retries, Stopwatch, miss_of};
 use super::size;
-use super::{Router, Target, increment};
+use super::{Router, Target};
 use crate::workers;
-use ringleader_api::{ApiError, ErrorKind};
+use ringleader_api::ApiError;
 use ringleader_core::host::GroupId;
-use ringleader_core::resend::{Delivery, Failure, Next};
+use ringleader_core::routing::{Attempts, Miss, Next, Request};
 use ringleader_item::TableName;
 use ringleader_item::key::KeyError;
 use ringleader_item::{IndexName, Refusal, Rejection, SourceKind};
@@ -158,9 +158,10 @@ impl Router {
         mut outcome: Outcome,
     ) -> Result<Option<Answer>, ApiError> {
         let link = Rc::clone(&sent.guard.link);
-        let (mut retries, mut delivery) = (Retries::default(), Delivery::default());
+        let request = if sent.has_session { Request::InSession } else { Request::Bare };
+        let mut attempts = (Attempts::new(request), Stopwatch::default());
         loop {
-            let (failure, cause) = match outcome {
+            let miss = match outcome {
                 Outcome::Done(bytes) => {
                     let mut answer =
                         workers::run(bytes.len(), move || encoding::answer(&bytes)).await?;
@@ -174,45 +175,21 @@ impl Router {
                         return self.learn_from(link.group, answer);
                     };
                     self.0.sequence.set(self.0.sequence.get().max(session_floor));
-                    (Failure::Expired, None)
+                    (Miss::Expired, None)
                 }
-                Outcome::Unknown if sent.has_session => {
-                    increment(&self.0.counters.resends);
-                    (Failure::Unknown, None)
+                Outcome::Unknown => {
+                    self.0.counters.resends.update(|it| it + u64::from(sent.has_session));
+                    (Miss::Unknown, None)
                 }
-                Outcome::Unknown => return Err(ApiError::outcome_unknown()),
-                Outcome::Refused(because) if !is_transient(because) => {
-                    (Failure::Overloaded, Some(because))
-                }
-                Outcome::Refused(because) => {
-                    let is_gone = self.is_gone(&link, because, &retries).await;
-                    (if is_gone { Failure::Gone } else { Failure::Unavailable }, Some(because))
-                }
+                Outcome::Refused(because) => (miss_of(because), Some(because)),
             };
-            let next = delivery.after(failure);
-            assert!(
-                next != Next::Reroute || !delivery.is_unknown(),
-                "a command that may have taken effect is never replaced by another"
-            );
-            if next == Next::Reroute && failure == Failure::Gone {
-                return Ok(None);
+            match self.after_miss(&link, &mut attempts, miss).await? {
+                Next::Reroute => return Ok(None),
+                Next::Renumber(_) => {
+                    *sent = self.prepare(link.group, operation_of(sent).await?).await?;
+                }
+                Next::Resend(_) | Next::Fail => {}
             }
-            if next == Next::Fail || !retries.wait().await {
-                let busy =
-                    || ApiError::new(ErrorKind::ServiceUnavailable, "too many concurrent writes");
-                return Err(if delivery.is_unknown() {
-                    ApiError::outcome_unknown()
-                } else {
-                    cause.map_or_else(busy, encoding::refused)
-                });
-            }
-            if next == Next::Reroute {
-                *sent = self.prepare(link.group, operation_of(sent).await?).await?;
-            }
-            assert!(
-                sent.has_session || !delivery.is_unknown(),
-                "only a session makes a resend safe"
-            );
             outcome = link.write(sent.entry.clone()).await;
         }
     }
@@ -244,8 +221,7 @@ impl Router {
             self.redirected(group, *redirect);
             return Ok(None);
         }
-        if let Some(table) = missing_table(&answer).filter(|_| !group.is_home()) {
-            self.table_gone(group, table);
+        if missing_table(&answer).is_some_and(|table| !self.believes_missing(group, table)) {
             return Ok(None);
         }
         self.count_hit();

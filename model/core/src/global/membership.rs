@@ -8,7 +8,7 @@ use alloc::string::String;
 pub const MEMBERS_MAX: usize = 256;
 
 /// A replica's view, and what clients have asked of that replica. Only the view is shared.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Membership {
     /// The replicas.
@@ -70,6 +70,13 @@ pub enum Obstacle {
     TooMany,
 }
 
+/// The membership of a replica that no client has asked for anything.
+impl From<View> for Membership {
+    fn from(view: View) -> Self {
+        Self::new(view, false, BTreeSet::new())
+    }
+}
+
 impl Membership {
     /// The membership with these fields.
     #[must_use]
@@ -104,7 +111,7 @@ impl Membership {
     /// The membership with which an invited replica begins, if this is its sponsor's.
     #[must_use]
     pub fn for_invited(&self, member: MemberId) -> Option<Self> {
-        Some(Self::new(self.view.for_invited(member)?, false, BTreeSet::new()))
+        self.view.for_invited(member).map(Self::from)
     }
 
     /// Begins to leave for a client's `DeleteTable`. Returns false while this region is removing another replica,

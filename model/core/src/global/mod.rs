@@ -9,7 +9,7 @@
 //! a backlog, or when a region has fallen silent or left. For a new region it also *copies* all items. The regions agree
 //! on who takes part by merging their [`View`]s, and a [`Membership`] has the rules for changing
 //! that. A [`Round`] finds a time before which every region has every write, so
-//! that older stamps can be deleted.
+//! that older stamps can be deleted. The [`coordinator`] decides when each of these steps is taken.
 //!
 //! * `GLOBAL-1` once writes and faults end, all active regions that still reach each other hold the same items;
 //! * `GLOBAL-2` no region replaces a write by one with a lower stamp, and a write outranks the one that it replaces;
@@ -21,6 +21,8 @@
 //! * `GLOBAL-12` a comparison of [versions](Version) undoes no write, and gives a region that has gone back all that
 //!   the others hold.
 
+#[doc(hidden)]
+pub mod coordinator;
 mod membership;
 mod outbox;
 mod round;

@@ -151,6 +151,28 @@ impl View {
         view
     }
 
+    /// Whether this replica was invited, and is active now.
+    #[must_use]
+    pub fn was_activated(&self) -> bool {
+        let own = self.members.get(&self.own);
+        own.is_some_and(|it| it.sponsor != self.own && it.state == State::Active)
+    }
+
+    /// Whether this replica is leaving, or another one is receiving its copy.
+    #[must_use]
+    pub fn is_changing(&self) -> bool {
+        self.state(self.own) == State::Leaving
+            || self.peers().any(|it| it.1.state == State::Creating)
+    }
+
+    /// Whether this replica could be deleted before any other has heard that `member` is to leave. A client's request to
+    /// remove `member` is refused then.
+    #[must_use]
+    pub fn may_end_before(&self, member: MemberId) -> bool {
+        self.state(self.own) == State::Leaving
+            && self.staying().any(|(id, it)| id != member && it.state == State::Active)
+    }
+
     /// The view that this replica shows to others while some of its groups may not know that it is active.
     #[must_use]
     pub fn before_activation(&self) -> Self {

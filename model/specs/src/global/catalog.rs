@@ -29,6 +29,7 @@ pub(crate) fn specs() -> Vec<Spec> {
         .chain(larger().into_iter().map(|it| it.tier(Tier::Standard)))
         .map(Builder::build)
         .chain([super::versions::spec()])
+        .chain(super::contact::specs())
         .collect()
 }
 
@@ -178,6 +179,18 @@ fn rounds() -> Vec<Builder<Scenario>> {
             "global-round-three",
             "whether a round waits for the slower of two peers",
             Scenario { replicas: 3, scripts: &[&[Delete(1, 0, 3)], &[Collect(0, 5)]], ..TWO },
+        ),
+        spec(
+            "global-round-outage",
+            "whether a round waits for a region that does not answer, and for its own resend",
+            Scenario {
+                scripts: &[
+                    &[Put(1, 0, 2), Cut(1), Restore(1)],
+                    &[Delete(0, 0, 1), Shed(0)],
+                    &[Collect(0, 5)],
+                ],
+                ..TWO
+            },
         ),
         spec(
             "global-round-split",

@@ -1,7 +1,8 @@
 //! What clients, operators and faults do to the regions.
 
 use super::group::Group;
-use super::world::{Collector, IDS, Step, World, member_in};
+use super::leader::Collector;
+use super::world::{IDS, Step, World, member_in};
 use ringleader_core::global::{MemberId, State, View};
 
 /// More turns than any correct scenario needs to come to rest.
@@ -78,7 +79,7 @@ impl World {
                 self.regions[region].groups.push(child.into());
             }
             Event::Collect(region, time) if self.regions[region].collector.is_none() => {
-                self.regions[region].collector = Some(Collector::new(region, time).into());
+                self.regions[region].collector = Some(Collector::new(time).into());
             }
             Event::Collect(..) => return None,
             Event::Invite(region, other) => self.invite(region, other)?,

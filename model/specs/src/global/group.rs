@@ -1,7 +1,7 @@
 //! One group's share of a global table. It stores what `impl/table/src/global` stores.
 
 use super::{KEYS, Verdict};
-use ringleader_core::global::{MemberId, Outbox, Pass, Receipt, Stamp, State, View};
+use ringleader_core::global::{MemberId, Outbox, Pass, Receipt, Stamp, View};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -71,7 +71,6 @@ impl Group {
     }
 
     pub(super) fn read(&self, peer: MemberId, source: Source) -> Option<Batch> {
-        self.view.as_ref().filter(|it| it.state(peer) > State::Invited)?;
         let link = self.outbox.links.get(&peer)?;
         if source == Source::Log {
             let &(at, key, row) = self.log.iter().find(|it| it.0 >= link.cursor)?;

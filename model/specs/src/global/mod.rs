@@ -4,8 +4,10 @@
 //! Each group is one atomic state, and a batch has one record.
 
 mod catalog;
+mod contact;
 mod events;
 mod group;
+mod leader;
 mod properties;
 mod versions;
 mod world;

@@ -1,8 +1,10 @@
-//! The regions, and the steps that `impl/server/src/global` takes between them.
+//! The regions, and the steps that their servers take.
 
 use super::group::{Batch, Group, Row, Source};
+use super::leader::Collector;
 use super::{KEYS, Verdict};
-use ringleader_core::global::{MemberId, Progress, Roll, Round, Stamp, State, View};
+use ringleader_core::global::coordinator::Duty;
+use ringleader_core::global::{MemberId, Stamp, State, View};
 use std::sync::Arc;
 
 /// A replica's id is its region's number plus a multiple of this.
@@ -27,9 +29,9 @@ pub(super) struct Region {
     pub(super) groups: Vec<Arc<Group>>,
     pub(super) collector: Option<Arc<Collector>>,
     pub(super) is_cut: bool,
-    has_relayed: bool,
+    pub(super) has_relayed: bool,
     /// Whether a survey has found that it may delete its table.
-    may_delete: bool,
+    pub(super) may_delete: bool,
     /// Whether it has a replica that nobody has asked to leave. Only properties read this and the next two.
     pub(super) is_wanted: bool,
     /// Whether it was removed for its silence, which gives up its undelivered writes.
@@ -45,29 +47,6 @@ pub(super) struct Late {
     to: MemberId,
     batch: Batch,
     is_applied: bool,
-}
-
-/// A round in the memory of a home group's leader.
-#[derive(Clone, Debug, Hash)]
-pub(super) struct Collector {
-    region: usize,
-    round: Round,
-    /// The groups that the present survey has yet to visit.
-    left: Vec<Place>,
-    survey: Option<(Roll, Progress)>,
-    has_succeeded: bool,
-}
-
-impl Collector {
-    pub(super) fn new(region: usize, time: u64) -> Self {
-        Self {
-            region,
-            round: Round::new(time),
-            left: Vec::new(),
-            survey: None,
-            has_succeeded: false,
-        }
-    }
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -90,8 +69,8 @@ pub(super) enum Step {
     Sweep(Place),
     Exchange(usize, MemberId),
     Reconcile(usize),
-    /// A region's round surveys a group, or raises its floor.
-    Visit(usize, Place),
+    /// A region's round surveys a group, or raises its floor. The second number chooses among the groups that are left.
+    Visit(usize, usize),
 }
 
 impl World {
@@ -123,7 +102,7 @@ impl World {
         self.violated = self.violated.or(verdict.err());
     }
 
-    fn reaches(&self, from: usize, to: usize) -> bool {
+    pub(super) fn reaches(&self, from: usize, to: usize) -> bool {
         from == to || !(self.regions[from].is_cut || self.regions[to].is_cut)
     }
 
@@ -133,14 +112,8 @@ impl World {
         for (at, region) in self.regions.iter().enumerate().filter(|it| !it.1.is_cut) {
             for (number, group) in region.groups.iter().enumerate() {
                 let place = (at, number);
-                for (&peer, link) in &group.outbox.links {
-                    if link.cursor < group.outbox.next {
-                        steps.push(Step::Send(place, peer, Source::Log));
-                    }
-                    if !link.passes.is_empty() {
-                        steps.push(Step::Send(place, peer, Source::Passes));
-                    }
-                }
+                let duties = Duty::all(&group.outbox, group.view.as_deref(), number == 0);
+                steps.extend(duties.into_iter().filter_map(|it| self.step_of(place, it)));
                 if group.view.as_ref() != self.view(at) {
                     steps.push(Step::Follow(place));
                 }
@@ -148,35 +121,32 @@ impl World {
                     steps.push(Step::Sweep(place));
                 }
             }
-            let Some(view) = self.view(at) else { continue };
-            for (peer, member) in view.peers() {
+        }
+        for (at, region) in self.regions.iter().enumerate() {
+            let choices = region.collector.as_ref().map_or(0, |it| it.choices());
+            steps.extend((0..choices).map(|it| Step::Visit(at, it)));
+        }
+        steps
+    }
+
+    /// The step for a duty, unless the duty would change nothing. Scripts begin the rounds, and a region relays once.
+    fn step_of(&self, place @ (at, _): Place, duty: Duty) -> Option<Step> {
+        match duty {
+            Duty::SendLog(peer) => Some(Step::Send(place, peer, Source::Log)),
+            Duty::SendPasses(peer) => Some(Step::Send(place, peer, Source::Passes)),
+            Duty::Exchange(peer) => {
+                let view = self.view(at)?;
                 let has_effect = if self.reaches(at, region_of(peer)) {
                     self.view(region_of(peer)).is_none_or(|it| it.members != view.members)
                 } else {
-                    member.state == State::Leaving
-                        || (!region.has_relayed && view.peers().count() > 1)
+                    view.state(peer) == State::Leaving
+                        || (!self.regions[at].has_relayed && view.peers().count() > 1)
                 };
-                if has_effect {
-                    steps.push(Step::Exchange(at, peer));
-                }
+                has_effect.then_some(Step::Exchange(at, peer))
             }
-            if view.state(view.own) == State::Leaving
-                || view.peers().any(|it| it.1.state == State::Creating)
-            {
-                steps.push(Step::Reconcile(at));
-            }
+            Duty::Reconcile => self.view(at)?.is_changing().then_some(Step::Reconcile(at)),
+            Duty::Tidy | Duty::Shift | Duty::Collect => None,
         }
-        for collector in self.regions.iter().filter_map(|it| it.collector.as_ref()) {
-            let left = self.unvisited(collector);
-            // A region surveys itself last.
-            let is_last = left.iter().all(|it| it.0 == collector.region);
-            steps.extend(
-                left.into_iter()
-                    .filter(|it| is_last || it.0 != collector.region)
-                    .map(|it| Step::Visit(collector.region, it)),
-            );
-        }
-        steps
     }
 
     /// `None` if the step has to wait.
@@ -196,8 +166,8 @@ impl World {
             Step::Reconcile(region) if self.regions[region].may_delete => {
                 self.regions[region].groups.clear();
             }
-            Step::Reconcile(region) => self.reconcile(region)?,
-            Step::Visit(region, place) => self.visit(region, place)?,
+            Step::Reconcile(region) => self.reconcile(region, keys)?,
+            Step::Visit(region, choice) => self.visit(region, choice)?,
         }
         Some(())
     }
@@ -251,93 +221,6 @@ impl World {
         } else if view != **self.view(region)? {
             self.group_mut((region, 0)).follow((!view.is_alone()).then(|| view.into()));
         }
-        Some(())
-    }
-
-    fn exchange(&mut self, region: usize, peer: MemberId, keys: u8) -> Option<()> {
-        let (view, there) = (Arc::clone(self.view(region)?), region_of(peer));
-        let remove = |it: &mut View| it.advance(peer, State::Removed);
-        if !self.reaches(region, there) {
-            if view.state(peer) == State::Leaving {
-                self.regions[there].is_given_up = true;
-                return self.change_view(region, remove);
-            }
-            let number = self.group((region, 0)).outbox.relayed + 1;
-            self.groups_mut(region).for_each(|it| it.outbox.relay(number, peer));
-            self.regions[region].has_relayed = true;
-            return Some(());
-        }
-        if self.regions[there].groups.is_empty()
-            && let Some(first) = view.for_invited(peer)
-        {
-            self.regions[there].groups.push(Group::new(keys, None).into());
-            self.regions[there].is_wanted = self.regions[region].is_wanted;
-            self.group_mut((there, 0)).follow(Some(first.into()));
-        }
-        if let Some(other) = self.view(there).filter(|it| it.own == peer).cloned() {
-            self.change_view(there, |it| it.merge(&view))?;
-            return self.change_view(region, |it| it.merge(&other));
-        }
-        view.expects_table(peer).then(|| self.change_view(region, remove))?
-    }
-
-    fn progress(&self, place: Place) -> Option<Progress> {
-        let (own, group) = (self.view(place.0)?.own, self.group(place));
-        (group.outbox.own == own).then(|| group.outbox.progress(group.lock.is_some()))
-    }
-
-    fn reconcile(&mut self, region: usize) -> Option<()> {
-        let (view, mut progress) = (Arc::clone(self.view(region)?), self.progress((region, 0))?);
-        for group in 1..self.regions[region].groups.len() {
-            progress = progress.and(&self.progress((region, group))?);
-        }
-        let mut result = None;
-        for member in view.completed(&progress) {
-            result = self.change_view(region, |it| it.advance(member, State::Active));
-        }
-        view.may_delete(&progress).then(|| self.regions[region].may_delete = true).or(result)
-    }
-
-    fn unvisited(&self, collector: &Collector) -> Vec<Place> {
-        match self.view(collector.region) {
-            Some(view) if collector.left.is_empty() => {
-                view.peers().map(|it| it.0).chain([view.own]).map(|it| (region_of(it), 0)).collect()
-            }
-            Some(_) | None => collector.left.clone(),
-        }
-    }
-
-    fn visit(&mut self, region: usize, place: Place) -> Option<()> {
-        let mut collector = Arc::unwrap_or_clone(self.regions[region].collector.take()?);
-        let time = collector.round.time;
-        collector.left = self.unvisited(&collector);
-        collector.left.retain(|it| *it != place);
-        if place.1 == 0 {
-            collector.left.extend((1..self.regions[place.0].groups.len()).map(|it| (place.0, it)));
-        }
-        if collector.has_succeeded {
-            self.group_mut(place).outbox.raise_floor(time);
-            self.regions[region].collector = (!collector.left.is_empty()).then(|| collector.into());
-            return Some(());
-        }
-        let earlier = collector.survey.take();
-        if self.reaches(region, place.0) && self.view(place.0).is_some() {
-            self.group_mut(place).outbox.seal(time);
-            let (roll, mut all) = match earlier {
-                Some((roll, all)) => (roll, all.and(&self.progress(place)?)),
-                None => (self.view(region)?.roll(), self.progress(place)?),
-            };
-            if !collector.left.is_empty() {
-                // A round does not read these, so they need not tell states apart.
-                (all.copied, all.drained) = Default::default();
-                collector.survey = Some((roll, all));
-            } else if collector.round.surveyed(&roll, &all) {
-                (collector.has_succeeded, collector.left) = (true, vec![(region, 0)]);
-            }
-        } else {
-            collector.left.clear();
-        }
-        self.regions[region].collector = Some(collector.into());
         Some(())
     }
 

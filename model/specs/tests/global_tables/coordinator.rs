@@ -1,10 +1,14 @@
-//! What the leaders of the home groups do. This restates the decisions in `coordinator.rs`, `membership.rs`,
-//! `receiver.rs` and `sender.rs` of `impl/server/src/global`, so a change there needs the same change here.
+//! Drives the [turns](Turn) of the home groups' leaders, as `impl/server/src/global/coordinator.rs` does.
+//!
+//! A leader remembers only which invitations its peers have heard of, and a region that is cut off has been silent for
+//! too long. The model `global-contact` checks what a leader does with the rest of its memory, and with marks.
 
 use crate::region::{Order, Region, region_of};
 use crate::{Scenario, World};
-use ringleader_core::global::Removal;
-use ringleader_core::global::{MemberId, State};
+use ringleader_core::global::coordinator::{
+    Call, Contact, Duty, Next, Reception, Reply, SILENCE_MAX, Turn,
+};
+use ringleader_core::global::{MemberId, Removal, State};
 
 /// A rule of the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,24 +25,30 @@ pub(crate) enum Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Job {
     Exchange(usize, MemberId),
-    /// Removes a replica whose region has been silent for too long.
-    GiveUp(usize, MemberId),
     /// Sends the log and the passes to a replica.
     Send(usize, MemberId),
-    Activate(usize, MemberId),
-    Delete(usize),
-    Follow(usize),
+    Reconcile(usize),
 }
 
-/// A message or a command that is on its way. It arrives at any later time, or never.
+/// A turn that waits for a message or a command, which arrives at any later time, or never.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Late {
     /// An exchange, with its sender's state at the time.
-    Request { sender: Region, peer: MemberId },
+    Request { sender: Region, turn: Turn, call: Call },
     /// The answer to that: the peer's state, or `None` if the peer's region has no such table.
-    Response { own: MemberId, peer: MemberId, expects_table: bool, answer: Option<Region> },
+    Response { own: MemberId, peer: MemberId, turn: Turn, answer: Option<Region> },
     /// The command with which a replica that is leaving deletes its table.
     Delete(MemberId, Removal),
+}
+
+/// A turn that is running.
+struct Leader {
+    own: MemberId,
+    /// The peer of an exchange.
+    peer: Option<MemberId>,
+    turn: Turn,
+    /// The state of the region that has answered last.
+    answer: Option<Region>,
 }
 
 impl World {
@@ -46,23 +56,21 @@ impl World {
     pub(crate) fn jobs(&self) -> Vec<Job> {
         let mut jobs = Vec::new();
         for (at, region) in self.regions.iter().enumerate() {
-            let Some(view) = region.replication().map(|it| &it.view) else { continue };
-            for (peer, member) in view.peers() {
-                let is_linked = self.is_linked(view.own, peer);
-                jobs.push(if is_linked { Job::Exchange(at, peer) } else { Job::GiveUp(at, peer) });
-                jobs.extend(
-                    (is_linked && member.state > State::Invited).then_some(Job::Send(at, peer)),
-                );
-            }
-            jobs.extend(view.completed(&region.progress).map(|it| Job::Activate(at, it)));
-            jobs.extend(view.may_delete(&region.progress).then_some(Job::Delete(at)));
-            jobs.push(Job::Follow(at));
+            jobs.extend(region.duties.iter().filter_map(|duty| match *duty {
+                Duty::Exchange(peer) => Some(Job::Exchange(at, peer)),
+                Duty::SendLog(peer) | Duty::SendPasses(peer) => {
+                    self.is_linked(at, peer).then_some(Job::Send(at, peer))
+                }
+                Duty::Reconcile => Some(Job::Reconcile(at)),
+                Duty::Tidy | Duty::Shift | Duty::Collect => None,
+            }));
         }
+        jobs.dedup();
         jobs
     }
 
-    fn is_linked(&self, one: MemberId, other: MemberId) -> bool {
-        !self.is_cut[region_of(one)] && !self.is_cut[region_of(other)]
+    fn is_linked(&self, at: usize, other: MemberId) -> bool {
+        !self.is_cut[at] && !self.is_cut[region_of(other)]
     }
 }
 
@@ -79,114 +87,147 @@ impl Scenario {
         Some(())
     }
 
-    /// Runs a job to its end. `None` if the job has to wait.
-    pub(crate) fn run(&self, world: &mut World, job: Job) -> Option<()> {
-        match job {
-            Job::Exchange(..) | Job::Delete(_) => {
-                let mut late = Some(self.begin(world, job)?);
-                while let Some(message) = late {
-                    late = self.arrive(world, &message);
+    /// Runs a job to its end. If it `is_delayed`, it stops at the first call that can be late, which is returned.
+    pub(crate) fn run(&self, world: &mut World, job: Job, is_delayed: bool) -> Option<Late> {
+        let (Job::Exchange(at, _) | Job::Send(at, _) | Job::Reconcile(at)) = job;
+        let region = world.regions[at].clone();
+        let (own, mut known) = (region.own()?, region.replication()?.membership());
+        let (peer, turn) = match job {
+            Job::Exchange(_, peer) => {
+                if self.lacks == Some(Rule::OnlyIfDismissed) {
+                    known.dismissed.insert(peer);
                 }
-                Some(())
-            }
-            Job::GiveUp(at, member) => {
-                let before = world.regions[at].clone();
-                let remove = if self.lacks == Some(Rule::OnlyIfDismissed) {
-                    Removal::Forget
-                } else {
-                    Removal::GiveUp
+                let has_heard = |it| {
+                    world.peer_knows[at][region_of(it)] >> region_of(peer) & 1 == 1
+                        || self.lacks == Some(Rule::KnownToAll)
                 };
-                self.order(world, at, Order::Remove(before.own()?, remove(member)))?;
-                world.history.has_given_up |= world.regions[at] != before;
-                Some(())
+                let has_level_7 = self.lacks != Some(Rule::Level7);
+                (Some(peer), Turn::exchange(&known, peer, has_level_7, has_heard))
             }
-            Job::Send(at, peer) => {
-                // The log takes one batch, and so does each of the two passes.
-                for is_pass in [false, true, true] {
-                    let sender = world.regions[at].clone();
-                    let apply = Order::Apply(peer, sender.clone(), is_pass);
-                    if self.regions.has_empty_batch(&sender, peer, is_pass)
-                        || self.order(world, region_of(peer), apply).is_some()
-                    {
-                        self.order(world, at, Order::Acknowledge(peer, is_pass));
-                    }
-                }
-                Some(())
+            Job::Reconcile(_) => (None, Turn::reconciliation(known, region.differs)),
+            Job::Send(_, peer) => {
+                self.send(world, at, peer);
+                return None;
             }
-            Job::Activate(at, member) => {
-                let sender = world.regions[at].clone();
-                world.is_linked(sender.own()?, member).then_some(())?;
-                self.order(world, region_of(member), Order::Merge(member, sender, Some(member)))
+        };
+        self.proceed(world, Leader { own, peer, turn, answer: None }, Reply::Done, is_delayed)
+    }
+
+    /// The log takes one batch, and so does each of the two passes.
+    fn send(&self, world: &mut World, at: usize, peer: MemberId) {
+        for is_pass in [false, true, true] {
+            let sender = world.regions[at].clone();
+            let apply = Order::Apply(peer, sender.clone(), is_pass);
+            if self.regions.has_empty_batch(&sender, peer, is_pass)
+                || self.order(world, region_of(peer), apply).is_some()
+            {
+                self.order(world, at, Order::Acknowledge(peer, is_pass));
             }
-            Job::Follow(at) => self.order(world, at, Order::Follow(world.regions[at].own()?)),
         }
     }
 
-    /// Returns the request or the command with which a job begins, if that can be late.
-    pub(crate) fn begin(&self, world: &World, job: Job) -> Option<Late> {
-        match job {
-            Job::Exchange(at, peer) => {
+    fn proceed(
+        &self,
+        world: &mut World,
+        mut leader: Leader,
+        mut reply: Reply,
+        is_delayed: bool,
+    ) -> Option<Late> {
+        let at = region_of(leader.own);
+        loop {
+            let mut contact = Contact::default();
+            let next = leader.turn.resume(reply, &mut contact, 2 * SILENCE_MAX);
+            let Next::Call(call) = next else { return None };
+            if let Call::Exchange { peer, .. } = call
+                && is_delayed
+                && leader.peer.is_some()
+                && world.is_linked(at, peer)
+            {
                 let sender = world.regions[at].clone();
-                let view = &sender.replication()?.view;
-                let knows = |it| world.peer_knows[at][region_of(it)] >> region_of(peer) & 1 == 1;
-                let is_known_to_all = self.lacks == Some(Rule::KnownToAll)
-                    || view.peers().all(|(id, it)| it.state != State::Active || knows(id));
-                (view.for_invited(peer).is_none() || is_known_to_all)
-                    .then_some(Late::Request { sender, peer })
+                return Some(Late::Request { sender, turn: leader.turn, call });
             }
-            Job::Delete(at) => {
-                let (region, view) = (&world.regions[at], &world.regions[at].replication()?.view);
-                let departure = view.departure(&region.progress)?;
-                if let Removal::Depart(Some(successor)) = departure {
-                    // The server first tells the successor of the removals that it has accepted.
-                    let (dismissed, theirs) = (
-                        &region.replication()?.dismissed,
-                        world.regions[region_of(successor)].replication(),
-                    );
-                    let has_heard =
-                        |id| theirs.is_none_or(|it| it.view.state(id) >= State::Leaving);
-                    view.peers()
-                        .all(|(id, _)| !dismissed.contains(&id) || has_heard(id))
-                        .then_some(())?;
-                }
-                Some(Late::Delete(view.own, departure))
+            if let Call::Remove(departure @ Removal::Depart(_)) = call
+                && is_delayed
+            {
+                return Some(Late::Delete(leader.own, departure));
             }
-            Job::GiveUp(..) | Job::Send(..) | Job::Activate(..) | Job::Follow(_) => None,
+            reply = self.perform(world, &mut leader, &call).unwrap_or(Reply::Failed);
+            if let (Call::Learn, Reply::Done, Some(peer)) = (call, &reply, leader.peer) {
+                // Only an open invitation need tell states apart.
+                let view = &world.regions[at].replication()?.view;
+                let open = contact.heard_of.iter().filter(|it| view.state(**it) == State::Invited);
+                world.peer_knows[at][region_of(peer)] = open.map(|it| 1 << region_of(*it)).sum();
+            }
         }
+    }
+
+    /// `None` if the call fails.
+    fn perform(&self, world: &mut World, leader: &mut Leader, call: &Call) -> Option<Reply> {
+        let (own, at) = (leader.own, region_of(leader.own));
+        let before = world.regions[at].clone();
+        let order = match *call {
+            Call::Reread => return Some(Reply::View(before.replication()?.view.clone())),
+            Call::Exchange { peer, .. } => {
+                world.is_linked(at, peer).then_some(())?;
+                leader.answer = self.receive(world, &before, call)?;
+                return reply_of(leader.answer.as_ref());
+            }
+            Call::Recall(_) => return Some(Reply::Remembered(None)),
+            Call::Vouch(_) => return Some(Reply::Unsupported),
+            Call::Survey => return Some(Reply::Progress(before.progress.clone())),
+            // A region has one group, and no stamp is deleted.
+            Call::Propagate | Call::CheckRelease(_) | Call::Relay(_) => return Some(Reply::Done),
+            Call::Learn => {
+                let other = leader.answer.take()?;
+                Order::Merge(own, other.replication()?.view.clone(), other)
+            }
+            Call::Remove(Removal::GiveUp(peer)) if self.lacks == Some(Rule::OnlyIfDismissed) => {
+                Order::Remove(own, Removal::Forget(peer))
+            }
+            Call::Remove(removal) => Order::Remove(own, removal),
+            Call::Follow => Order::Follow(own),
+            Call::Reach(..)
+            | Call::RemoveAsBefore(_)
+            | Call::Seal(..)
+            | Call::RaiseFloor(_)
+            | Call::Pause => unreachable!("{call:?}"),
+        };
+        self.order(world, at, order)?;
+        world.history.has_given_up |=
+            matches!(call, Call::Remove(Removal::GiveUp(_))) && world.regions[at] != before;
+        Some(Reply::Done)
+    }
+
+    /// Delivers an exchange, and returns the state with which its receiver answers. `None` if the receiver fails.
+    #[expect(clippy::option_option, reason = "a failure differs from an answer without a table")]
+    fn receive(&self, world: &mut World, sender: &Region, call: &Call) -> Option<Option<Region>> {
+        let Call::Exchange { peer, ref view, invites } = *call else { unreachable!("{call:?}") };
+        let (at, before) = (region_of(peer), world.regions[region_of(peer)].clone());
+        let known = (before.table.is_some(), before.replication().map(|it| &it.view));
+        Some(match Reception::of(peer, known, view, invites) {
+            Reception::Merge | Reception::Announce => {
+                self.order(world, at, Order::Merge(peer, view.clone(), sender.clone()))?;
+                Some(before)
+            }
+            Reception::Create(membership) => {
+                self.order(world, at, Order::Accept(sender.clone(), membership))?;
+                Some(world.regions[at].clone())
+            }
+            Reception::Gone => None,
+        })
     }
 
     /// Delivers a message or a command, and returns the answer to it.
-    pub(crate) fn arrive(&self, world: &mut World, late: &Late) -> Option<Late> {
-        match *late {
-            Late::Request { ref sender, peer } => {
-                let (at, view) = (region_of(peer), &sender.replication()?.view);
-                let before = world.regions[at].clone();
-                let answer = if before.own() == Some(peer) {
-                    self.order(world, at, Order::Merge(peer, sender.clone(), None))?;
-                    Some(before)
-                } else if before.table.is_none() && view.for_invited(peer).is_some() {
-                    self.order(world, at, Order::Accept(sender.clone(), peer))?;
-                    Some(world.regions[at].clone())
-                } else {
-                    None
-                };
-                let expects_table = view.expects_table(peer);
-                Some(Late::Response { own: view.own, peer, expects_table, answer })
+    pub(crate) fn arrive(&self, world: &mut World, late: Late) -> Option<Late> {
+        match late {
+            Late::Request { sender, turn, call } => {
+                let Call::Exchange { peer, .. } = call else { unreachable!("{call:?}") };
+                let answer = self.receive(world, &sender, &call)?;
+                Some(Late::Response { own: sender.own()?, peer, turn, answer })
             }
-            Late::Response { own, peer, answer: Some(ref answer), .. } => {
-                let at = region_of(own);
-                self.order(world, at, Order::Merge(own, answer.clone(), None))?;
-                let (ours, theirs) = (world.regions[at].replication()?, answer.replication()?);
-                let invited = ours.view.peers().map(|it| it.0).filter(|it| {
-                    ours.view.for_invited(*it).is_some() && theirs.view.members.contains_key(it)
-                });
-                world.peer_knows[at][region_of(peer)] = invited.map(|it| 1 << region_of(it)).sum();
-                None
-            }
-            Late::Response { own, peer: member, expects_table, answer: None } => {
-                let removal = Order::Remove(own, Removal::Forget(member));
-                expects_table.then(|| self.order(world, region_of(own), removal));
-                None
+            Late::Response { own, peer, turn, answer } => {
+                let reply = reply_of(answer.as_ref())?;
+                self.proceed(world, Leader { own, peer: Some(peer), turn, answer }, reply, false)
             }
             Late::Delete(own, departure) => {
                 self.order(world, region_of(own), Order::Remove(own, departure));
@@ -194,4 +235,8 @@ impl Scenario {
             }
         }
     }
+}
+
+fn reply_of(answer: Option<&Region>) -> Option<Reply> {
+    answer.map_or(Some(Reply::Gone), |it| Some(Reply::View(it.replication()?.view.clone())))
 }

@@ -2,7 +2,7 @@
 
 use crate::region::{Order, Value, region_of};
 use crate::{REGIONS, Scenario, World};
-use ringleader_core::global::{MemberId, Removal, State};
+use ringleader_core::global::{MemberId, Removal};
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 
@@ -103,13 +103,7 @@ impl Scenario {
             Event::Remove(at, other) => {
                 let view = &world.regions[at].replication()?.view;
                 let member = view.peers().map(|it| it.0).find(|it| region_of(*it) == other)?;
-                // The server refuses this while its own replica could end at any moment.
-                let has_successor =
-                    view.staying().any(|(id, it)| id != member && it.state == State::Active);
-                (view.state(view.own) == State::Active
-                    || !has_successor
-                    || world.regions[at].is_incomplete())
-                .then_some(())?;
+                (!view.may_end_before(member)).then_some(())?;
                 history.is_unwanted[other] = true;
                 history.has_removed_all |= history.is_unwanted[at]
                     && view.peers().all(|it| history.is_unwanted[region_of(it.0)]);

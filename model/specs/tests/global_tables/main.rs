@@ -1,12 +1,12 @@
 //! Models of the settings, invitations, dismissals and deletions of global tables.
 //!
-//! Each region is one home group, whose state is the server's own [`Tables`](ringleader_table::Tables). The server's
-//! coordinator is asynchronous code on sockets, so `coordinator` restates its decisions.
+//! Each region is one home group, whose state is the server's own [`Tables`](ringleader_table::Tables). Its leader
+//! runs the server's own [`coordinator`](ringleader_core::global::coordinator).
 //!
 //! | module | holds |
 //! |---|---|
 //! | `region` | the states of a home group, and what each command does to them |
-//! | `coordinator` | what the leaders of the home groups do, and the message that is late |
+//! | `coordinator` | the calls of the home groups' leaders, and the message that is late |
 //! | `events` | what clients and faults do |
 //! | `properties` | what must hold |
 //! | `scenarios` | the models, with their numbers of states |
@@ -132,11 +132,12 @@ impl Model for Scenario {
                 next.done[at] += 1;
                 self.undergo(&mut next, event)?;
             }
-            Action::Server(job) => self.run(&mut next, job)?,
+            Action::Server(job) => _ = self.run(&mut next, job, false),
             Action::Delay(job) => {
-                (next.late, next.delays) = (Some(self.begin(world, job)?), world.delays + 1);
+                (next.late, next.delays) =
+                    (Some(self.run(&mut next, job, true)?), world.delays + 1);
             }
-            Action::Arrive => next.late = self.arrive(&mut next, world.late.as_ref()?),
+            Action::Arrive => next.late = self.arrive(&mut next, world.late.clone()?),
             Action::Lose => next.late = None,
         }
         (next != *world).then_some(next)

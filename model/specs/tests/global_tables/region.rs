@@ -1,8 +1,8 @@
 //! The states of a region's home group. Two states are the same if their engines hold the same bytes, and the effect of
 //! each command on each state is computed once.
 
-use ringleader_core::global::Removal;
-use ringleader_core::global::{MemberId, Progress, State};
+use ringleader_core::global::coordinator::Duty;
+use ringleader_core::global::{MemberId, Membership, Progress, Removal, State, View};
 use ringleader_core::host::{Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_item::Throughput;
@@ -70,10 +70,10 @@ pub(crate) enum Order {
         member: MemberId,
     },
     /// Creates the table of this invited replica.
-    Accept(Region, MemberId),
+    Accept(Region, Membership),
     Remove(MemberId, Removal),
-    /// Takes in the sender's view, in which the last replica is active if one is given.
-    Merge(MemberId, Region, Option<MemberId>),
+    /// Takes in a view, and the settings of its sender.
+    Merge(MemberId, View, Region),
     Follow(MemberId),
     /// Uses the command that releases below feature level 7 have for a removal or a merge.
     Earlier(Box<Order>),
@@ -91,6 +91,9 @@ pub(crate) struct Contents {
     /// The numbers of its items.
     pub(crate) items: BTreeSet<u8>,
     pub(crate) progress: Progress,
+    pub(crate) duties: Vec<Duty>,
+    /// Whether the table has yet to follow the shared settings.
+    pub(crate) differs: bool,
 }
 
 #[derive(Clone)]
@@ -176,7 +179,12 @@ impl Region {
             _ => Progress::default(),
         };
         let items = (0..KEYS).filter(|it| has_item(tables, *it)).collect();
-        Self(Arc::new(Contents { records, hash: hasher.finish(), table, items, progress }))
+        let share = own.and_then(|it| tables.global_share(&replica(it)));
+        let duties = share.map(|it| Duty::all(it.outbox, it.replication.map(|it| &it.view), true));
+        let differs =
+            own.and_then(|it| tables.global_schema(&replica(it))).is_some_and(global::differs);
+        let (hash, duties) = (hasher.finish(), duties.unwrap_or_default());
+        Self(Arc::new(Contents { records, hash, table, items, progress, duties, differs }))
     }
 
     /// Starts a replica from the bytes. Its log index is always the same, so that equal bytes behave alike.
@@ -293,9 +301,9 @@ impl Region {
                 let [here, there] = [own, member].map(|it| region_of(it).to_string());
                 step(own, Step::Invite { table: self.id()?, here, member: (member, there) })
             }
-            Order::Accept(ref sponsor, member) => {
-                let shared = sponsor.replication()?;
-                let shared = shared.with(shared.membership().for_invited(member)?);
+            Order::Accept(ref sponsor, ref membership) => {
+                let (member, shared) =
+                    (membership.view.own, sponsor.replication()?.with(membership.clone()));
                 let mut schema = schema_for(&sponsor.schema()?, TableId(member.0.into()), 1);
                 schema.options.replication = Some(Box::new(shared));
                 Operation::CreateTable(Box::new((schema.description, schema.options)))
@@ -319,18 +327,12 @@ impl Region {
                 command.step = earlier;
                 Operation::Global(command)
             }
-            Order::Merge(own, ref sender, activated) => {
+            Order::Merge(own, ref view, ref sender) => {
                 let mut other = Box::new(sender.replication()?.clone());
-                if let Some(member) = activated {
-                    other.view = other.view.activating(member);
-                }
+                other.view = view.clone();
                 step(own, Step::Learn(other))
             }
-            Order::Follow(own) => {
-                let differs = global::differs(self.schema()?);
-                differs.then(|| step(own, Step::Follow { may_encrypt: false }))?
-            }
-
+            Order::Follow(own) => step(own, Step::Follow { may_encrypt: false }),
             Order::Apply(own, ref sender, is_pass) => {
                 let global::Found::Records { records, .. } = sender.batch(own, is_pass)? else {
                     return None;

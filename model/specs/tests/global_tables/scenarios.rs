@@ -78,7 +78,7 @@ fn a_new_region_gets_the_settings() {
     };
     let spec = spec("global-settings-add", "whether a new region agrees on settings", model);
     ending(spec, "the new region's value wins", |it| it.regions[0].values().contains(&Limit(2)))
-        .states(6_196)
+        .states(5_934)
         .build()
         .assert();
 }
@@ -93,7 +93,7 @@ fn an_invitation_leaves_another_table_alone() {
         })
         .sometimes("the invitation is accepted", |_, world| tables(world) == "GG-");
     ending(spec, "the invitation is withdrawn", |it| tables(it) == "oo-")
-        .states(723)
+        .states(755)
         .build()
         .assert();
 }
@@ -129,7 +129,7 @@ fn a_sponsor_leaves() {
         world.done[0] < 2 || tables(world) == "-GG" || !model.is_at_rest(world)
     });
     ending(spec, "the new region has joined", |it| tables(it) == "-GG")
-        .states(131_513)
+        .states(161_485)
         .build()
         .assert();
 }
@@ -158,7 +158,7 @@ fn a_late_deletion_loses_no_write() {
         scenario(2, LATE_DELETION),
     );
     ending(spec, "the third region has all items", |it| it.regions[2].items.len() == 2)
-        .states(883_748)
+        .states(1_247_573)
         .build()
         .assert();
 }
@@ -183,7 +183,7 @@ const CANCELLATION: &[&[Event]] = &[&[Invite(0, 1), Remove(0, 1)]];
 fn an_invitation_is_cancelled() {
     let model = scenario(1, &[&[Invite(0, 1), Remove(0, 1)], &[Put(0)]]);
     let spec = spec("global-cancel", "whether a region is removed while it is added", model);
-    ending(spec, "the new table is gone", |it| tables(it) == "o--").states(2_221).build().assert();
+    ending(spec, "the new table is gone", |it| tables(it) == "o--").states(2_539).build().assert();
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn a_late_invitation_leaves_no_table_behind() {
         world.done[0] < 2 || tables(world) == "o--" || !model.is_at_rest(world)
     })
     .sometimes("the invitation arrives after its removal", |_, world| tables(world) == "oG-")
-    .states(399)
+    .states(449)
     .build()
     .assert();
 }
@@ -209,7 +209,7 @@ fn a_copy_is_cancelled_during_an_outage() {
         .sometimes("an incomplete copy is given up", |_, world| {
             world.history.has_given_up && world.regions[1].is_incomplete()
         });
-    ending(spec, "the new table is gone", |it| tables(it) == "o--").states(1_674).build().assert();
+    ending(spec, "the new table is gone", |it| tables(it) == "o--").states(1_907).build().assert();
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn a_policy_keeps_a_table_unless_its_region_consents() {
         Scenario { beginning: &[PutPolicy(1)], ..scenario(2, &[&[Remove(0, 1)], &[Consent(1)]]) };
     let spec = spec("global-policy", "whether a removal gets around a resource policy", model)
         .sometimes("the table is kept", |_, world| tables(world) == "oo-");
-    ending(spec, "the table is deleted", |it| tables(it) == "o--").states(223).build().assert();
+    ending(spec, "the table is deleted", |it| tables(it) == "o--").states(274).build().assert();
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn a_silent_region_is_dismissed_and_returns() {
     ending(spec, "it keeps a write that the other lacks", |it| {
         tables(it) == "oo-" && it.regions[0].items != it.regions[1].items
     })
-    .states(1_031)
+    .states(1_198)
     .build()
     .assert();
 }
@@ -295,7 +295,7 @@ fn a_region_that_is_cut_off_deletes_its_table() {
     ending(spec, "the other has its write", |it| {
         tables(it) == "o--" && it.regions[0].items.len() == 2
     })
-    .states(567)
+    .states(606)
     .build()
     .assert();
 }
@@ -313,7 +313,7 @@ fn silence_alone_must_not_remove_a_region() {
 fn two_regions_remove_each_other() {
     let model = scenario(2, &[&[Put(0), Remove(0, 1)], &[Remove(1, 0)]]);
     let spec = spec("global-mutual", "whether two removals delete the last copy", model);
-    ending(spec, "both keep their tables", |it| tables(it) == "oo-").states(1_107).build().assert();
+    ending(spec, "both keep their tables", |it| tables(it) == "oo-").states(1_417).build().assert();
 }
 
 #[test]
@@ -323,19 +323,19 @@ fn a_region_removes_the_other_and_deletes_its_own_table() {
         .always("nothing is left", |model, world| {
             world.done[0] < 2 || tables(world) == "---" || !model.is_at_rest(world)
         });
-    ending(spec, "no table is left", |it| tables(it) == "---").states(254).build().assert();
+    ending(spec, "no table is left", |it| tables(it) == "---").states(298).build().assert();
 }
 
 #[test]
 fn both_regions_delete_their_tables() {
     let model = scenario(2, &[&[DeleteTable(0)], &[DeleteTable(1)], &[Put(1)]]);
     let spec = spec("global-delete-both", "whether two deletions wait for each other", model);
-    ending(spec, "no table is left", |it| tables(it) == "---").states(1_781).build().assert();
+    ending(spec, "no table is left", |it| tables(it) == "---").states(1_996).build().assert();
 }
 
 #[test]
 fn a_protected_replica_is_kept() {
     let model = scenario(2, &[&[Remove(0, 1)], &[Protect(1)]]);
     let spec = spec("global-protected", "whether a removal deletes a protected table", model);
-    ending(spec, "it is an ordinary table", |it| tables(it) == "oo-").states(144).build().assert();
+    ending(spec, "it is an ordinary table", |it| tables(it) == "oo-").states(170).build().assert();
 }
