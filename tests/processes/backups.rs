@@ -1,7 +1,8 @@
 //! `ringleader backup`: the loss of a cluster, damage, and copies. `make_archive_fixture.py` describes the fixture.
 
-use crate::cluster::{Cluster, eventually, unpack_fixture};
+use crate::cluster::{Cluster, eventually, unpack_fixture, until};
 use crate::members::KEYS;
+use crate::regions;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -348,6 +349,10 @@ fn a_finished_backup_survives_a_ledger_that_was_set_back() {
 
 fn protect(cluster: &Cluster, table: &str) {
     cluster.create_table(table);
+    enable_recovery(cluster, table);
+}
+
+fn enable_recovery(cluster: &Cluster, table: &str) {
     let recovery = json!({"PointInTimeRecoveryEnabled": true});
     cluster.call(
         0,
@@ -412,6 +417,93 @@ fn by_default_all_tables_are_restored_to_one_time() {
     );
     restore(&new, "--table debit --newest --as newest --no-settings", 0, "1 restored");
     assert_eq!(ids(&new, "newest", None), "a b");
+}
+
+/// The fixture is the archive of a cluster at commit ff9296d7. Both tables got the transactions 0 to 29, but the history
+/// of `debit` broke off after the first ten, and the cluster was lost during that table's new copy.
+#[test]
+fn a_table_whose_history_has_a_gap_is_not_taken_for_idle() {
+    let cluster = &Cluster::new(1, ARCHIVE);
+    unpack_fixture("archive-gap", &cluster.path(""));
+    let _node = cluster.start(0, &["--bootstrap"]);
+    restore(cluster, "--no-settings", 0, "the other tables end there");
+    assert_eq!(["debit", "credit"].map(|it| ids(cluster, it, None)), ["0 1 2 3 4 5 6 7 8 9"; 2]);
+    restore(cluster, "--table credit --newest --as newest --no-settings", 0, "30 items");
+}
+
+/// Restores all tables, and returns one member of each table's row.
+fn restored(cluster: &Cluster, member: &str) -> Value {
+    let endpoint = cluster.endpoint(0);
+    let (code, said) =
+        cluster.run(&format!("backup restore --archive archive --json --endpoint {endpoint}"));
+    assert_eq!(code, 0, "{said}");
+    let document: Value =
+        serde_json::from_str(said.lines().find(|it| it.starts_with('{')).unwrap()).unwrap();
+    let rows = document["tables"].as_array().unwrap().iter();
+    rows.map(|it| (it["table"].as_str().unwrap(), it[member].clone())).collect()
+}
+
+#[test]
+fn a_table_that_has_only_an_older_backup_gets_a_warning_in_every_run() {
+    let lost = Cluster::new(1, ARCHIVE);
+    let node = lost.start(0, &["--bootstrap"]);
+    lost.create_table("plain");
+    backup(&lost, "create plain", 0, "has 0 items");
+    protect(&lost, "orders");
+    await_present(&lost, "orders");
+    drop(node);
+
+    let new = Cluster::new(1, ARCHIVE);
+    fs::rename(lost.path("archive"), new.path("archive")).unwrap();
+    let _node = new.start(0, &["--bootstrap"]);
+    restore(&new, "", 0, "it is behind, and may lack writes up to");
+    assert_eq!(restored(&new, "may_split"), json!({"orders": false, "plain": true}));
+}
+
+/// The fixture `archive-replicas` is the archive that this test leaves.
+#[test]
+fn a_restored_replica_of_a_global_table_says_that_it_no_longer_replicates() {
+    let [east, west] = regions::configure("http", ARCHIVE);
+    let nodes = [&east, &west].map(|it| it.start(0, &["--bootstrap"]));
+    protect(&west, "local");
+    for table in ["series", "backup"] {
+        east.create_table(table);
+        let create = json!([{"Create": {"RegionName": "west"}}]);
+        east.call(0, "UpdateTable", &json!({"TableName": table, "ReplicaUpdates": create}));
+        until(|| {
+            let described = west.ask(0, "DescribeTable", &json!({"TableName": table}));
+            described.is_ok_and(|it| it["Table"]["TableStatus"] == "ACTIVE")
+        });
+    }
+    backup(&west, "create backup", 0, "has 0 items");
+    enable_recovery(&west, "series");
+    drop(nodes);
+
+    let new = Cluster::new(1, ARCHIVE);
+    fs::rename(west.path("archive"), new.path("archive")).unwrap();
+    assert_names_replicas(&new);
+}
+
+fn assert_names_replicas(cluster: &Cluster) {
+    let _node = cluster.start(0, &["--bootstrap"]);
+    restore(cluster, "--no-settings", 0, "it was a replica of a global table with east");
+    let expected = json!({"backup": ["east"], "local": [], "series": ["east"]});
+    assert_eq!(restored(cluster, "replicas"), expected);
+}
+
+#[test]
+fn a_stored_archive_names_the_replicas_of_its_tables() {
+    let cluster = Cluster::new(1, ARCHIVE);
+    unpack_fixture("archive-replicas", &cluster.path(""));
+    assert_names_replicas(&cluster);
+}
+
+#[test]
+fn a_region_warns_that_an_earlier_release_has_recorded_no_replicas() {
+    let [_, west] = regions::configure("http", ARCHIVE);
+    unpack_fixture("archive-v1", &west.path(""));
+    let _node = west.start(0, &["--bootstrap"]);
+    restore(&west, "--table plain", 0, "does not say whether it was a global table");
 }
 
 #[test]

@@ -12,7 +12,7 @@
 //! | `keys` | the data keys of an encrypted archive |
 //! | `manifest` | what describes backups and rounds, and where everything is |
 //! | `kv` | the same for the backups of `/kv` tables |
-//! | `inventory`, `selection` | what an archive holds, and from which of it a table is restored |
+//! | `inventory`, `selection` | what an archive holds, and how the core is asked from which of it a table is restored |
 //! | `audit` | verifying and copying |
 //! | `snapshot` | the items of a table at one time |
 //! | `export`, `import` | AWS's files |

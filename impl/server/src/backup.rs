@@ -14,7 +14,7 @@
 //! | `coordinator` | starting and stopping its tasks |
 //! | `table`, `round`, `expiry` | beginning and ending the series of a table; one round; deleting old files |
 //! | `deletion` | freezing a deleted table, and beginning its system backup |
-//! | `common_time` | the time up to which the archive has all tables |
+//! | `common_time` | what a round records about the other tables |
 //! | `losses` | noticing the backups whose files are lost |
 //! | `relisting` | listing the backups again that a rollback has taken from the ledger |
 //! | `misdating` | ending a series that a wrong clock has dated |

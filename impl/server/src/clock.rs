@@ -2,8 +2,7 @@
 //!
 //! Commands carry the time of the node that proposes them. It dates change records and request tokens, and decides
 //! what has expired. A wrong clock must not do that. So each node compares its clock with those of a few peers, and
-//! passes their median to a [`Clock`], which does not follow a step at once. While the machine's own time is more
-//! than [`SKEW_MAX_MS`] from that clock's, the node uses that clock's.
+//! passes their answers to a [`Timekeeper`], which decides on the time. This module holds that state for the process.
 
 mod accept;
 mod compare;
@@ -14,16 +13,14 @@ pub(crate) use compare::start;
 
 use crate::faults::wall_offset_ms;
 use crate::system::{self, since_boot_ms};
-use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS, hold_ms};
+use ringleader_core::clock::votes::{Moment, Timekeeper, other_time_ms};
+use ringleader_core::clock::{SKEW_MAX_MS, hold_ms};
 use ringleader_core::history::{Ground, may_discard};
 use ringleader_core::host::NodeId;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
-
-/// A node whose time no comparison has confirmed for this long has missed a comparison, and so perhaps a correction.
-const UNCONFIRMED_MS_MAX: i64 = 7_000;
 
 /// Milliseconds to add to [`since_boot_ms`], once they are known.
 #[derive(Debug)]
@@ -42,15 +39,12 @@ impl Offset {
         Some(self.0.load(Relaxed)).filter(|&it| it != Self::NONE)
     }
 
-    fn set(&self, offset: i64) {
-        self.0.store(offset, Relaxed);
-    }
-
-    fn reading_ms(&self) -> Option<u64> {
-        self.get().map(|offset| offset.saturating_add(since_boot_ms()).try_into().unwrap_or(0))
+    fn set(&self, offset: Option<i64>) {
+        self.0.store(offset.unwrap_or(Self::NONE), Relaxed);
     }
 }
 
+/// The part of the [`Timekeeper`] that other threads read.
 #[derive(Debug, Default)]
 struct Offsets {
     /// The time that the cluster goes by.
@@ -80,20 +74,9 @@ impl Reference {
 #[derive(Default)]
 struct Findings {
     reference: RefCell<Reference>,
-    /// A stand-alone router has none.
-    clock: Cell<Option<Clock>>,
-    /// The last time that the node has stored before its machine started.
-    before_boot: Cell<Option<Reading>>,
-    /// The gap that the nodes doubt, if this is a stand-alone router.
-    gap_of_nodes_ms: Cell<u64>,
-    /// When most of the nodes that answered last went by this node's time, on the monotonic clock.
-    confirmed_ms: Cell<Option<i64>>,
-    /// Whether the node believes its machine's clock, and so has no [`Clock`] and makes no comparisons.
-    follows_machine: Cell<bool>,
+    keeper: Cell<Timekeeper>,
     /// While the running nodes are split between two times: how their machines' clocks differ.
     disagreement: RefCell<Option<String>>,
-    /// When an operator last had this node accept a time, on the monotonic clock.
-    accepted_ms: Cell<Option<i64>>,
     /// The peers that lacked the service when they were last asked.
     earlier_peers: RefCell<BTreeSet<NodeId>>,
 }
@@ -111,13 +94,28 @@ fn offsets<T>(work: impl FnOnce(&Offsets) -> T) -> T {
     findings(|it| work(&it.reference.borrow().0))
 }
 
-fn clock() -> Option<Clock> {
-    findings(|it| it.clock.get())
+fn keeper() -> Timekeeper {
+    findings(|it| it.keeper.get())
 }
 
-fn set_clock(clock: Clock) {
-    findings(|it| it.clock.set(Some(clock)));
-    offsets(|it| it.used.set(clock.offset()));
+fn moment() -> Moment {
+    Moment {
+        now: since_boot_ms(),
+        own_ms: own_ms(),
+        has_earlier_peer: has_peer_of_earlier_release(),
+    }
+}
+
+/// Changes the timekeeper, and shows the result to the other threads.
+fn update(change: impl FnOnce(&mut Timekeeper, Moment)) {
+    let mut keeper = keeper();
+    change(&mut keeper, moment());
+    findings(|it| it.keeper.set(keeper));
+    offsets(|it| {
+        it.used.set(keeper.used());
+        it.shown.set(keeper.shown());
+        it.is_unchecked.store(!keeper.is_checked(), Relaxed);
+    });
 }
 
 /// The time, in milliseconds since 1970.
@@ -127,30 +125,19 @@ pub(crate) fn unix_ms() -> u64 {
 
 /// The time, in microseconds since 1970.
 pub(crate) fn unix_us() -> u64 {
-    let (own_us, used) = (own_us(), offsets(|it| it.used.reading_ms()));
-    let own = own_us / 1_000;
-    let reference = used.filter(|reference| reference.abs_diff(own) > SKEW_MAX_MS);
-    reference.map_or(own_us, |it| it.saturating_mul(1_000))
+    let (own_us, used) = (own_us(), offsets(|it| it.used.get()));
+    let other_ms = used.and_then(|it| other_time_ms(it, since_boot_ms(), own_us / 1_000));
+    other_ms.map_or(own_us, |it| it.saturating_mul(1_000))
 }
 
 /// The time that has certainly come. Everything that deletes data for its age goes by it.
 pub(crate) fn expiry_ms() -> u64 {
-    let now_ms = unix_ms();
-    if let Some(clock) = clock() {
-        return clock.expiry_ms(now_ms);
-    }
-    // A stand-alone router has no clock, so it works out the nodes' doubt and their pending step from their answers.
-    let undoubted_ms = now_ms.saturating_sub(doubted_gap_ms());
-    unfollowed_ms().map_or(undoubted_ms, |shown_ms| shown_ms.min(undoubted_ms))
+    keeper().expiry_ms(moment())
 }
 
 /// Returns how far the time has jumped ahead, while the cluster doubts that jump, and otherwise 0.
 pub(crate) fn doubted_gap_ms() -> u64 {
-    findings(|it| it.clock.get().map_or(it.gap_of_nodes_ms.get(), gap_ahead_ms))
-}
-
-fn gap_ahead_ms(clock: Clock) -> u64 {
-    clock.doubted_gap().and_then(|(gap_ms, _)| gap_ms.try_into().ok()).unwrap_or(0)
+    keeper().doubted_gap_ms()
 }
 
 /// Whether data that may go at this time may go now.
@@ -160,27 +147,17 @@ pub(crate) fn has_expired(due_ms: u64) -> bool {
 
 /// The time that most machines show, while the cluster does not follow it yet. Clients probably have that time too.
 pub(crate) fn unfollowed_ms() -> Option<u64> {
-    offsets(|it| it.shown.reading_ms()).filter(|it| it.abs_diff(unix_ms()) > SKEW_MAX_MS)
+    other_time_ms(offsets(|it| it.shown.get())?, since_boot_ms(), unix_ms())
 }
 
 /// Whether nothing casts doubt on the time, so that a stored time which lies far ahead of it must be wrong.
 pub(crate) fn is_settled() -> bool {
-    if findings(|it| it.follows_machine.get()) {
-        return true;
-    }
-    is_checked()
-        && is_confirmed()
-        && clock().is_some_and(|it| it.pending_step_ms().is_none() && it.doubted_gap().is_none())
-}
-
-/// Whether the last comparison is recent, and has found that the other nodes go by the same time.
-fn is_confirmed() -> bool {
-    findings(|it| it.confirmed_ms.get()).is_some_and(|at| since_boot_ms() - at < UNCONFIRMED_MS_MAX)
+    keeper().is_settled(since_boot_ms())
 }
 
 /// Describes a step of the machines' clocks that the cluster does not follow yet.
 pub(crate) fn pending_step() -> Option<String> {
-    let step_ms = clock()?.pending_step_ms()?;
+    let step_ms = keeper().clock()?.pending_step_ms()?;
     let (seconds, minutes) = (step_ms / 1_000, hold_ms(step_ms) / 60_000);
     Some(format!(
         "most clocks were set by {seconds:+} s, and the cluster keeps its previous time until that has lasted for {minutes} min"
@@ -189,7 +166,7 @@ pub(crate) fn pending_step() -> Option<String> {
 
 /// Describes a gap in time by which nothing expires yet.
 pub(crate) fn doubted_gap() -> Option<String> {
-    let (gap_ms, until) = clock()?.doubted_gap()?;
+    let (gap_ms, until) = keeper().clock()?.doubted_gap()?;
     let (seconds, minutes) = (gap_ms / 1_000, (until - since_boot_ms()).max(0) / 60_000 + 1);
     Some(format!(
         "the time has jumped by {seconds:+} s, and nothing expires by the new time for another {minutes} min"
@@ -202,13 +179,10 @@ pub(crate) fn is_checked() -> bool {
     !offsets(|it| it.is_unchecked.load(Relaxed))
 }
 
-fn set_checked(is_checked: bool) {
-    offsets(|it| it.is_unchecked.store(!is_checked, Relaxed));
-}
-
 /// Why the clock is not checked although peers have answered, if that is so.
 pub(crate) fn dispute() -> Option<String> {
-    let offsets = findings(|it| it.disagreement.borrow().clone()).filter(|_| !is_checked())?;
+    let offsets =
+        findings(|it| it.disagreement.borrow().clone()).filter(|_| keeper().is_disputed())?;
     Some(format!(
         "the clocks of the running nodes disagree ({offsets}) and no majority settles it, so writes are refused"
     ))
@@ -259,6 +233,5 @@ fn own_ms() -> u64 {
 }
 
 fn offset_ms() -> i64 {
-    offsets(|it| it.used.reading_ms())
-        .map_or(0, |it| own_ms().cast_signed().wrapping_sub(it.cast_signed()))
+    offsets(|it| it.used.get()).map_or(0, |used| moment().own().saturating_sub(used))
 }

@@ -10,7 +10,13 @@
 //! * `BACKUP-2` with each write, a restore holds all earlier writes of that item;
 //! * `BACKUP-3` a restore holds exactly the journaled writes up to its time, also those that are applied later.
 
+#[doc(hidden)]
+pub mod common_time;
 pub mod deletion;
+#[doc(hidden)]
+pub mod restore;
+#[doc(hidden)]
+pub mod retention;
 
 /// Dates the writes of one group, in milliseconds since 1970. Both halves of a split inherit it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -16,8 +16,15 @@
 //!
 //! All times are milliseconds. `now` is the monotonic clock, and an *offset* added to it gives a time since 1970.
 
+#[doc(hidden)]
+pub mod votes;
+
 /// Two times agree if they differ by no more than this.
 pub const SKEW_MAX_MS: u64 = 5_000;
+
+/// A stored time is wrong if it is further ahead of the clock than this.
+#[doc(hidden)]
+pub const AHEAD_MAX_MS: u64 = 60_000;
 
 /// The least time that a step must last before dates follow it.
 pub const STEP_HOLD_MS: i64 = 120_000;
@@ -190,10 +197,17 @@ impl Clock {
         self.doubt = self.doubt.or(agreeing.clone().filter_map(|it| it.doubt).find(lasts));
         // The peers may have taken the gap back while this node was away, so only a majority ends a doubt.
         let has_majority = 2 * (agreeing.count() + 1) > peers.len() + 1;
-        if let Some(doubt) = self.doubt.as_mut().filter(|_| !has_majority) {
-            doubt.at = doubt.at.max(now + 1);
+        if !has_majority {
+            self.prolong_doubt(now);
         }
         self.share_step(peers, shown, now);
+    }
+
+    /// Keeps a doubt from ending at this moment.
+    fn prolong_doubt(&mut self, now: i64) {
+        if let Some(doubt) = &mut self.doubt {
+            doubt.at = doubt.at.max(now + 1);
+        }
     }
 
     /// Begins the wait for a step at the moment since which a majority has seen that step.

@@ -6,6 +6,8 @@
 //! An item's value is the set of the writes that it has had. Each group is one atomic state.
 
 mod deletion;
+mod restore;
+mod retention;
 
 use crate::{Spec, Tier};
 use ringleader_core::backup::{Base, Choice, Clock, Timeline, commit_time, is_settled};
@@ -68,7 +70,9 @@ pub(crate) fn specs() -> Vec<Spec> {
         )
         .tier(Tier::Standard)
         .build(),
-deletion::spec(),
+        deletion::spec(),
+        restore::spec(),
+        retention::spec(),
     ]
 }
 

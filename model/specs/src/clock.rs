@@ -1,8 +1,9 @@
 //! The model of a cluster's [`Clock`]. All machines are set to one wrong time and back, and they lose power.
 //!
-//! The nodes act as one, so the model leaves out how they compare their clocks. The module `peers` models that.
+//! The nodes act as one, so the model leaves out how they compare their clocks. The modules `peers` and `votes` model that.
 
 mod peers;
+mod votes;
 
 use crate::{Spec, Tier};
 use ringleader_core::clock::{Clock, DOUBT_MIN_MS, STEP_HOLD_MS};
@@ -36,6 +37,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("CLOCK-6", |_, state| state.has_started_wrong && state.shown == 0)
             .build(),
         peers::spec(),
+        votes::spec(),
     ]
 }
 

@@ -4,9 +4,10 @@ use super::catalog::entry_of;
 use super::kv::{self, Attributed};
 use super::manifest::Writer;
 use super::manifest::series_folder;
-use super::manifest::{Window, is_id, series_of};
+use super::manifest::{Replicas, Window, is_id, series_of};
 use super::{Archive, Error};
 use futures_util::{StreamExt, stream};
+use ringleader_core::history::Generation;
 use ringleader_item::TableId;
 use ringleader_table::backup::SeriesId;
 use ringleader_table::partition::Schema;
@@ -52,10 +53,12 @@ pub(crate) struct Source {
     pub(crate) id: String,
     pub(crate) table: Option<String>,
     pub(crate) table_id: Option<TableId>,
+    pub(crate) generation: Option<Generation>,
     pub(crate) table_created_ms: u64,
     /// Whether a restore has made the table.
     pub(crate) is_restored: bool,
     pub(crate) writer: Option<Writer>,
+    pub(crate) replicas: Replicas,
     /// The first and the last time that it can restore. It has none while it is unfinished.
     pub(crate) times: Option<(u64, u64)>,
     /// What is wrong with its manifest. A series is then described by its last intact round.
@@ -74,9 +77,8 @@ pub(crate) struct Source {
     /// These belong to a series.
     pub(crate) window: Option<Window>,
     pub(crate) recovery_days: Option<u64>,
-    /// The time up to which the archive had the writes of all archived tables, if the last round says so.
+    /// What the last round has recorded about the other tables.
     pub(crate) common_ms: Option<u64>,
-    /// Where that round has seen the windows of other tables end.
     pub(crate) others: Vec<(TableId, u64)>,
 }
 
@@ -95,7 +97,7 @@ impl Source {
     }
 
     fn set_table(&mut self, Schema { description, options, .. }: &Schema) {
-        self.is_restored = options.origin.is_some();
+        (self.is_restored, self.generation) = (options.origin.is_some(), options.generation);
         self.table = Some(description.definition.name.to_string());
         (self.table_id, self.table_created_ms) =
             (Some(description.id), description.created_unix_ms);
@@ -202,7 +204,7 @@ impl Archive {
                 let Some(it) = source.accept(self.backup(id).await)? else { return Ok(source) };
                 source.set_table(&it.schema);
                 (source.is_system, source.writer) = (it.expiry_unix_ms.is_some(), it.writer);
-                source.attempt = it.attempt;
+                (source.attempt, source.replicas) = (it.attempt, it.replicas);
                 (it.name, it.unix_ms, it.files, it.items, it.bytes)
             }
             Kind::Kv => {
@@ -236,7 +238,7 @@ impl Archive {
             if let Some(round) = source.accept(self.round(series, number).await)? {
                 source.set_table(&round.schema);
                 (source.writer, source.common_ms) = (round.writer, round.common_ms);
-                source.others = round.others;
+                (source.others, source.replicas) = (round.others, round.replicas);
                 (source.window, source.recovery_days) = (round.window, round.recovery_days);
                 source.times =
                     round.window.map(|it| (it.from_ms, it.to_ms)).filter(|it| it.0 <= it.1);

@@ -9,7 +9,7 @@
 //! | `series/TABLE-NUMBER/data/[FIRST/]ROUND-RANDOM` | entries, or records of a journal |
 
 use super::{Archive, Error};
-use ringleader_core::backup::{Base, Timeline};
+use ringleader_core::backup::{Base, Timeline, retention};
 use ringleader_core::history::Era;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{PackedItem, TableId};
@@ -20,6 +20,9 @@ use std::ops::RangeInclusive;
 
 /// An item and its key.
 pub(crate) type Entry = (Vec<u8>, PackedItem);
+
+/// The other regions of a global table, and none for an ordinary table. Earlier releases did not record them.
+pub(crate) type Replicas = Option<Vec<String>>;
 
 /// The history of the cluster that has written a manifest. Earlier releases wrote none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +52,8 @@ pub(crate) struct Backup {
     /// Part of the names of its data files, if the backup has begun more than once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) attempt: Option<u32>,
+    #[serde(default)]
+    pub(crate) replicas: Replicas,
 }
 
 /// What one round has added to a series.
@@ -66,14 +71,14 @@ pub(crate) struct Round {
     /// The copy to which `items` belong.
     pub(crate) copy: Option<Base>,
     pub(crate) items: Vec<File>,
-    /// The time up to which the archive has the writes of every table with point-in-time recovery, also of those whose
-    /// windows end earlier because they are idle.
+    /// The time up to which the archive has the writes of the other tables: see [`ringleader_core::backup::common_time`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) common_ms: Option<u64>,
-    /// Where the windows ended of the other tables that were written last. It tells a table that has lost its last rounds
-    /// from an idle one.
+    /// Some of those tables, each with the time that its window must reach for `common_ms` to hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) others: Vec<(TableId, u64)>,
+    #[serde(default)]
+    pub(crate) replicas: Replicas,
     #[serde(default)]
     pub(crate) writer: Option<Writer>,
 }
@@ -89,21 +94,8 @@ pub(crate) struct File {
     pub(crate) bytes: u64,
 }
 
-/// The times that a series can restore, and the rounds that it needs for them. All bounds are included.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Window {
-    pub(crate) series: SeriesId,
-    pub(crate) first_round: u64,
-    pub(crate) last_round: u64,
-    pub(crate) from_ms: u64,
-    pub(crate) to_ms: u64,
-}
-
-impl Window {
-    pub(crate) fn contains(&self, unix_ms: u64) -> bool {
-        (self.from_ms..=self.to_ms).contains(&unix_ms)
-    }
-}
+/// The times that a series can restore, and the rounds that it needs for them.
+pub(crate) type Window = retention::Window<SeriesId>;
 
 /// Whether a text has the form of the id of a backup or a series. Such a text cannot leave its folder.
 pub(crate) fn is_id(text: &str) -> bool {

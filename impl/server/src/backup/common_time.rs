@@ -1,5 +1,4 @@
-//! The time up to which the archive has every write of all tables with point-in-time recovery. Each round records it, so
-//! that disaster recovery can restore all tables to one time although an idle table has a round only now and then.
+//! Gathers what a round records about the other tables. The rules are in [`ringleader_core::backup::common_time`].
 
 use super::coordinator::Coordinator;
 use super::groups::Walk;
@@ -7,6 +6,7 @@ use super::records::Series;
 use crate::clock::unix_ms;
 use crate::router::Consistency;
 use futures_util::{StreamExt, stream};
+use ringleader_core::backup::common_time::{NAMED_MAX, Peer, record, worth_a_look};
 use ringleader_item::TableId;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -17,13 +17,6 @@ const TABLES_AT_ONCE: usize = 16;
 
 /// How long a table goes on with rounds after its last write, for the common time to pass that write.
 const SETTLING_MAX_MS: u64 = 60_000;
-
-/// How long before a look at an idle table a transaction may have got its time, without having reached that table yet.
-/// Only a seal rules such a transaction out, and a seal would wake the table's groups.
-const IN_FLIGHT_MAX_MS: u64 = 2_000;
-
-/// The other tables that a round names.
-const ENDS_MAX: usize = 32;
 
 impl Series {
     /// Whether its window includes every write that it has archived.
@@ -50,47 +43,35 @@ impl Walk {
 }
 
 impl Coordinator {
-    /// The common time, given that one table has just sealed a time and settled its transactions.
-    pub(super) async fn common_time(&self, own: TableId, sealed_ms: u64) -> u64 {
-        let reached_ms = |id: TableId, to_ms: u64| {
-            to_ms.max(
-                self.task(id).map_or(0, |it| it.idle_ms.get().saturating_sub(IN_FLIGHT_MAX_MS)),
-            )
-        };
-        let others: Vec<_> = self
-            .ledger
-            .documents()
-            .tables
-            .values()
-            .filter(|it| it.id != own && it.recovery_days.is_some())
-            .filter_map(|table| {
-                let series = table.series.as_ref()?;
-                Some((table.id, series.window?.to_ms, series.is_at_rest()))
-            })
-            .collect();
-        // No look at an idle table gets the common time beyond a busy one.
-        let busy = others.iter().filter(|it| !it.2).map(|it| reached_ms(it.0, it.1));
-        let wanted_ms = busy.fold(sealed_ms, u64::min);
-        let behind = others.iter().filter(|it| it.2 && reached_ms(it.0, it.1) < wanted_ms);
+    /// The common time and the named tables, given that one table has just sealed a time and settled its transactions.
+    pub(super) async fn common_time(
+        &self,
+        own: TableId,
+        sealed_ms: u64,
+    ) -> (u64, Vec<(TableId, u64)>) {
+        let (wanted_ms, behind) = worth_a_look(sealed_ms, &self.peers(own));
         let looks = stream::iter(behind)
-            .for_each_concurrent(TABLES_AT_ONCE, |it| self.look_whether_idle(it.0, wanted_ms));
+            .for_each_concurrent(TABLES_AT_ONCE, |id| self.look_whether_idle(id, wanted_ms));
         let _ = timeout(LOOK_MAX, looks).await;
-        others.iter().map(|it| reached_ms(it.0, it.1)).fold(sealed_ms, u64::min)
+        record(sealed_ms, &self.peers(own), NAMED_MAX)
     }
 
-    /// Where the windows end of the other tables that were written last.
-    pub(super) fn latest_ends(&self, own: TableId) -> Vec<(TableId, u64)> {
+    /// The other tables that have recovery, or have had it. Only switching recovery sets `since_ms`.
+    fn peers(&self, own: TableId) -> Vec<Peer<TableId>> {
         let documents = self.ledger.documents();
-        let others =
-            documents.tables.values().filter(|it| it.id != own && it.recovery_days.is_some());
-        let mut ends: Vec<_> = others
-            .filter_map(|table| {
-                let series = table.series.as_ref()?;
-                Some((series.written_ms, table.id, series.window?.to_ms))
-            })
-            .collect();
-        ends.sort_unstable();
-        ends.into_iter().rev().take(ENDS_MAX).map(|it| (it.1, it.2)).collect()
+        let others = documents.tables.values().filter(|it| it.id != own && it.since_ms > 0);
+        let peers = others.map(|table| {
+            let series =
+                table.series.as_ref().filter(|it| !it.is_closing && table.recovery_days.is_some());
+            Peer {
+                table: table.id,
+                end_ms: series.and_then(|it| Some(it.window?.to_ms)),
+                is_at_rest: series.is_some_and(Series::is_at_rest),
+                written_ms: series.map_or(0, |it| it.written_ms),
+                idle_ms: self.task(table.id).map_or(0, |it| it.idle_ms.get()),
+            }
+        });
+        peers.collect()
     }
 
     /// Notes that the archive has a table's writes up to a time, if its journals are empty. A transaction that another

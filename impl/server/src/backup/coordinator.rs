@@ -224,6 +224,7 @@ impl Coordinator {
             loss: None,
             has_begun_again: false,
             attempt: None,
+            replicas: None,
             writer: self.backups.writer(),
         }
     }

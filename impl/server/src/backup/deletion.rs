@@ -3,7 +3,7 @@
 use super::Error;
 use super::coordinator::Coordinator;
 use super::groups::Walk;
-use super::records::{Archived, GIVEN_UP, Kind, Source};
+use super::records::{Archived, GIVEN_UP, Job, Kind, Source};
 use super::table::Task;
 use crate::router::Consistency;
 use ringleader_core::backup::deletion::may_begin_system_backup;
@@ -38,7 +38,8 @@ impl Coordinator {
         }
         let kind =
             Kind::Backup { name: format!("{}$DeletedTableBackup", table.name), is_system: true };
-        let job = self.new_job(kind, self.schema(table).await?, Source::NextRound);
+        let (schema, replicas) = self.schema(table).await?;
+        let job = Job { replicas: Some(replicas), ..self.new_job(kind, schema, Source::NextRound) };
         self.update_table(table.id, &|_, changes, table| {
             if changes.table(table).recovery_days.take().is_some() {
                 changes.job(&job);

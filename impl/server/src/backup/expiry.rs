@@ -1,21 +1,20 @@
-//! Deletes the files of a table that no client and no job can need.
+//! Deletes the files of a table that [`ringleader_core::backup::retention`] finds no client and no job can need.
 //!
 //! That may take hours, so it runs beside the table's rounds. Only the table's own task changes the ledger.
 
 use super::Error;
 use super::coordinator::Coordinator;
+use super::records::Job;
 use super::table::{Task, wants_rounds};
 use crate::archive;
-use crate::clock::{expiry_ms, has_expired};
+use crate::clock::expiry_ms;
+use ringleader_core::backup::retention::Expiry;
 use ringleader_item::TableId;
 use ringleader_table::backup::SeriesId;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-/// The windows before gaps that are kept.
-const ENDED_MAX: usize = 256;
 
 /// How long the table's task waits for a deletion before it goes on with its rounds.
 const BRIEF: Duration = Duration::from_millis(500);
@@ -34,8 +33,12 @@ impl Coordinator {
     pub(super) async fn sweep(&self, id: TableId, task: &Task) -> Result<bool, Error> {
         let mut deletion = task.deletion.take();
         let ended = if deletion.is_empty() {
-            let Some((series, below)) = self.find_expired(id).await? else {
-                return Ok(self.ledger.table(id).is_none());
+            let (series, below) = loop {
+                match self.next_expiry(id).await? {
+                    Some(Expiry::Delete(series, below)) => break (series, below),
+                    Some(Expiry::Withdraw(_)) => {}
+                    None => return Ok(self.ledger.table(id).is_none()),
+                }
             };
             let (archive, turns) = (self.backups.archive()?.clone(), Rc::clone(&self.deleting));
             deletion.spawn_local(async move {
@@ -63,34 +66,22 @@ impl Coordinator {
         Ok(true)
     }
 
-    async fn find_expired(&self, id: TableId) -> Result<Option<Expired>, Error> {
+    async fn next_expiry(&self, id: TableId) -> Result<Option<Expiry<SeriesId>>, Error> {
         // As an update, this comes after every job that was made from an earlier window.
-        let expired = self.ledger.update(|documents, changes| {
+        let next = self.ledger.update(|documents, changes| {
             let table = &documents.tables[&id];
-            let is_free =
-                |series, round| !documents.jobs.values().any(|job| job.needs(series, round));
-            let windows = table.windows(expiry_ms());
-            let spared =
-                || table.spared.iter().rev().take(ENDED_MAX).filter(|it| !has_expired(it.1));
-            let is_kept = |series| {
-                windows.iter().rev().take(ENDED_MAX).any(|it| it.series == series)
-                    || spared().any(|it| it.0 == series)
-            };
-            if let Some(at) =
-                table.ended.iter().position(|it| !is_kept(it.0) && is_free(it.0, u64::MAX))
+            let read: Vec<_> = documents.jobs.values().filter_map(Job::window).collect();
+            let next = table.retention().next_expiry(expiry_ms(), &read);
+            if let Some(Expiry::Withdraw(at)) = next {
+                changes.table(table).ended[at].1 = None;
+            } else if table.guard.is_none()
+                && table.ended.is_empty()
+                && !wants_rounds(documents, table)
             {
-                if table.ended[at].1.is_some() {
-                    changes.table(table).ended[at].1 = None;
-                }
-                return Some((table.ended[at].0, u64::MAX));
-            }
-            if table.guard.is_none() && table.ended.is_empty() && !wants_rounds(documents, table) {
                 changes.tables.insert(id, None);
             }
-            let series = table.series.as_ref()?;
-            let first = series.window?.first_round;
-            (series.swept < first && is_free(series.id, first)).then_some((series.id, first))
+            next
         });
-        Ok(expired.await?)
+        Ok(next.await?)
     }
 }

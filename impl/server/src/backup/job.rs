@@ -390,6 +390,7 @@ impl Coordinator {
                     expiry_unix_ms: job.expiry_ms(),
                     writer: job.writer.clone(),
                     attempt: job.attempt,
+                    replicas: job.replicas.clone(),
                     files,
                     items,
                     bytes,

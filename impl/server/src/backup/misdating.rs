@@ -12,6 +12,7 @@ use crate::archive;
 use crate::archive::manifest::{Round, Window, round_manifest};
 use crate::clock::unix_ms;
 use crate::service::redating::may_redate;
+use ringleader_core::backup::retention::spare;
 use ringleader_table::check::{self, AHEAD_MAX_MS};
 use ringleader_table::request::Operation;
 
@@ -43,7 +44,7 @@ impl Coordinator {
                     .iter_mut()
                     .filter(|it| it.0 == window.series)
                     .for_each(|it| it.1 = shrunk);
-                table.spare(window.series, window.to_ms);
+                spare(&mut table.spared, window.series, window.to_ms);
             })
             .await?;
         } else if is_ahead(table.since_ms) {

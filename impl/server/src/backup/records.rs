@@ -4,9 +4,10 @@
 use crate::archive::export::Export;
 use crate::archive::import::{Fingerprint, Format};
 use crate::archive::manifest::Writer;
-use crate::archive::manifest::{Round, Window};
+use crate::archive::manifest::{Replicas, Round, Window};
 use crate::archive::snapshot::{Cursor, Point};
 use ringleader_core::backup::Timeline;
+use ringleader_core::backup::retention::{self, Retention};
 use ringleader_core::history::Era;
 use ringleader_item::{TableDetails, TableId, TableName, TableStatus};
 use ringleader_table::backup::{SeriesId, Span};
@@ -15,10 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-pub(super) const DAY_MS: u64 = 86_400_000;
-
-/// The longest recovery period, and how long the system backup of a deleted table is kept.
-pub(super) const RECOVERY_DAYS_MAX: u64 = 35;
+pub(super) use retention::{DAY_MS, RECOVERY_DAYS_MAX};
 
 /// How long any other job than a finished backup can be described.
 const HISTORY_DAYS: u64 = 90;
@@ -63,23 +61,23 @@ impl Archived {
         }
     }
 
-    /// Keeps the files of a series for the longest recovery period from a time on.
-    pub(super) fn spare(&mut self, series: SeriesId, from_ms: u64) {
-        self.spared.retain(|it| it.0 != series);
-        self.spared.push((series, from_ms + RECOVERY_DAYS_MAX * DAY_MS));
+    /// What decides which times can be restored, and which files may go.
+    pub(super) fn retention(&self) -> Retention<'_, SeriesId> {
+        let (current, swept) = self.series.as_ref().map_or((None, 0), |it| (it.window, it.swept));
+        let Self { recovery_days, since_ms, .. } = *self;
+        Retention {
+            recovery_days,
+            since_ms,
+            current,
+            swept,
+            ended: &self.ended,
+            spared: &self.spared,
+        }
     }
 
-    /// The earliest time that the recovery period allows.
-    pub(super) fn horizon_ms(&self, now_ms: u64) -> Option<u64> {
-        self.recovery_days.map(|days| now_ms.saturating_sub(days * DAY_MS).max(self.since_ms))
-    }
-
-    /// What clients may restore, oldest first. There is a gap between any two windows.
+    /// What clients may restore, oldest first.
     pub(super) fn windows(&self, now_ms: u64) -> Vec<Window> {
-        let Some(horizon_ms) = self.horizon_ms(now_ms) else { return Vec::new() };
-        let all = self.ended.iter().map(|it| it.1).chain(self.series.iter().map(|it| it.window));
-        let allowed = all.flatten().map(|it| Window { from_ms: it.from_ms.max(horizon_ms), ..it });
-        allowed.filter(|it| it.from_ms <= it.to_ms).collect()
+        self.retention().windows(now_ms)
     }
 }
 
@@ -233,6 +231,9 @@ pub(super) struct Job {
     /// Part of the names of the data files that such a backup writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) attempt: Option<u32>,
+    /// Those of the table that a backup copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) replicas: Replicas,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -283,17 +284,16 @@ impl Job {
             && self.failure.is_none()
     }
 
-    /// Whether it needs a round of a series that is earlier than `round`. A system backup that has failed keeps its
-    /// series, which is all that is left of the table.
-    pub(super) fn needs(&self, series: SeriesId, round: u64) -> bool {
-        let Source::Ready(Point::Time(window, _) | Point::Changes(window, ..)) = &self.source
-        else {
-            return false;
+    /// The window whose rounds it needs. A system backup that has failed keeps its series, which is all that is left of
+    /// the table.
+    pub(super) fn window(&self) -> Option<Window> {
+        let Source::Ready(Point::Time(window, _) | Point::Changes(window, ..)) = self.source else {
+            return None;
         };
         // After a failed system backup the series is the last copy of its table, unless its owner has given that up.
         let has_failed = self.failure.as_ref().is_some_and(|it| it.1 != GIVEN_UP);
         let reads = self.is_running() || (self.is_system_backup() && has_failed);
-        reads && window.series == series && window.first_round < round
+        reads.then_some(window)
     }
 
     pub(super) fn fail(&mut self, code: &str, message: &str) {
@@ -310,6 +310,12 @@ impl Job {
         };
         days.map(|days| self.started_ms + days * DAY_MS)
     }
+}
+
+/// The other regions that have a table.
+pub(super) fn replicas_of(table: &TableDetails) -> Vec<String> {
+    let peers = table.options.replication.iter().flat_map(|it| it.view.peers());
+    peers.map(|(_, member)| member.region.clone()).collect()
 }
 
 /// The schema of a table, without the indexes that are being deleted.

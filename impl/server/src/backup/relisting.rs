@@ -78,5 +78,6 @@ fn finished_job(id: String, backup: Backup) -> Job {
         loss: None,
         has_begun_again: false,
         attempt: backup.attempt,
+        replicas: backup.replicas,
     }
 }

@@ -28,7 +28,7 @@ impl Archived {
     /// Why the recovery period has a gap, if it has one.
     pub(super) fn cause_of_gap(&self, now_ms: u64) -> Option<&str> {
         let (unix_ms, cause) = self.gap.as_ref()?;
-        (*unix_ms >= self.horizon_ms(now_ms)?).then_some(cause)
+        (*unix_ms >= self.retention().horizon_ms(now_ms)?).then_some(cause)
     }
 }
 

@@ -19,6 +19,7 @@ use crate::clock::{expiry_ms, unix_ms};
 use crate::router::{Consistency, Retries};
 use futures_util::{StreamExt, stream};
 use ringleader_core::backup::is_settled;
+use ringleader_core::backup::retention::EXPIRY_STEP_MS;
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_table::backup::{Operation, Phase, Span};
@@ -41,9 +42,6 @@ const JOURNAL_FILES_MIN: u64 = 32;
 
 /// What reading the manifest of a round costs a restore, in bytes. A journal costs at least as much.
 const ROUND_BYTES: u64 = 16 << 10;
-
-/// How far the recovery period moves on before files are deleted.
-const EXPIRY_STEP_MS: u64 = 3_600_000;
 
 /// How often the archive must be found to disagree with the ledger before a series ends, and the pause in between.
 const LOOKS_BEFORE_GAP: usize = 3;
@@ -79,7 +77,8 @@ impl Series {
 
     /// A new copy shortens restores, and lets items go that were deleted before the recovery period.
     fn wants_copy(&self, table: &Archived, now_ms: u64) -> bool {
-        let Some((base, horizon_ms)) = self.timeline.base.zip(table.horizon_ms(now_ms)) else {
+        let Some((base, horizon_ms)) = self.timeline.base.zip(table.retention().horizon_ms(now_ms))
+        else {
             return false;
         };
         let cost = self.journal_bytes + ROUND_BYTES * (self.timeline.round - base.first_round);
@@ -107,7 +106,7 @@ impl Coordinator {
         if let Some(gap) = self.check_archive(&series).await? {
             return self.break_off(table, &gap).await;
         }
-        let (schema, now_ms) = (self.schema(table).await?, unix_ms());
+        let ((schema, replicas), now_ms) = (self.schema(table).await?, unix_ms());
         let mut walk = self.seal_all(table, &series, timeline.target(now_ms)).await;
         if walk
             .groups
@@ -145,7 +144,8 @@ impl Coordinator {
         if series.uncopied.is_empty() {
             series.timeline.end_copy();
         }
-        series.common_ms = self.common_time(table.id, series.timeline.sealed_ms).await;
+        let (common_ms, others) = self.common_time(table.id, series.timeline.sealed_ms).await;
+        series.common_ms = common_ms;
         series.unpublished = Some(Box::new(Round {
             table_arn: self.backups.service.place.table(&table.name),
             schema: schema.clone(),
@@ -156,7 +156,8 @@ impl Coordinator {
             copy: timeline.next_base,
             items,
             common_ms: Some(series.common_ms).filter(|_| series.timeline.base.is_some()),
-            others: self.latest_ends(table.id),
+            others,
+            replicas: Some(replicas.clone()),
             writer: self.backups.writer(),
         }));
         self.update_table(table.id, &|documents, changes, table| {
@@ -175,7 +176,7 @@ impl Coordinator {
         })
         .await?;
         self.publish(&series).await?;
-        task.described.replace(Some((schema, table.recovery_days)));
+        task.described.replace(Some(((schema, replicas), table.recovery_days)));
         self.release(&series, &walk).await;
         walk.failure.map_or(Ok(()), Err)
     }
@@ -346,29 +347,16 @@ impl Coordinator {
 
     /// The window after the round that has just ended, without what has expired.
     async fn next_window(&self, table: &Archived, series: &Series, now_ms: u64) -> Option<Window> {
-        let (timeline, base) = (series.timeline, series.timeline.base?);
-        let (mut first_round, mut from_ms) = (base.first_round, base.from_ms);
-        if let Some(window) = &series.window {
-            (first_round, from_ms) = (window.first_round, window.from_ms);
-            let horizon_ms = table.horizon_ms(now_ms).unwrap_or(0).min(window.to_ms);
-            if horizon_ms > from_ms + EXPIRY_STEP_MS
-                && let Ok(archive) = self.backups.archive()
-            {
-                match archive.locate(window, horizon_ms).await {
-                    Ok((_, _, base)) => (first_round, from_ms) = (base.first_round, horizon_ms),
-                    Err(error) => {
-                        tracing::warn!(table = %table.name, %error, "expired files are kept");
-                    }
-                }
+        let mut earlier = series.window;
+        if let Some((window, from_ms)) = earlier.zip(table.retention().due_cut_ms(now_ms))
+            && let Ok(archive) = self.backups.archive()
+        {
+            match archive.locate(&window, from_ms).await {
+                Ok((_, _, base)) => earlier = Some(window.cut(from_ms, base)),
+                Err(error) => tracing::warn!(table = %table.name, %error, "expired files are kept"),
             }
         }
-        Some(Window {
-            series: series.id,
-            first_round,
-            last_round: timeline.round - 1,
-            from_ms,
-            to_ms: timeline.sealed_ms,
-        })
+        Window::after_round(series.id, &series.timeline, earlier.as_ref())
     }
 
     /// Writes the manifest of the last round, and lets the backups begin whose time it reaches.

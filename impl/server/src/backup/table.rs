@@ -5,15 +5,16 @@ use super::coordinator::{Coordinator, RETRY_DELAY, WAIT_MAX};
 use super::groups::Walk;
 use super::ledger::{Changes, Documents};
 use super::misdating::MISDATED;
-use super::records::{Archived, Series, schema_of};
+use super::records::{Archived, Series, replicas_of, schema_of};
 use crate::archive::manifest::Window;
 use crate::clock::{expiry_ms, unix_ms};
 use crate::router::Consistency;
 use ringleader_core::backup::deletion::{Stage, Step, next_step};
+use ringleader_core::backup::retention::spare;
 use ringleader_core::history::Era;
 use ringleader_core::history::{Ground, may_discard};
 use ringleader_core::host::GroupId;
-use ringleader_item::{TableId, TableName};
+use ringleader_item::{TableDetails, TableId, TableName};
 use ringleader_table::backup::{Operation, Phase, SeriesId};
 use ringleader_table::partition::Schema;
 use std::cell::{Cell, RefCell};
@@ -30,6 +31,14 @@ const IDLE_INTERVAL_MS: u64 = 600_000;
 
 /// The archive counts as away once every step has failed for this long.
 const AWAY_AFTER: Duration = Duration::from_secs(10);
+
+/// The schema of a table, and the other regions that have the table.
+type Described = (Schema, Vec<String>);
+
+fn describe(table: TableDetails) -> Described {
+    let replicas = replicas_of(&table);
+    (schema_of(table), replicas)
+}
 
 /// What the task of a table shares with requests and reports.
 #[derive(Default)]
@@ -51,8 +60,8 @@ pub(super) struct Task {
     pub(super) idle_ms: Cell<u64>,
     /// The number of the series for which the home group was told to freeze, or 0 before a series.
     pub(super) freezes_in: Cell<Option<u64>>,
-    /// The schema and the recovery period in the last round.
-    pub(super) described: RefCell<Option<(Schema, Option<u64>)>>,
+    /// The table and its recovery period in the last round.
+    pub(super) described: RefCell<Option<(Described, Option<u64>)>>,
 }
 
 impl Task {
@@ -271,7 +280,7 @@ impl Coordinator {
     async fn is_described(&self, table: &Archived, task: &Task) -> Result<bool, Error> {
         let details =
             Box::pin(self.backups.service.table(&table.name, Consistency::Eventual)).await?;
-        Ok(*task.described.borrow() == Some((schema_of(details), table.recovery_days)))
+        Ok(*task.described.borrow() == Some((describe(details), table.recovery_days)))
     }
 
     async fn is_gone(&self, table: &Archived) -> Result<bool, Error> {
@@ -279,10 +288,10 @@ impl Coordinator {
         Ok(self.backups.status(home, table.id, Consistency::Strong).await?.is_none())
     }
 
-    pub(super) async fn schema(&self, table: &Archived) -> Result<Schema, Error> {
+    pub(super) async fn schema(&self, table: &Archived) -> Result<Described, Error> {
         let details =
             self.backups.table(&table.name).await?.filter(|it| it.description().id == table.id);
-        details.map(schema_of).ok_or_else(|| Error::Passing("the table was deleted".to_owned()))
+        details.map(describe).ok_or_else(|| Error::Passing("the table was deleted".to_owned()))
     }
 
     /// Ends the journals of a table that the ledger does not know to be open, because one of the two has gone back.
@@ -350,7 +359,7 @@ impl Coordinator {
             }
             let table = changes.table(table);
             table.gap = Some((unix_ms(), cause.clone()));
-            spared.inspect(|it| table.spare(it.id, unix_ms()));
+            spared.inspect(|it| spare(&mut table.spared, it.id, unix_ms()));
             if let Some(series) = &mut table.series {
                 series.is_closing = true;
                 if let Gap::Lost(_, left) = gap {
@@ -392,7 +401,7 @@ impl Coordinator {
             table.ended.push((series.id, series.window));
             let unwanted = Ground::Unwanted { matched: series.era, present: self.era() };
             if series.window.is_some() && !may_discard(unwanted) {
-                table.spare(series.id, unix_ms());
+                spare(&mut table.spared, series.id, unix_ms());
             }
         })
         .await

@@ -1,15 +1,12 @@
 //! Shows the nodes' clocks to an operator, and has the cluster accept a time that the operator knows to be right.
-//!
-//! An accepted time replaces a node's [`Clock`] altogether. That ends the wait for a step, the doubt after a gap, and a
-//! dispute, so data expires by that time at once.
 
-use super::compare::{Answer, Vote, ask, describe, median, note_checked, own_offset};
-use super::{dispute, doubted_gap, findings, offsets, pending_step, set_clock, unix_ms};
+use super::compare::{Answer, ask, describe};
+use super::{dispute, doubted_gap, keeper, moment, pending_step, unix_ms, update};
 use crate::peer_service::PeerService;
 use crate::system::task::concurrently;
 use crate::system::{paced, paced_timeout, since_boot_ms};
 use bytes::Bytes;
-use ringleader_core::clock::{Clock, agree};
+use ringleader_core::clock::votes::{Role, Vote, may_accept};
 use ringleader_core::host::NodeId;
 use ringleader_state::NodeState;
 use serde_json::{Value, json};
@@ -20,17 +17,10 @@ type Node = ringleader_node::Node<NodeState>;
 /// How long a node has to accept a time.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// A node that has accepted a time heeds no comparison for this long. The peers that have yet to accept it would otherwise
-/// bring their old time and their doubt back.
+/// How long a node that has accepted a time heeds no comparison, so that its peers can accept that time too.
 const HOLD: Duration = Duration::from_secs(4);
 
 const DONE: &[u8] = b"done";
-
-/// Whether this node has just accepted a time.
-pub(super) fn is_under_way() -> bool {
-    let since = findings(|it| it.accepted_ms.get());
-    since.is_some_and(|it| u128::from(since_boot_ms().abs_diff(it)) < paced(HOLD).as_millis())
-}
 
 /// Lets a node have this one accept the time of its machine. This node asks for that time itself, so that a call which
 /// arrives late sets no old one.
@@ -39,22 +29,17 @@ pub(super) fn serve(node: &Node) {
     node.serve(PeerService::AcceptTime.into(), move |caller, _| {
         let node = own.clone();
         Box::pin(async move {
-            let Some(Vote { own: offset, .. }) = vote_of(node, caller).await else {
-                return Bytes::new();
-            };
-            set_clock(Clock::new(offset));
-            offsets(|it| it.shown.set(offset));
-            findings(|it| it.disagreement.take());
-            findings(|it| it.accepted_ms.set(Some(since_boot_ms())));
-            note_checked(true);
+            let Some((_, vote)) = vote_of(node, caller).await else { return Bytes::new() };
+            let hold_ms = paced(HOLD).as_millis().try_into().unwrap_or(i64::MAX);
+            update(|keeper, moment| keeper.accept(vote.own, moment.now, hold_ms));
             tracing::warn!(of_node = caller.0, "an operator has had this node accept the time");
             Bytes::from_static(DONE)
         })
     });
 }
 
-async fn vote_of(node: Node, peer: NodeId) -> Option<Vote> {
-    if let Answer::Vote(vote) = ask(node, peer).await? { Some(vote) } else { None }
+async fn vote_of(node: Node, peer: NodeId) -> Option<(NodeId, Vote)> {
+    if let Answer::Vote(vote) = ask(node, peer).await? { Some((peer, vote)) } else { None }
 }
 
 /// All nodes, in the order of their ids.
@@ -65,7 +50,7 @@ fn nodes(node: &Node) -> Vec<NodeId> {
     all
 }
 
-async fn votes(node: &Node) -> Vec<Vote> {
+async fn votes(node: &Node) -> Vec<(NodeId, Vote)> {
     let asking = nodes(node).into_iter().map(|it| vote_of(node.clone(), it));
     concurrently(asking.collect()).await.into_iter().flatten().collect()
 }
@@ -75,8 +60,8 @@ pub(crate) async fn document(node: &Node) -> Value {
     let (votes, time_ms) = (votes(node).await, unix_ms());
     let used = time_ms.cast_signed().saturating_sub(since_boot_ms());
     let row = |id: NodeId| {
-        let vote = votes.iter().find(|it| it.peer == id);
-        json!({ "id": id.0, "ahead_ms": vote.map(|it| it.own.saturating_sub(used)) })
+        let vote = votes.iter().find(|it| it.0 == id);
+        json!({ "id": id.0, "ahead_ms": vote.map(|it| it.1.own.saturating_sub(used)) })
     };
     let problems: Vec<_> =
         [dispute(), pending_step(), doubted_gap()].into_iter().flatten().collect();
@@ -90,13 +75,12 @@ pub(crate) async fn accept(node: &Node) -> Result<Vec<NodeId>, String> {
     if node.is_client() {
         return Err("a router has no time of its own: run the command on a node".to_owned());
     }
-    if findings(|it| it.follows_machine.get()) {
+    if keeper().role() == Role::Machine {
         return Ok(Vec::new());
     }
-    let (mut votes, own) = (votes(node).await, own_offset());
-    votes.retain(|it| it.peer != node.id());
-    let shown = votes.iter().map(|it| it.own).chain([own]).collect();
-    if !median(shown, Some(own)).is_some_and(|it| agree(it, own)) {
+    let mut votes = votes(node).await;
+    votes.retain(|it| it.0 != node.id());
+    if !may_accept(moment().own(), &votes.iter().map(|it| it.1).collect::<Vec<_>>()) {
         let offsets = describe(node, &votes);
         return Err(format!(
             "most machines show another time ({offsets}): correct their clocks first"

@@ -1,20 +1,17 @@
-//! Compares the machine's clock with those of some peers, and keeps the node's [`Clock`] up to date.
+//! Asks some peers for their time, and passes the answers to the node's [`Timekeeper`].
 
 use super::{
-    REMEDY, accept, ahead, clock, dispute, doubted_gap, findings, gap_ahead_ms, is_checked,
-    is_confirmed, note_release, offset_ms, offsets, own_ms, pending_step, saved, set_checked,
-    set_clock, unix_ms,
+    REMEDY, accept, ahead, deviation, doubted_gap, findings, is_checked, keeper, moment,
+    note_release, offset_ms, pending_step, saved, update,
 };
 use crate::peer_service::{PeerService, has_few_services};
 use crate::system::task::spawn_until_stopped;
 use crate::system::{paced_timeout, since_boot_ms};
 use bytes::Bytes;
-use ringleader_core::clock::{Clock, Reading, SKEW_MAX_MS, agree};
+use ringleader_core::clock::votes::{Role, Timekeeper, Vote};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::{CallError, Node};
 use ringleader_state::NodeState;
-use ringleader_table::check::AHEAD_MAX_MS;
-use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -31,35 +28,6 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(10);
 const OFF_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a node says about the time, in milliseconds since 1970.
-#[derive(Debug, Serialize, Deserialize)]
-struct Message {
-    /// Its machine's clock.
-    own: u64,
-    /// The time that it uses, once it has checked its clock.
-    checked: Option<u64>,
-    /// Its clock. An earlier release has none.
-    #[serde(default)]
-    clock: Option<Reading>,
-    /// The last time that it has stored before its machine started.
-    #[serde(default)]
-    before_boot: Option<Reading>,
-    /// Whether it refuses writes, because the running nodes are split between two times.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_disputed: bool,
-}
-
-/// A peer's [`Message`], as offsets to this node's monotonic clock. So it does not matter when it was sent.
-#[derive(Clone, Copy)]
-pub(super) struct Vote {
-    pub(super) peer: NodeId,
-    pub(super) own: i64,
-    checked: Option<i64>,
-    clock: Option<Clock>,
-    before_boot: Option<Reading>,
-    is_disputed: bool,
-}
-
 pub(super) enum Answer {
     Vote(Vote),
     /// The peer does not have the service.
@@ -68,20 +36,16 @@ pub(super) enum Answer {
 
 /// Answers the comparisons of peers, and makes those of this node until it stops.
 pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path, follows_machine: bool) {
-    findings(|it| it.follows_machine.set(follows_machine));
-    set_checked(follows_machine);
-    if !node.is_client() && !follows_machine {
-        saved::load(data_dir);
+    if follows_machine || node.is_client() {
+        let role = if follows_machine { Role::Machine } else { Role::Router };
+        update(|keeper, _| *keeper = Timekeeper::new(role, None, None));
+    } else {
+        update(|keeper, _| *keeper = saved::load(data_dir));
         accept::serve(node);
         spawn_until_stopped(node, Box::pin(saved::keep(data_dir.to_owned())));
     }
     node.serve(PeerService::Clock.into(), |_, _| {
-        let clock = clock().map(|it| it.read(since_boot_ms()));
-        let (checked, before_boot) =
-            (is_checked().then(unix_ms), findings(|it| it.before_boot.get()));
-        let is_disputed = dispute().is_some();
-        let message = Message { own: own_ms(), checked, clock, before_boot, is_disputed };
-        let answer = serde_json::to_vec(&message).expect("numbers are JSON");
+        let answer = serde_json::to_vec(&keeper().message(moment())).expect("numbers are JSON");
         Box::pin(std::future::ready(answer.into()))
     });
     if !follows_machine {
@@ -90,13 +54,14 @@ pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path, follows_machine: bo
 }
 
 fn is_off() -> bool {
-    offset_ms().unsigned_abs() > SKEW_MAX_MS
+    deviation().is_some()
 }
 
 async fn watch(node: Node<NodeState>) {
     let (mut due, mut was_off, mut has_warned) = (Instant::now(), false, false);
     for turn in 0.. {
-        let is_urgent = !is_checked() || !is_confirmed() || is_off() || pending_step().is_some();
+        let is_confirmed = keeper().is_confirmed(since_boot_ms());
+        let is_urgent = !is_checked() || !is_confirmed || is_off() || pending_step().is_some();
         if is_urgent || Instant::now() >= due {
             compare(&node, turn).await;
             due = Instant::now() + INTERVAL;
@@ -108,8 +73,8 @@ async fn watch(node: Node<NodeState>) {
                 warning.inspect(|it| tracing::warn!("{it}; {REMEDY}"));
             }
         }
-        sleep(if is_checked() || dispute().is_some() { OFF_INTERVAL } else { FIRST_INTERVAL })
-            .await;
+        let has_compared = is_checked() || keeper().is_disputed();
+        sleep(if has_compared { OFF_INTERVAL } else { FIRST_INTERVAL }).await;
     }
 }
 
@@ -136,136 +101,49 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
         let is_only_voter = status.is_some_and(|it| it.voters.size() == 1)
             && node.leader(GroupId(0)) == Some(node.id());
         if is_alone && !node.is_client() || is_only_voter {
-            observe(own_offset(), &[]);
+            update(Timekeeper::observe_alone);
         }
         return;
     }
     let mut asking = JoinSet::new();
     for &peer in peers.iter().cycle().skip(turn % peers.len()).take(PEERS_MAX.min(peers.len())) {
-        asking.spawn_local(ask(node.clone(), peer));
+        let answer = ask(node.clone(), peer);
+        asking.spawn_local(async move { Some((peer, answer.await?)) });
     }
-    let (mut votes, mut before) = (Vec::new(), offsets(|it| it.used.get()));
-    let was_disputed = dispute().is_some();
+    let (mut comparison, mut votes) = (keeper().compare(), Vec::new());
     while let Some(answer) = asking.join_next().await {
-        match answer.ok().flatten() {
-            Some(Answer::Vote(vote)) => votes.push(vote),
-            Some(Answer::EarlierRelease) => note_checked(true),
-            None => continue,
-        }
-        // A peer that hangs must not delay the first write. One answer alone ends no dispute, though.
-        if !is_checked() && !was_disputed {
-            adopt(node, &votes, before, SKEW_MAX_MS);
-            // A stored time that the peers have outvoted must not decide a tie.
-            let used = offsets(|it| it.used.get());
-            before = before.map(|old| used.filter(|&new| !agree(old, new)).unwrap_or(old));
-        }
+        let Ok(Some((peer, answer))) = answer else { continue };
+        let vote = if let Answer::Vote(vote) = answer { Some(vote) } else { None };
+        votes.extend(vote.map(|it| (peer, it)));
+        update(|keeper, moment| keeper.hear(&mut comparison, vote, moment));
+        note_disagreement(node, &votes);
     }
-    adopt(node, &votes, before, AHEAD_MAX_MS);
+    update(|keeper, moment| keeper.conclude(&comparison, moment));
+    note_disagreement(node, &votes);
 }
 
-/// `before` is the offset that the node used before this comparison. If nothing else decides between two times that
-/// differ by at most `tolerance_ms`, the earlier one counts.
-fn adopt(node: &Node<NodeState>, votes: &[Vote], before: Option<i64>, tolerance_ms: u64) {
-    if accept::is_under_way() {
-        return;
-    }
-    let mut shown: Vec<_> = votes.iter().map(|it| it.own).collect();
-    let checked: Vec<_> = votes.iter().filter_map(|it| it.checked).collect();
-    let median = if node.is_client() && !checked.is_empty() {
-        // A stand-alone router takes the time that the nodes use.
-        median(shown, before).inspect(|&offset| offsets(|it| it.shown.set(offset)));
-        median(checked, before)
-    } else if !node.is_client() && !votes.is_empty() {
-        shown.push(own_offset());
-        let decided = median(shown.clone(), tie_breaker(votes, before));
-        if decided.is_some_and(|it| leaves_step_open(&shown, it)) {
-            findings(|it| it.disagreement.take());
-            return note_checked(true);
+/// Keeps the description of a split between the nodes up to date, and logs when one begins.
+fn note_disagreement(node: &Node<NodeState>, votes: &[(NodeId, Vote)]) {
+    if !keeper().is_split() {
+        findings(|it| it.disagreement.take());
+    } else if !votes.is_empty() {
+        let offsets = describe(node, votes);
+        if findings(|it| it.disagreement.replace(Some(offsets.clone()))).is_none() {
+            tracing::warn!("the clocks of the running nodes disagree ({offsets}); {REMEDY}");
         }
-        decided.or_else(|| lower_median(shown, tolerance_ms))
-    } else if votes.iter().any(|it| it.is_disputed) {
-        // A router dates writes too, so it refuses them together with the nodes.
-        None
-    } else {
-        return;
-    };
-    let disagreement = median.is_none().then(|| describe(node, votes));
-    if findings(|it| it.disagreement.replace(disagreement.clone())).is_none()
-        && let Some(offsets) = disagreement
-    {
-        tracing::warn!("the clocks of the running nodes disagree ({offsets}); {REMEDY}");
-    }
-    if let Some(offset) = median.filter(|_| node.is_client()) {
-        offsets(|it| it.used.set(offset));
-        let clocks = votes.iter().filter_map(|it| it.clock).filter(|it| agree(it.offset(), offset));
-        findings(|it| it.gap_of_nodes_ms.set(clocks.map(gap_ahead_ms).max().unwrap_or(0)));
-        note_checked(true);
-    } else if let Some(shown) = median {
-        observe(shown, votes);
-    } else if !super::has_peer_of_earlier_release() {
-        // A peer of an earlier release cannot settle the dispute, and an upgrade must not stop writes.
-        set_checked(false);
     }
 }
 
 /// Says how the peers' clocks differ from this machine's.
-pub(super) fn describe(node: &Node<NodeState>, votes: &[Vote]) -> String {
-    let offset =
-        |it: &Vote| format!("node {} is {}", it.peer, ahead(it.own.saturating_sub(own_offset())));
+pub(super) fn describe(node: &Node<NodeState>, votes: &[(NodeId, Vote)]) -> String {
+    let offset = |(peer, vote): &(NodeId, Vote)| {
+        format!("node {peer} is {}", ahead(vote.own.saturating_sub(moment().own())))
+    };
     let mut offsets: Vec<_> = votes.iter().map(offset).collect();
     offsets.sort();
     let own =
         if node.is_client() { "this router".to_owned() } else { format!("node {}", node.id()) };
     format!("compared with {own}, {}", offsets.join(", "))
-}
-
-/// Whether the machines are evenly split, some still show a pending step, and only the node's own time has decided against
-/// that step. Such a tie neither ends the step nor lets the node follow it.
-fn leaves_step_open(shown: &[i64], decided: i64) -> bool {
-    let clock = clock().filter(|it| agree(it.offset(), decided));
-    let step = clock.and_then(|it| Some(it.offset().saturating_add(it.pending_step_ms()?)));
-    step.is_some_and(|step| shown.iter().any(|&it| agree(it, step)))
-        && median(shown.to_vec(), None).is_none()
-}
-
-/// Records that a comparison has given the node a time, and whether most of the nodes that answered go by it.
-pub(super) fn note_checked(is_shared: bool) {
-    set_checked(true);
-    findings(|it| it.confirmed_ms.set(is_shared.then(since_boot_ms)));
-}
-
-/// Returns the offset that decides between an even number of machines, which is normally the one in use.
-///
-/// A node that was down, paused or cut off may go by a time that the cluster has given up since, and cannot tell that it
-/// is the one. If a peer goes by another time, the node's own is therefore only one vote. Running nodes tolerate the
-/// differences that undo no date, because their clocks drift apart while no third node settles them.
-fn tie_breaker(votes: &[Vote], before: Option<i64>) -> Option<i64> {
-    let Some(before) = before else { return votes.iter().find_map(|it| it.checked) };
-    let of_peers = votes.iter().filter_map(|it| Some(it.clock?.offset()));
-    let tolerance_ms = if is_checked() { AHEAD_MAX_MS } else { SKEW_MAX_MS };
-    if of_peers.clone().all(|it| it.abs_diff(before) <= tolerance_ms) {
-        return Some(before);
-    }
-    median(of_peers.chain([before]).collect(), None)
-}
-
-/// Passes the offset that most machines show, and the clocks of peers, to the node's clock.
-fn observe(shown: i64, votes: &[Vote]) {
-    let (now, peers) =
-        (since_boot_ms(), votes.iter().filter_map(|it| it.clock).collect::<Vec<_>>());
-    let after_boot = || {
-        // A node that has stored no time yet would believe any time, and the peers that start later would follow it.
-        let of_peers = || votes.iter().filter_map(|it| it.before_boot).max_by_key(|it| it.unix_ms);
-        let stored = findings(|it| it.before_boot.get()).or_else(of_peers);
-        stored.map_or(Clock::new(shown), |it| Clock::after_outage(it, shown, now))
-    };
-    let mut clock = clock().or(peers.first().copied()).unwrap_or_else(after_boot);
-    clock.align(&peers, shown, now);
-    clock.observe(shown, now);
-    set_clock(clock);
-    offsets(|it| it.shown.set(shown));
-    let agreeing = peers.iter().filter(|it| it.offset().abs_diff(clock.offset()) <= AHEAD_MAX_MS);
-    note_checked(2 * (agreeing.count() + 1) > peers.len() + 1);
 }
 
 pub(super) async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
@@ -282,68 +160,33 @@ pub(super) async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
             answer => answer.ok()?,
         };
     note_release(peer, false);
-    let Message { own, checked, clock, before_boot, is_disputed } =
-        serde_json::from_slice(&answer).ok()?;
+    let message = serde_json::from_slice(&answer).ok()?;
     // Timers stand still while the machine is suspended.
     let received =
         Some(since_boot_ms()).filter(|it| it.abs_diff(sent) <= 2_000 * ANSWER_MAX.as_secs())?;
-    let at = sent.midpoint(received);
-    let (checked, clock) =
-        (checked.map(|it| offset_of(it, at)), clock.map(|it| Clock::resume(it, at)));
-    Some(Answer::Vote(Vote {
-        peer,
-        own: offset_of(own, at),
-        checked,
-        clock,
-        before_boot,
-        is_disputed,
-    }))
-}
-
-pub(super) fn own_offset() -> i64 {
-    offset_of(own_ms(), since_boot_ms())
-}
-
-fn offset_of(unix_ms: u64, since_boot_ms: i64) -> i64 {
-    i64::try_from(unix_ms).unwrap_or(i64::MAX).saturating_sub(since_boot_ms)
-}
-
-/// An even number of votes gets one more. Without that, there is no median if the two middle votes disagree.
-pub(super) fn median(mut votes: Vec<i64>, tie_breaker: Option<i64>) -> Option<i64> {
-    votes.extend(tie_breaker.filter(|_| votes.len().is_multiple_of(2)));
-    lower_median(votes, SKEW_MAX_MS)
-}
-
-/// The lower of the two middle votes, if they differ by at most the tolerance.
-fn lower_median(mut votes: Vec<i64>, tolerance_ms: u64) -> Option<i64> {
-    votes.sort_unstable();
-    let (lower, upper) = (*votes.get(votes.len().checked_sub(1)? / 2)?, votes[votes.len() / 2]);
-    (lower.abs_diff(upper) <= tolerance_ms).then_some(lower)
+    Some(Answer::Vote(Vote::new(&message, sent.midpoint(received))))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::super::{offsets, own_ms, unix_ms};
+    use super::moment;
+    use ringleader_core::clock::votes::Message;
 
     const YEAR: i64 = 365 * 86_400_000;
 
     #[test]
-    fn one_wrong_clock_is_outvoted_and_a_majority_is_followed() {
-        for wrong in [YEAR, -YEAR] {
-            assert_eq!(median(vec![wrong, 0, 0], Some(wrong)), Some(0));
-            assert_eq!(median(vec![wrong, 0], Some(0)), Some(0), "the third node is down");
-            assert_eq!(median(vec![wrong, wrong, 0], Some(0)), Some(wrong));
-        }
-        assert_eq!(
-            [YEAR, -YEAR, 7].map(|other| median(vec![other, 0], None)),
-            [None, None, Some(0)]
-        );
+    fn a_message_keeps_its_format() {
+        let text = r#"{"own":9,"checked":7,"clock":{"unix_ms":7,"doubt":null},"before_boot":null,"is_disputed":true}"#;
+        let message: Message = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&message).unwrap(), text);
+        serde_json::from_str::<Message>(r#"{"own":9,"checked":null}"#).unwrap();
     }
 
     #[test]
     fn a_clock_is_used_only_near_the_reference() {
         for (behind, is_used) in [(1_000, true), (YEAR, false), (-YEAR, false)] {
-            offsets(|it| it.used.set(own_offset() - behind));
+            offsets(|it| it.used.set(Some(moment().own() - behind)));
             let own = own_ms();
             assert_eq!((own..own + 600_000).contains(&unix_ms()), is_used, "{behind}");
         }

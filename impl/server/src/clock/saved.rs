@@ -1,7 +1,8 @@
 //! `clock.json`: the last time that a node went by, with which it checks the machine's clock at its next start.
 
-use super::{clock, findings, is_checked, set_clock};
+use super::{is_checked, keeper};
 use crate::system::{Work, blocking, boot_id, files, since_boot_ms};
+use ringleader_core::clock::votes::{Role, Timekeeper};
 use ringleader_core::clock::{Clock, Reading, agree};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -27,16 +28,18 @@ struct Saved {
 }
 
 /// Takes up the stored time. Without a readable file, the node trusts the machines' clocks.
-pub(super) fn load(data_dir: &Path) {
+pub(super) fn load(data_dir: &Path) -> Timekeeper {
     let bytes = files().read(&data_dir.join(FILE)).unwrap_or_default();
-    let Ok(saved) = serde_json::from_slice::<Saved>(&bytes) else { return };
+    let Ok(saved) = serde_json::from_slice::<Saved>(&bytes) else {
+        return Timekeeper::new(Role::Node, None, None);
+    };
     if saved.boot.is_some()
         && saved.boot == boot_id()
         && (0..=since_boot_ms()).contains(&saved.since_boot_ms)
     {
-        set_clock(Clock::resume(saved.reading, saved.since_boot_ms));
+        Timekeeper::new(Role::Node, Some(Clock::resume(saved.reading, saved.since_boot_ms)), None)
     } else {
-        findings(|it| it.before_boot.set(Some(saved.reading)));
+        Timekeeper::new(Role::Node, None, Some(saved.reading))
     }
 }
 
@@ -53,7 +56,7 @@ pub(super) async fn keep(data_dir: PathBuf) {
                     && stored.pending_step_ms().is_some() == clock.pending_step_ms().is_some()
             })
         };
-        if let Some(clock) = clock().filter(|it| is_checked() && !is_stored(it)) {
+        if let Some(clock) = keeper().clock().filter(|it| is_checked() && !is_stored(it)) {
             last = Some((now, clock));
             let saved = Saved { boot: boot_id(), since_boot_ms: now, reading: clock.read(now) };
             let (draft, path) = (data_dir.join(format!("{FILE}.new")), data_dir.join(FILE));

@@ -10,7 +10,7 @@ use ringleader_item::TableId;
 use ringleader_storage::engine::Engine;
 
 /// A stored time is wrong if it is further ahead of the clock than this.
-pub const AHEAD_MAX_MS: u64 = 60_000;
+pub const AHEAD_MAX_MS: u64 = ringleader_core::clock::AHEAD_MAX_MS;
 
 impl<E: Engine> Tables<E> {
     /// Returns the command that undoes some of the times that are far ahead of `now_unix_ms`, if there are any.

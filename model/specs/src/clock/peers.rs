@@ -1,7 +1,7 @@
 //! The model of three nodes that compare their [`Clock`]s while the machines are set to another time and back.
 //!
 //! Time passes in rounds. In each round, every node that is not cut off compares its clock once, in any order. All
-//! machines show the same time, so the model leaves out how a node finds their median.
+//! machines show the same time, so the model leaves their median to the module `votes`.
 
 use crate::{Spec, Tier};
 use ringleader_core::clock::{Clock, STEP_HOLD_MS};

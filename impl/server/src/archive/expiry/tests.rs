@@ -78,6 +78,7 @@ fn round(number: u64) -> Round {
         copy: None,
         items: Vec::new(),
         others: Vec::new(),
+        replicas: None,
         writer: None,
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Answer, Input, invalid, merged, pick, seconds};
 use crate::backup::coordinator::Coordinator;
-use crate::backup::records::{Archived, Job, Kind, Source, Stage, schema_of};
+use crate::backup::records::{Archived, Job, Kind, Source, Stage, replicas_of, schema_of};
 use crate::system::paced_timeout;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::backup::deletion::may_confirm;
@@ -25,11 +25,8 @@ impl Coordinator {
         let name = input.text("BackupName")?.unwrap_or_default().to_owned();
         let table = self.source_table(input.table("TableName")?).await?;
         self.check_archiving(&table, ErrorKind::TableInUse).await?;
-        let job = self.new_job(
-            Kind::Backup { name, is_system: false },
-            schema_of(table),
-            Source::NextRound,
-        );
+        let (kind, replicas) = (Kind::Backup { name, is_system: false }, Some(replicas_of(&table)));
+        let job = Job { replicas, ..self.new_job(kind, schema_of(table), Source::NextRound) };
         let id = job.table.description.id;
         let added = self.ledger.update(|documents, changes| {
             documents.add(changes, &job)?;

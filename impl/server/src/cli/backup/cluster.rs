@@ -4,9 +4,11 @@ use super::output::{Output, text};
 use crate::cli::endpoint::{self, Signer, Trust};
 use crate::cli::key::Key;
 use crate::cli::simulated::console;
+use crate::cli::status;
 use crate::exit::Failure;
 use hyper::Method;
 use serde_json::{Value, json};
+use std::cell::OnceCell;
 use std::io;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -39,12 +41,14 @@ impl Address {
 
     pub(super) fn connect<'a>(&'a self, output: &'a Output) -> Result<Cluster<'a>, Failure> {
         if let Some(console) = console() {
-            return Ok(Cluster { id: console.cluster(), address: self, signer: None, output });
+            let (id, has_regions) = (console.cluster(), false.into());
+            return Ok(Cluster { id, address: self, signer: None, has_regions, output });
         }
         let status =
             endpoint::status(&self.endpoint, &self.trust).map_err(|it| self.silent(&it))?;
         let id = status["cluster"].as_str().map(str::to_owned);
-        Ok(Cluster { id, address: self, signer: self.key.signer_for(&status)?, output })
+        let signer = self.key.signer_for(&status)?;
+        Ok(Cluster { id, address: self, signer, has_regions: OnceCell::new(), output })
     }
 }
 
@@ -52,6 +56,7 @@ pub(super) struct Cluster<'a> {
     pub(super) id: Option<String>,
     address: &'a Address,
     signer: Option<Signer>,
+    has_regions: OnceCell<bool>,
     pub(super) output: &'a Output,
 }
 
@@ -65,6 +70,14 @@ pub(super) fn list(value: &Value) -> &[Value] {
 }
 
 impl Cluster<'_> {
+    /// Whether the cluster knows other regions.
+    pub(super) fn has_regions(&self) -> bool {
+        *self.has_regions.get_or_init(|| {
+            let report = status::regions(&self.address.endpoint, &self.address.trust);
+            report.is_ok_and(|it| it["regions"] != json!({}))
+        })
+    }
+
     pub(super) fn send(&self, method: Method, route: &str) -> Result<(u16, Value), Failure> {
         let (Address { endpoint: at, trust, .. }, path) =
             (self.address, format!("{ROUTES}{route}"));

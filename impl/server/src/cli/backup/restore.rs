@@ -6,18 +6,24 @@ use super::output::{Output, text, warn};
 use super::sources::{Sources, label, unusable};
 use crate::archive::audit::{Audit, Counts};
 use crate::archive::inventory::Source;
-use crate::archive::selection::common_time;
-use crate::archive::selection::{Selection, Wanted, select};
+use crate::archive::selection::{note_text, refusal_text};
 use crate::archive::{Archive, time_text};
 use crate::exit::Failure;
 use chrono::DateTime;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
+use ringleader_core::backup::common_time::NAMED_MAX;
+use ringleader_core::backup::restore::{Note, Plan, Selection, Time, Wanted};
+use ringleader_item::TableId;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// As many as the coordinator copies at once.
 const TABLES_AT_ONCE: usize = 3;
+
+/// What becomes of a replica of a global table.
+const SEPARATE: &str = "is now a separate table that does not replicate. If another region still has the table, delete \
+                        this one before clients write to it, and remove and add the replica from there";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -69,7 +75,9 @@ struct Restore<'a> {
     cluster: Cluster<'a>,
     archive: Archive,
     all: &'a [Source],
-    included: &'a [Source],
+    /// The sources to which the indexes of the plan refer.
+    planned: &'a [Source],
+    plan: Plan<'a, TableId>,
 }
 
 pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, Failure> {
@@ -99,7 +107,11 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
         return refused("--as needs one table: choose it with --table, --backup, --kv or --no-kv");
     }
     let cluster = arguments.address.connect(output)?;
-    let restore = Restore { arguments, cluster, archive, all: &all, included: &included };
+    // The sources that `--backup` names are compared only with each other.
+    let planned = if sources.backup.is_some() { &included } else { &all };
+    let facts: Vec<_> = planned.iter().map(|it| it.facts(sources.includes(it))).collect();
+    let plan = Plan::new(&facts, NAMED_MAX);
+    let restore = Restore { arguments, cluster, archive, all: &all, planned, plan };
     let mut rows = Vec::new();
     // The requests for a `/kv` table take long, and block this thread.
     for (is_kv, at_once) in [(false, TABLES_AT_ONCE), (true, 1)] {
@@ -121,33 +133,33 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
 
 impl Restore<'_> {
     async fn table(&self, (is_kv, name): (bool, &str)) -> Result<Value, Failure> {
-        let Arguments { sources, time, target, deleted, allow_older, .. } = self.arguments;
+        let Arguments { sources, time, newest, target, deleted, allow_older, .. } = self.arguments;
         let is_named = !sources.table.is_empty() || sources.backup.is_some();
         let includes_deleted = *deleted || is_named;
         let wanted = Wanted {
             cluster: self.cluster.id.as_deref(),
             now_ms: crate::clock::unix_ms(),
-            unix_ms: *time,
+            time: time.map_or(if *newest { Time::Newest } else { Time::Common }, Time::At),
             allows_older: *allow_older,
             includes_deleted,
             is_named,
         };
         let target = target.as_deref().unwrap_or(name);
-        let job = match select(self.included, (is_kv, name), wanted) {
+        let skipped = |reason: &str| json!({ "state": "skipped", "note": reason });
+        let job = match self.plan.select((is_kv, name), wanted) {
             _ if let Err(rule) = super::name(target) => failed(rule),
-            Selection::From(source, unix_ms) if is_kv => {
-                self.load_kv(source, unix_ms, target).await?
+            Selection::From(at, unix_ms, _) if is_kv => {
+                self.load_kv(&self.planned[at], unix_ms, target).await?
             }
-            Selection::From(source, newest_ms) => {
-                let (unix_ms, note) = self.agreed_time(source, newest_ms);
-                let mut job = self.load(source, unix_ms, target).await?;
-                if job["state"] == "done" && job["earlier"] != true {
-                    job["note"] = note.into();
-                }
-                job
+            Selection::From(at, unix_ms, note) => {
+                let job = self.load(&self.planned[at], unix_ms, target).await?;
+                self.annotate(job, &self.planned[at], unix_ms, note)
             }
-            Selection::Skipped(reason) => json!({ "state": "skipped", "note": reason }),
-            Selection::Refused(reason) => failed(&reason),
+            Selection::CreatedLater => skipped("it was created later"),
+            Selection::Deleted(unix_ms) => {
+                skipped(&format!("it was deleted at {}; --deleted restores it", time_text(unix_ms)))
+            }
+            Selection::Refused(refusal) => failed(&refusal_text(refusal, self.planned, *time)),
         };
         let mut parts = vec![label(is_kv, target), text(&job["state"])];
         if job["state"] == "done" {
@@ -160,37 +172,39 @@ impl Restore<'_> {
             parts.push("finished work is not repeated; --as restores a new copy".to_owned());
         }
         self.cluster.output.line(&parts.join(": "));
-        let mut row = json!({ "table": target, "kv": is_kv });
-        for member in ["state", "source", "items", "earlier", "error", "note"] {
+        let mut row =
+            json!({ "table": target, "kv": is_kv, "may_split": job["may_split"] == true });
+        for member in ["state", "source", "items", "earlier", "error", "note", "replicas"] {
             row[member] = job[member].clone();
         }
         Ok(row)
     }
 
-    /// The time that a source is restored to, and what the operator should know about that.
-    fn agreed_time(&self, source: &Source, newest_ms: u64) -> (u64, Option<String>) {
-        let Arguments { sources, time, newest, .. } = self.arguments;
-        let is_chosen = *newest || time.is_some() || sources.backup.is_some();
-        match common_time(self.all, source)
-            .zip(source.times)
-            .filter(|it| !is_chosen && it.0 < newest_ms)
-        {
-            Some((common_ms, (from_ms, _))) if common_ms < from_ms => (
-                from_ms,
-                Some(format!(
-                    "it has no state from {}, the time of the other tables, so transactions with them may be split",
-                    time_text(common_ms)
-                )),
-            ),
-            Some((common_ms, _)) => (
-                common_ms,
-                Some(format!(
-                    "the other tables end there; --newest restores {}",
-                    time_text(newest_ms)
-                )),
-            ),
-            None => (newest_ms, None),
+    /// Adds to a finished job what the operator should know about its table.
+    fn annotate(&self, mut job: Value, source: &Source, unix_ms: u64, note: Option<Note>) -> Value {
+        if job["state"] != "done" {
+            return job;
         }
+        // An earlier run may have restored another state, to which the note does not apply.
+        let note = note.filter(|_| job["source"]["time"] == time_text(unix_ms));
+        // The table may have become global after this source was written.
+        let related = self.all.iter().filter(|it| it.table_id == source.table_id);
+        let replicas = related.filter_map(|it| it.replicas.as_ref()).next_back();
+        let global = match replicas {
+            Some(regions) if !regions.is_empty() => Some(format!(
+                "it was a replica of a global table with {}, and {SEPARATE}",
+                regions.join(", ")
+            )),
+            None if self.cluster.has_regions() => Some(format!(
+                "the archive does not say whether it was a global table; if so, it {SEPARATE}"
+            )),
+            Some(_) | None => None,
+        };
+        let notes: Vec<_> = note.map(note_text).into_iter().chain(global).collect();
+        job["note"] = (!notes.is_empty()).then(|| notes.join("; ")).into();
+        job["may_split"] = matches!(note, Some(Note::Ahead(_) | Note::Behind(_))).into();
+        job["replicas"] = json!(replicas);
+        job
     }
 
     /// Refuses the job of an earlier run that restores something else. A newer source alone is no reason, because the

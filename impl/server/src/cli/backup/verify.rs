@@ -109,8 +109,10 @@ async fn audit(
     if let Some(target) = target {
         let cluster = target.last_cluster().await.unwrap_or_default();
         target.prepare(cluster.as_deref()).await.map_err(|it| unusable(&it))?;
-        included
-            .retain(|it| pass == Pass::AfterMove || sources.backup.is_some() || !it.is_spent(&all));
+        if pass != Pass::AfterMove && sources.backup.is_none() {
+            let facts: Vec<_> = all.iter().map(|it| it.facts(true)).collect();
+            included.retain(|it| !it.facts(true).is_spent(&facts));
+        }
     }
     let (number, total, earlier) = (Cell::new(0), included.len(), *copied);
     let locked = included.iter().filter(|it| it.lacks_key).count();
