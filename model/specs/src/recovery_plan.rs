@@ -107,15 +107,20 @@ struct Recovery {
     has_unannounced_loss: bool,
 }
 
+/// What is left of a group after a loss.
+#[derive(Clone, Copy, Debug)]
+enum Remains {
+    Majority,
+    Survivor,
+    Nothing,
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Action {
     Live(Event),
     BeginLoss,
-    /// The next group keeps its majority.
-    KeepMajority,
-    /// It continues from its survivor.
-    KeepSurvivor,
-    LoseAll,
+    /// The loss reaches the next group.
+    Lose(Remains),
     Take(GroupId, Step),
     End,
     Resume,
@@ -149,20 +154,21 @@ impl State {
     }
 
     /// Decides what is left of the next group, and begins the recovery after the last one.
-    fn decide(&mut self, action: Action) -> Option<()> {
+    fn decide(&mut self, remains: Remains) -> Option<()> {
         let id = self.undecided.pop()?;
         let survivor = self.behind.remove(&id);
-        match action {
-            Action::KeepMajority if survivor.is_none() => {}
-            Action::KeepSurvivor => {
+        match remains {
+            Remains::Survivor => {
                 let survivor = survivor.or_else(|| self.groups.remove(&id))?;
                 self.groups.insert(id, Group { is_rewound: true, ..survivor });
             }
-            Action::LoseAll if survivor.is_none() && id == HOME => {
+            // A survivor that has fallen behind makes no difference here, so these runs would only repeat others.
+            Remains::Majority | Remains::Nothing if survivor.is_some() => return None,
+            Remains::Majority => {}
+            Remains::Nothing if id == HOME => {
                 self.groups.insert(id, Group { is_rewound: true, ..Group::default() });
             }
-            Action::LoseAll if survivor.is_none() => drop(self.groups.remove(&id)),
-            _ => return None,
+            Remains::Nothing => drop(self.groups.remove(&id)),
         }
         if self.undecided.is_empty() {
             self.begin_recovery();
@@ -230,7 +236,7 @@ impl State {
                 self.groups.get_mut(&id)?.parts.push(root);
             }
             Step::Delete((HOME, position)) => {
-                drop(self.groups.get_mut(&id)?.parts.remove(position))
+                self.groups.get_mut(&id)?.parts.remove(position);
             }
             Step::Delete(part) => {
                 let part = self.part(part);
@@ -341,14 +347,16 @@ impl Model for Bounds {
         let may_lose = state.losses < self.losses;
         match &state.recovery {
             _ if !state.undecided.is_empty() => {
-                actions.extend([Action::KeepMajority, Action::KeepSurvivor, Action::LoseAll]);
+                actions.extend(
+                    [Remains::Majority, Remains::Survivor, Remains::Nothing].map(Action::Lose),
+                );
             }
             None => {
                 actions.extend(state.events(self).into_iter().map(Action::Live));
                 actions.push(Action::BeginLoss);
             }
             Some(recovery) if recovery.has_ended => {
-                actions.extend(may_lose.then_some(Action::Resume))
+                actions.extend(may_lose.then_some(Action::Resume));
             }
             Some(recovery) if recovery.steps > STEPS_MAX => {}
             Some(_) => {
@@ -374,7 +382,7 @@ impl Model for Bounds {
                     (next.tables, next.forks, next.last_group) = (0, 0, 100);
                 }
             }
-            Action::KeepMajority | Action::KeepSurvivor | Action::LoseAll => next.decide(action)?,
+            Action::Lose(remains) => next.decide(remains)?,
             Action::Take(group, step) => next.take(group, step)?,
             Action::End => {
                 let reached = recovery::plan(&state.survey(), 0).reached;

@@ -102,6 +102,8 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
             && node.leader(GroupId(0)) == Some(node.id());
         if is_alone && !node.is_client() || is_only_voter {
             update(Timekeeper::observe_alone);
+        } else {
+            update(Timekeeper::hear_nobody);
         }
         return;
     }

@@ -263,6 +263,16 @@ impl Timekeeper {
         self.observe(moment.own(), true, &[], moment.now);
     }
 
+    /// Takes the place of a comparison in a node that reaches no peer. Its clock just runs on.
+    ///
+    /// While that clock is doubted, the node's own machine stands for all machines. The other nodes may be lost for good,
+    /// and the operator who has corrected the machine's clock must be able to sign the command that recovers from that.
+    pub fn hear_nobody(&mut self, moment: Moment) {
+        if self.clock.is_some_and(|it| it.doubted_gap().is_some()) {
+            self.shown = Some(moment.own());
+        }
+    }
+
     /// Replaces the clock by a time that an operator knows to be right. That ends the wait for a step, the doubt after a
     /// gap, and a dispute.
     ///
@@ -392,4 +402,23 @@ fn lower_median(mut votes: Vec<i64>, tolerance_ms: u64) -> Option<i64> {
     votes.sort_unstable();
     let (lower, upper) = (*votes.get(votes.len().checked_sub(1)? / 2)?, votes[votes.len() / 2]);
     (lower.abs_diff(upper) <= tolerance_ms).then_some(lower)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_without_peers_heeds_its_machine_only_while_its_time_is_doubted() {
+        const YEAR: u64 = 365 * 86_400_000;
+        let at = |own_ms| Moment { now: 0, own_ms, has_earlier_peer: false };
+        let stored = Clock::new(at(YEAR).own()).read(0);
+        for (wrong_ms, shown_ms) in [(2 * YEAR, YEAR / 2), (YEAR, YEAR)] {
+            let mut keeper = Timekeeper::new(Role::Node, None, Some(stored));
+            keeper.observe_alone(at(wrong_ms));
+            keeper.hear_nobody(at(YEAR / 2));
+            assert_eq!(keeper.shown(), Some(at(shown_ms).own()));
+            assert_eq!(keeper.unix_ms(at(YEAR / 2)), wrong_ms);
+        }
+    }
 }

@@ -22,6 +22,7 @@ pub enum Fate {
 
 /// What the survivors together know of a table.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a separate observation")]
 struct Table<'a> {
     name: &'a str,
     home: GroupId,

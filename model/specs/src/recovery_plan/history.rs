@@ -62,7 +62,7 @@ impl State {
         let position = self.groups[&HOME].parts.iter().position(|it| !it.is_set_aside);
         match event {
             Event::FallBehind(group) => {
-                drop(self.behind.insert(group, self.groups[&group].clone()))
+                self.behind.insert(group, self.groups[&group].clone());
             }
             Event::Create => {
                 let home = self.groups.get_mut(&HOME)?;
