@@ -73,8 +73,17 @@ impl ObjectStore {
         self.faults.borrow_mut().push((fault, self.record.now_ms() + duration_ms));
     }
 
-    pub(super) fn has_had_fault(&self) -> bool {
-        !self.faults.borrow().is_empty() || self.refusals.get().is_some()
+    /// Whether a fault has struck the store at or after a virtual time.
+    pub(super) fn has_had_fault_since(&self, at_ms: u64) -> bool {
+        self.faults.borrow().iter().any(|it| it.1 >= at_ms)
+            || self.refusals.get().is_some_and(|it| it.1 >= at_ms)
+    }
+
+    /// Returns a store without faults that has the present objects of this one.
+    pub(super) fn frozen(&self) -> Rc<Self> {
+        let copy = Self::new(Rc::clone(&self.record), Random::new(0), 0);
+        copy.objects.replace(self.objects.borrow().clone());
+        copy
     }
 
     /// Refuses a share of the requests for a while.

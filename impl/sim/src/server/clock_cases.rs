@@ -1,11 +1,11 @@
 //! Scripts in which all machines lose power, and start again with clocks that are a year ahead.
 
 use super::bucket::EXPORTS;
-use super::consistency::JUMPED;
 use super::files::{DATA, FileSystem};
 use super::machine::{Ending, HOUR_MS, Role, Sequel};
 use super::plan::{AMPLE_BACKLOG_BYTES, FOUNDERS};
 use super::recovery_cases::{Case, put_request, run_with};
+use super::times::JUMPED;
 use super::world::sleep_ms;
 use ringleader_node::system::Files as _;
 use serde_json::json;

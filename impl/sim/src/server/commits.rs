@@ -1,6 +1,7 @@
 //! `TXN-1`: a commit record outlasts the locks of its transaction. Recovery aborts a lock that has no such record, and
 //! clients see that only if they read the item before they write it again.
 
+use super::exemptions::Exemption;
 use super::settle::each_replica;
 use super::world::World;
 use ringleader_core::host::GroupId;
@@ -16,12 +17,12 @@ pub(super) async fn watch(world: Rc<World>) {
     loop {
         proposed.notified().await;
         let forgotten = std::mem::take(&mut world.raft.borrow_mut().forgotten);
-        // A transaction may be applied in part after a disaster.
-        for transaction in forgotten.into_iter().filter(|_| !world.has_rewound.get()) {
+        for transaction in forgotten {
             world.record.count("check: deletion of a commit record");
             // The locks of a deleted table go with it.
             if let Some((group, item)) =
                 locks_of(&world, transaction).into_iter().find(|it| exists(&world, &it.1))
+                && !world.record.excuses(Exemption::TornTransaction, world.is_in_disaster())
             {
                 let table = item.table;
                 let detail = format!(

@@ -1,5 +1,6 @@
 //! A client's connections: HTTP/1.1 and the native protocol, one request at a time.
 
+use super::exemptions::Exemption;
 use super::keys::ROOT;
 use super::network::{API_PORT, CLIENT_MACHINE, host_name};
 use super::world::World;
@@ -152,7 +153,7 @@ impl Connections {
         let mut stream = self.connect(to).await?;
         let (world, name) = (&self.world, &self.name);
         world.record.step(to.0, || format!("{name} sends {}", shortened(&what())));
-        let invoked = world.next_moment();
+        let (invoked, invoked_ms) = (world.next_moment(), world.record.now_ms());
         let asking = async {
             stream.write_all(request).await.ok()?;
             let mut bytes = BytesMut::with_capacity(4_096);
@@ -173,11 +174,12 @@ impl Connections {
         }
         let text = body.to_string();
         // A node that goes by another time refuses a signature for its date, and the client tries again.
-        let may_be_undated =
-            world.has_clock_step.get() || world.skipped.get() != skipped_when_signed;
-        let is_undated =
-            || text.contains("Signature expired") || text.contains("Signature not yet");
-        let status = if may_be_undated && status != 200 && is_undated() { 503 } else { status };
+        let may_be_undated = world.had_step(invoked_ms, world.record.now_ms())
+            || world.skipped.get() != skipped_when_signed;
+        let is_undated = status != 200
+            && (text.contains("Signature expired") || text.contains("Signature not yet"))
+            && world.record.excuses(Exemption::UndatedSignature, may_be_undated);
+        let status = if is_undated { 503 } else { status };
         world.record.absorb(text.as_bytes());
         world.record.step(to.0, || match status {
             NO_ANSWER => format!("{name} gets no answer"),

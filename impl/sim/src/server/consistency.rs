@@ -1,11 +1,12 @@
 //! Runs `ringleader check`, and waits for what the cluster does by itself after a rollback or a gap in time.
 //!
-//! * `CHECK-1` a check finds no difference unless a disaster has struck. After one, the cluster mends all.
+//! * `CHECK-1` a check finds no difference unless a disaster is under way. After one, the cluster mends all.
 
 use super::connection::Connections;
-use super::plan::Fault;
+use super::exemptions::Exemption;
 use super::record::Record;
 use super::settle::Pending;
+use super::times::{DOUBT_ENDS, JUMPED};
 use super::world::{World, sleep_ms};
 use crate::random::Random;
 use serde_json::Value;
@@ -17,34 +18,16 @@ const ROUTE: &str = "/ringleader/check";
 /// What a node logs for each finding.
 pub(super) const FOUND: &str = "a check has found differences";
 
-pub(super) const EVENTS: [&str; 3] = [
-    "check: copies are equal",
-    "check: copies are compared under faults",
-    "operator: a wait for the end of a doubt",
-];
+pub(super) const EVENTS: [&str; 3] =
+    ["check: copies are equal", "check: copies are compared under faults", DOUBT_ENDS];
 
 /// This is longer than any doubt, and than the life of a stream record.
 const BEYOND_DOUBT: Duration = Duration::from_hours(48);
 
-/// The beginning of what a node logs when it follows a gap in time with doubt, and the name of that event.
-pub(super) const JUMPED: (&str, &str) = ("the time has jumped", "log: the time has jumped");
-
-/// Whether the cluster has taken its machines' time after an outage of all of them, and lets nothing expire by that time.
-pub(super) fn has_doubted(world: &World) -> bool {
-    let counts = world.record.counts();
-    counts.contains_key(JUMPED.1) && !counts.contains_key(EVENTS[2])
-}
-
-/// Whether that time was wrong.
-pub(super) fn has_believed_wrong_time(world: &World) -> bool {
-    has_doubted(world) && !world.wrong_times.borrow().is_empty()
-}
-
 /// Judges a finding that a node has logged. The checks that the cluster begins by itself count too, so that their
 /// mending hides no fault.
 pub(super) fn judge_finding(record: &Record, text: String) {
-    let counts = record.counts();
-    if ![Fault::OldDisks, Fault::LostNodes].iter().any(|it| counts.contains_key(it.name())) {
+    if !record.excuses(Exemption::Rebuilding, super::disaster::is_under_way(record)) {
         record.fail("CHECK-1", text);
     }
 }
@@ -120,10 +103,13 @@ pub(super) async fn await_rebuilding(world: &Rc<World>, report: impl Fn(Pending)
 
 /// Lets two days pass whenever the cluster doubts the days that have passed while it was off. Nothing expires before.
 pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
-    while world.skipped.get().0 > 0 && health(world, &report).await.contains("the time has jumped")
-    {
+    while world.skipped.get().0 > 0 && health(world, &report).await.contains(JUMPED.0) {
         report(("CLOCK", "the cluster doubts the time for ever".to_owned()));
-        world.record.count(EVENTS[2]);
+        let has_cause = world.has_doubted() || world.record.count_of(DOUBT_ENDS) > 0;
+        if !world.record.excuses(Exemption::Doubt, has_cause) {
+            world.record.fail("CLOCK", "the cluster doubts the time without a cause".to_owned());
+        }
+        world.record.count(DOUBT_ENDS);
         world.skip(BEYOND_DOUBT);
         sleep_ms(super::plan::CLOCK_SETTLING_MS).await;
     }

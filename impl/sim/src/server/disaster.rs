@@ -8,17 +8,29 @@ use super::files::{DATA, FileSystem};
 use super::machine::{Ending, Machine, Role, Sequel};
 use super::plan::{DISASTER_TAIL_MS, FOUNDERS, Fault, PlannedFault};
 use super::raft::Raft;
+use super::record::Record;
 use super::settle::{self, Pending, each_replica};
 use super::workload::{Remains, Workload};
 use super::world::{World, sleep_ms};
 use super::{Phase, operator, supervisor};
 use crate::random::Random;
+use ringleader_core::host::GroupId;
 use ringleader_node::system::Files as _;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::rc::Rc;
 
 /// The operator gives up a node that cannot join again within this time.
 const REJOIN_MS_MAX: u64 = 8_000;
+
+/// The event at which the tables from before a disaster are gone, and all checks apply again.
+pub(super) const OVER: &str = "operator: new tables after a disaster";
+
+/// Whether a disaster has begun, and is not over.
+pub(super) fn is_under_way(record: &Record) -> bool {
+    let has_begun = |it: &Fault| record.count_of(it.name()) > 0;
+    [Fault::OldDisks, Fault::LostNodes].iter().any(has_begun) && record.count_of(OVER) == 0
+}
 
 struct Disaster<'d> {
     world: &'d Rc<World>,
@@ -66,7 +78,25 @@ pub(super) async fn strike(
     world.record.has_two_histories.set(false);
     workload.check_remains(world, &remains, report).await;
     watching.abort();
-    world.record.count("operator: new tables after a disaster");
+    world.record.count(OVER);
+}
+
+/// The groups that keep a majority on these machines, as all their replicas there see it.
+fn groups_with_majority(survivors: &[Rc<Machine>]) -> BTreeSet<GroupId> {
+    let ids: Vec<_> = survivors.iter().filter_map(|it| it.id.get()).collect();
+    let mut views = BTreeMap::<GroupId, Vec<bool>>::new();
+    for node in survivors.iter().filter_map(|it| it.node()) {
+        for group in node.groups() {
+            let Some(report) = node.report(group) else { continue };
+            let (voters, roster) = (report.status.voters, report.roster.unwrap_or_default());
+            let survives = |slot| roster.in_slot(slot).is_some_and(|it| ids.contains(&it.node));
+            let is_kept =
+                2 * voters.iter().filter(|&it| survives(it)).count() > voters.iter().count();
+            views.entry(group).or_default().push(is_kept);
+        }
+    }
+    views.retain(|_, kept| kept.len() > 1 && !kept.contains(&false));
+    views.into_keys().collect()
 }
 
 impl Disaster<'_> {
@@ -88,12 +118,21 @@ impl Disaster<'_> {
         let mut survivors = self.world.nodes();
         survivors.retain(|it| self.struck.iter().all(|lost| lost.number != it.number));
         let pairs = survivors.iter().flat_map(|a| self.struck.iter().map(|b| (a.number, b.number)));
-        let mut ways: Vec<_> = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
-        if self.random.below(4) == 0 {
-            ways.clear();
-        }
+        let pairs: Vec<_> = match self.random.below(6) {
+            0 => Vec::new(),
+            // One survivor then lacks what the others have.
+            1..4 if survivors.len() > 1 => {
+                let outcast = survivors[self.random.index(survivors.len())].number;
+                let others = self.world.machines().into_iter().filter(|it| it.number != outcast);
+                others.map(|it| (outcast, it.number)).collect()
+            }
+            _ => pairs.collect(),
+        };
+        let ways: Vec<_> = pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).collect();
         self.world.network.cut(&ways, true);
+        self.world.faults_until_ms.update(|it| it.max(self.world.record.now_ms() + lag_ms));
         sleep_ms(lag_ms).await;
+        self.world.raft.borrow_mut().spared = groups_with_majority(&survivors);
         self.struck.iter().for_each(|it| it.retire());
         self.world.network.cut(&ways, false);
         self.rewind(phase).await;
@@ -113,7 +152,9 @@ impl Disaster<'_> {
 
     /// Copies the disks one after another, and later restarts all their machines from the copies.
     async fn restore_disks(&mut self, spread_ms: u64, phase: Phase) -> Remains {
-        // What the first machine has applied is on a majority of the disks from now on.
+        // What the first machine has applied is on a majority of the disks from now on. In Dynamo mode, a node may be
+        // the only one that has a value.
+        let keys = self.workload.keys_held_by(self.world, &self.world.nodes(), true).await;
         let held = self.workload.held_by(&self.struck[..1]);
         for machine in &self.struck {
             machine.old_disk.replace(machine.copy_disk());
@@ -134,7 +175,7 @@ impl Disaster<'_> {
         });
         if self.struck.is_empty() {
             self.add_spare_for_halted_home();
-            return Remains { held };
+            return Remains { held, keys };
         }
         self.struck.iter().for_each(|it| it.retire());
         self.recover().await
@@ -168,6 +209,7 @@ impl Disaster<'_> {
     async fn recover(&self) -> Remains {
         let world = self.world;
         self.await_running().await;
+        let keys = self.workload.keys_held_by(world, &world.nodes(), false).await;
         let held = self.workload.held_by(&world.nodes());
         let was_needed =
             operator::recover(world, &self.struck, |it| (self.report)(("LIVENESS", it))).await;
@@ -177,6 +219,6 @@ impl Disaster<'_> {
         if !was_needed {
             self.struck.iter().for_each(|it| operator::replace(world, it));
         }
-        Remains { held }
+        Remains { held, keys }
     }
 }

@@ -72,7 +72,12 @@ impl Keys {
 
 /// The line of a node's configuration.
 pub(super) fn setting(key: u8) -> Option<String> {
-    (key > 0).then(|| format!("encryption_key_file = \"{KEY_FILES}{key}\""))
+    key_path(key).map(|it| format!("encryption_key_file = {it:?}"))
+}
+
+/// The path of the file of a master key.
+pub(super) fn key_path(key: u8) -> Option<String> {
+    (key > 0).then(|| format!("{KEY_FILES}{key}"))
 }
 
 /// The content of a key file. It is not on the disk, so no fault reaches it.

@@ -4,8 +4,9 @@
 mod cases;
 
 use super::connection::{Connections, Reply};
-use super::plan::{Fault, Theme};
-use super::settle::Pending;
+use super::exemptions::Exemption;
+use super::settle::{Pending, each_replica};
+use super::workload::list;
 use super::world::{World, sleep_ms};
 use crate::random::Random;
 use ringleader_core::host::{GroupId, NodeId};
@@ -33,10 +34,12 @@ fn groups_that_need(world: &World, node: NodeId) -> BTreeSet<GroupId> {
         let voters = leader.status.voters.iter().map(|it| Some(peers.in_slot(it)?.node));
         let voters: Vec<NodeId> = voters.collect::<Option<_>>()?;
         let left = running.iter().filter(|it| it.id() != node && voters.contains(&it.id()));
+        let left = left.count();
+        let works_with = |count| Quorum::both_are_met_by_count(count, voters.len());
         // A clone is not among the world's machines, and may have joined as a voter.
-        let clones = usize::from(world.setup.theme == Theme::Around(Fault::Clone));
-        let works_without = Quorum::both_are_met_by_count(left.count() + clones, voters.len());
-        (voters.contains(&node) && !works_without).then_some(group)
+        let has_clone = world.cloned.get().is_some() && works_with(left + 1);
+        let is_needed = voters.contains(&node) && !works_with(left);
+        (is_needed && !world.record.excuses(Exemption::Clone, has_clone)).then_some(group)
     };
     let homes = (0..world.setup.home_groups).map(|it| GroupId(it.into()));
     homes.chain([GroupId::CONTROL]).filter_map(needs).collect()
@@ -95,6 +98,28 @@ pub(super) async fn await_router(world: &Rc<World>, report: impl Fn(Pending)) {
         && reply.is_none_or(|it| it.status != 200)
     {
         report(("ROUTER-1", "the router does not reach the control plane".to_owned()));
+        sleep_ms(500).await;
+    }
+}
+
+/// `LIST`: waits until the list of partitions has every group that holds one, in a settled cluster.
+pub(super) async fn await_partitions(world: &Rc<World>, report: impl Fn(Pending)) {
+    let client = &mut Connections::new(world, "monitor".to_owned());
+    loop {
+        let reply = get(client, world.nodes()[0].number, "/ringleader/partitions").await;
+        let body = reply.map(|it| it.body).unwrap_or_default();
+        let is_listed =
+            |group: &GroupId| list(&body["partitions"]).iter().any(|it| it["id"] == group.0);
+        let holding = world.nodes().into_iter().flat_map(|machine| {
+            each_replica(&machine, |group, replica| {
+                let partitions = replica.state().tables().partitions();
+                let owns =
+                    partitions.iter().any(|it| !it.is_deleted && it.placement.owned.is_some());
+                owns.then_some(group)
+            })
+        });
+        let Some(group) = holding.flatten().find(|it| !is_listed(it)) else { return };
+        report(("LIST", format!("the list of partitions lacks group {group}: {body}")));
         sleep_ms(500).await;
     }
 }

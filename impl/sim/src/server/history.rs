@@ -8,6 +8,7 @@ mod prefix;
 pub(super) use freshness::{FRESHNESS_EVENTS, Origin, Stretch};
 pub(super) use prefix::Snapshot;
 
+use super::exemptions::Exemption;
 use super::serializable;
 use crate::violation::Violation;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,19 +70,33 @@ pub(super) struct Write {
     is_transaction: bool,
 }
 
+impl Write {
+    /// A write that has its place in the order of its item between two moments.
+    pub(super) fn between(value: Option<u64>, invoked: u64, returned: u64) -> Self {
+        Self { value, invoked, returned, is_transaction: false }
+    }
+}
+
+/// Is told of each exemption that a check uses.
+pub(super) type Excuse<'e> = &'e dyn Fn(Exemption);
+
 /// A violation, and the moment at which the operation that shows it returned, if there is one.
 pub(super) type Finding = (Violation, Option<u64>);
 
 #[derive(Clone, Default)]
 pub(super) struct History {
     operations: Vec<Operation>,
-    /// For some tables, the moment from which reads promise nothing. A request that overlaps the deletion of its
-    /// table may have reached the next one.
+    /// For some tables, the moment from which reads promise nothing, because they may have reached the next table of
+    /// that name.
     ends: BTreeMap<usize, u64>,
     /// The moment at which each deleted table was found to be gone. No later table of its name existed before.
     gone: BTreeMap<usize, u64>,
-    /// The values whose time to live ends during the run.
-    short_lived: BTreeSet<(Key, u64)>,
+    /// The values whose time to live may have ended, each with a moment at which it had not.
+    short_lived: BTreeMap<(Key, u64), u64>,
+    /// The other values with a time to live, by its last second.
+    deadlines: BTreeSet<(u64, Key, u64)>,
+    /// The second that no node had reached when a client last looked, and that moment.
+    present: (u64, u64),
     /// The tables whose time to live a client has begun to enable.
     with_expiry: BTreeSet<usize>,
     /// By the moment at which a request returned.
@@ -93,18 +108,32 @@ impl History {
         self.operations.push(operation);
     }
 
-    pub(super) fn may_expire(&mut self, key: Key, value: u64) {
-        self.short_lived.insert((key, value));
+    /// Notes the second at which a value's time to live ends.
+    pub(super) fn expires_at(&mut self, key: Key, value: u64, second: u64) {
+        if second <= self.present.0 {
+            self.short_lived.entry((key, value)).or_insert(0);
+        } else {
+            self.deadlines.insert((second, key, value));
+        }
+    }
+
+    /// Notes that no node has gone beyond a second at a moment.
+    pub(super) fn pass_time(&mut self, second: u64, moment: u64) {
+        while let Some(&(_, key, value)) = self.deadlines.first().filter(|it| it.0 <= second) {
+            self.deadlines.pop_first();
+            self.short_lived.insert((key, value), self.present.1);
+        }
+        self.present = (second, moment);
     }
 
     pub(super) fn enable_expiry(&mut self, table: usize) {
         self.with_expiry.insert(table);
     }
 
-    /// The values with which an item may vanish at any time.
+    /// The values with which an item may vanish.
     fn expiring(&self) -> BTreeSet<(Key, u64)> {
         let expires = |it: &&(Key, u64)| self.with_expiry.contains(&it.0.table);
-        self.short_lived.iter().filter(expires).copied().collect()
+        self.short_lived.keys().filter(expires).copied().collect()
     }
 
     pub(super) fn end(&mut self, table: usize, moment: u64) {
@@ -123,13 +152,13 @@ impl History {
                 let (returned, is_transaction) =
                     (returned.unwrap_or(u64::MAX), *level == Level::Transaction);
                 let write = Write { value, invoked: *invoked, returned, is_transaction };
-                let expires = value.is_some_and(|it| expiring.contains(&(key, it)));
-                let expiry =
-                    Write { value: None, returned: u64::MAX, is_transaction: false, ..write };
-                writes
-                    .entry(key)
-                    .or_default()
-                    .extend([write].into_iter().chain(expires.then_some(expiry)));
+                let expiry = value.filter(|&it| expiring.contains(&(key, it))).map(|it| Write {
+                    value: None,
+                    invoked: self.short_lived[&(key, it)].max(*invoked),
+                    returned: u64::MAX,
+                    is_transaction: false,
+                });
+                writes.entry(key).or_default().extend([write].into_iter().chain(expiry));
             }
         }
         writes
@@ -144,8 +173,8 @@ impl History {
         second.is_some() && of(second).all(|it| latest < it.invoked)
     }
 
-    pub(super) fn check(&self) -> Result<(), Finding> {
-        self.with_observed_writes().check_reads()
+    pub(super) fn check(&self, excuse: Excuse<'_>) -> Result<(), Finding> {
+        self.with_observed_writes().check_reads(excuse)
     }
 
     /// Returns the history in which a write of unknown outcome has returned with the first read that shows its value.
@@ -173,7 +202,7 @@ impl History {
         history
     }
 
-    fn check_reads(&self) -> Result<(), Finding> {
+    fn check_reads(&self, excuse: Excuse<'_>) -> Result<(), Finding> {
         let writes = self.writes();
         let writes_of = |key: &Key| writes.get(key).map_or(&[][..], Vec::as_slice);
         let mut strict = Vec::new();
@@ -187,6 +216,9 @@ impl History {
                     let is_fresh = operation.level != Level::Eventual && is_binding(key);
                     check_read(operation, (*key, value), writes_of(key), is_fresh)
                         .map_err(|it| (it, operation.returned))?;
+                    if operation.level != Level::Eventual && !is_fresh {
+                        excuse(Exemption::ChangingTable);
+                    }
                 }
             }
             let meets_lock = |it: &Write| {
@@ -196,7 +228,13 @@ impl History {
             kept.accesses.retain(|(key, access)| match (access, operation.level) {
                 (Access::Write(_), _) => true,
                 (_, Level::Strict | Level::Transaction) => is_binding(key),
-                (_, Level::Committed) => is_binding(key) && !writes_of(key).iter().any(meets_lock),
+                (_, Level::Committed) => {
+                    let is_locked = writes_of(key).iter().any(meets_lock);
+                    if is_locked {
+                        excuse(Exemption::PartOfTransaction);
+                    }
+                    is_binding(key) && !is_locked
+                }
                 (_, Level::Eventual) => false,
             });
             strict.extend((!kept.accesses.is_empty()).then_some(kept));
@@ -257,7 +295,7 @@ mod tests {
                 accesses: accesses.collect(),
             });
         }
-        history.check().err().map(|it| it.0.check)
+        history.check(&drop).err().map(|it| it.0.check)
     }
 
     #[test]
@@ -311,13 +349,29 @@ mod tests {
                 accesses,
             });
         }
-        history.may_expire(key, 7);
+        history.expires_at(key, 7, 100);
+        history.pass_time(100, 2);
         assert_eq!(
-            history.check().map_err(|it| (it.0.check, it.1)),
+            history.check(&drop).map_err(|it| (it.0.check, it.1)),
             Err(("STALE".to_owned(), Some(4)))
         );
         history.enable_expiry(0);
-        assert_eq!(history.check(), Ok(()));
+        assert_eq!(history.check(&drop), Ok(()));
+    }
+
+    #[test]
+    fn an_item_does_not_expire_before_its_time() {
+        let (mut history, key) = (History::default(), Key { table: 0, partition: 0, sort: 0 });
+        history.enable_expiry(0);
+        history.expires_at(key, 7, 100);
+        for (invoked, access) in [(1, Write(Some(7))), (3, Read(None))] {
+            let (level, returned, accesses) =
+                (Level::Strict, Some(invoked + 1), vec![(key, access)]);
+            history.record(Operation { name: "", level, invoked, returned, accesses });
+        }
+        history.pass_time(99, 5);
+        history.pass_time(100, 6);
+        assert_eq!(history.check(&drop).unwrap_err().0.check, "STALE");
     }
 
     #[test]

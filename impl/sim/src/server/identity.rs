@@ -5,6 +5,7 @@
 //! * `KEEP-1` `repair` does not set aside the last copy of a partition.
 
 use super::connection::Connections;
+use super::exemptions::Exemption;
 use super::machine::Machine;
 use super::settle::each_replica;
 use super::workload::list;
@@ -42,10 +43,11 @@ pub(super) async fn check_drains(world: &Rc<World>, at: usize) {
     }
 }
 
-/// Remembers which groups of a running node hold a partition of a table that is not deleted.
+/// Remembers which partitions the groups of a running node hold, apart from deleted ones.
 pub(super) fn note_holdings(machine: &Machine) {
     let held = each_replica(machine, |group, replica| {
-        replica.state().tables().partitions().iter().any(|it| !it.is_deleted).then_some(group)
+        let live = replica.state().tables().partitions().into_iter().filter(|it| !it.is_deleted);
+        live.map(|it| (group, it.placement.source)).collect::<Vec<_>>()
     });
     // A running node may have no replica left.
     if machine.node().is_some_and(|node| node.with_host(|_| ()).is_some()) {
@@ -63,12 +65,15 @@ pub(super) fn check_repair(world: &World, repaired: &Machine) {
     }
     let mut lost = world.retired();
     lost.retain(|it| !it.is_draining.get());
-    for group in repaired.held.take() {
-        let holds = |it: &Rc<Machine>| it.held.borrow().contains(&group);
-        // The group's table may have been deleted while the repaired node was down.
-        let is_needed =
-            !group.is_home() && !world.record.deleted_groups.borrow().contains(&group.0);
-        if is_needed && lost.iter().any(holds) && !others.iter().any(holds) {
+    for (group, source) in repaired.held.take() {
+        let holds = |it: &Rc<Machine>| it.held.borrow().iter().any(|it| it.0 == group);
+        let wanted = world.wanted_tables.borrow().get(&source.table.to_string()).copied();
+        let is_wanted =
+            wanted.is_some_and(|has_all_indexes| has_all_indexes || source.index.is_none());
+        if lost.iter().any(holds)
+            && !others.iter().any(holds)
+            && !world.record.excuses(Exemption::UnwantedCopy, !is_wanted)
+        {
             let detail = format!(
                 "the repair of machine {} has set aside the last copy of group {group}",
                 repaired.number

@@ -1,16 +1,14 @@
 //! What the clients have written to and read from the tables of Dynamo mode that are not strong, and the checks of that.
 
-use super::history::{Finding, Key};
+use super::exemptions::Exemption;
+use super::history::{Excuse, Finding, Key};
 use crate::violation::Violation;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 #[derive(Default)]
 pub(super) struct KvHistory {
     pub(super) writes: Vec<Write>,
     pub(super) reads: Vec<Read>,
-    /// The numbers of the strong tables. Their operations are checked with those of the other API.
-    pub(super) strong: Vec<usize>,
 }
 
 /// A put or a delete that was not refused.
@@ -23,8 +21,12 @@ pub(super) struct Write {
     /// `None` unless it was acknowledged.
     pub(super) returned: Option<u64>,
     pub(super) is_strict: bool,
-    /// The slowest clock when it was sent, and the fastest when it returned.
-    pub(super) clocks: (Duration, Duration),
+    /// Whether one node's acknowledgement was enough.
+    pub(super) is_single: bool,
+    /// The earliest and the latest time that a node with the right time may have given it, in milliseconds.
+    pub(super) clocks: (u64, u64),
+    /// Whether it may have got a wrong time.
+    pub(super) is_misdated: bool,
 }
 
 pub(super) struct Read {
@@ -42,7 +44,7 @@ pub(super) enum Promise {
     Strict,
     /// The one that was invoked at this moment.
     Session(u64),
-    /// All, because the cluster has settled. After a loss of data, those with a strict quorum.
+    /// All, because the cluster has settled.
     Final,
     /// The same in a table where the last write wins.
     Latest,
@@ -62,34 +64,63 @@ impl Write {
 }
 
 impl KvHistory {
-    /// A node that loses its data, at the moment `loss`, voids the promises of reads until the replicas have converged.
-    pub(super) fn check(&self, loss: Option<u64>, has_clock_step: bool) -> Result<(), Finding> {
+    /// Checks all reads. At the moments `losses`, a node has lost its data.
+    pub(super) fn check(&self, losses: &[u64], excuse: Excuse<'_>) -> Result<(), Finding> {
         for read in &self.reads {
-            let is_earlier = |it: &&Write| it.key == read.key && it.invoked < read.returned;
-            let writes: Vec<_> = self.writes.iter().filter(is_earlier).collect();
-            let is_intact = loss.is_none_or(|at| read.returned < at);
+            let writes = self.writes_before(read);
             let is_binding = |it: &&&Write| {
                 it.returned.is_some_and(|at| at < read.invoked)
                     && match read.promise {
-                        Promise::Strict => it.is_strict && is_intact,
-                        Promise::Session(invoked) => it.invoked == invoked && is_intact,
-                        Promise::Final | Promise::Latest => it.is_strict || is_intact,
+                        Promise::Strict => it.is_strict,
+                        Promise::Session(invoked) => it.invoked == invoked,
+                        Promise::Final | Promise::Latest => true,
                     }
             };
             for write in writes.iter().filter(is_binding) {
-                let fault = if read.promise == Promise::Latest {
-                    overtaken(read, write, &writes).filter(|_| !has_clock_step)
-                } else {
-                    lost_or_revived(read, write, &writes)
-                };
-                if let Some(fault) = fault {
-                    let detail = format!("key {:?} has {:?}: {fault}", read.key, read.values);
-                    return Err((Violation::new("KV-1", detail), Some(read.returned)));
+                let Some(fault) = fault_of(read, write, &writes, excuse) else { continue };
+                let is_between = |&at: &u64| write.invoked < at && at < read.returned;
+                if write.is_single && losses.iter().any(is_between) {
+                    excuse(Exemption::OnlyCopyLost);
+                    continue;
                 }
+                let detail = format!("key {:?} has {:?}: {fault}", read.key, read.values);
+                return Err((Violation::new("KV-1", detail), Some(read.returned)));
             }
         }
         Ok(())
     }
+
+    /// Says how a read after a disaster has less than the values `held` of a surviving replica, if it has.
+    pub(super) fn check_remains(
+        &self,
+        read: &Read,
+        held: &BTreeSet<u64>,
+        excuse: Excuse<'_>,
+    ) -> Option<String> {
+        let writes = self.writes_before(read);
+        let mut kept = writes.iter().filter(|it| it.value.is_some_and(|it| held.contains(&it)));
+        kept.find_map(|write| fault_of(read, write, &writes, excuse))
+    }
+
+    fn writes_before(&self, read: &Read) -> Vec<&Write> {
+        self.writes.iter().filter(|it| it.key == read.key && it.invoked < read.returned).collect()
+    }
+}
+
+/// Says how a read fails to reflect one of the `writes` of its key.
+fn fault_of(read: &Read, write: &Write, writes: &[&Write], excuse: Excuse<'_>) -> Option<String> {
+    if read.promise != Promise::Latest {
+        return lost_or_revived(read, write, writes);
+    }
+    overtaken(read, write, writes, |a, b| a.returned.is_some_and(|at| at < b.invoked))?;
+    let fault = overtaken(read, write, writes, Write::is_older_by_every_clock);
+    if fault.is_none() {
+        excuse(Exemption::ClockSkew);
+    } else if writes.iter().any(|it| it.is_misdated) {
+        excuse(Exemption::WrongStamp);
+        return None;
+    }
+    fault
 }
 
 /// A read of siblings returns a write unless another has replaced it, and returns nothing that the write has replaced.
@@ -103,11 +134,15 @@ fn lost_or_revived(read: &Read, write: &Write, writes: &[&Write]) -> Option<Stri
 }
 
 /// Where the last write wins, a put that is later than every delete leaves a value, and none that is older than itself.
-fn overtaken(read: &Read, write: &Write, writes: &[&Write]) -> Option<String> {
+fn overtaken(
+    read: &Read,
+    write: &Write,
+    writes: &[&Write],
+    is_older: fn(&Write, &Write) -> bool,
+) -> Option<String> {
+    let may_win =
+        |it: &&Write| !is_older(it, write) && it.value.is_none_or(|it| read.values.contains(&it));
     let value = write.value?;
-    let may_win = |it: &&Write| {
-        !it.is_older_by_every_clock(write) && it.value.is_none_or(|it| read.values.contains(&it))
-    };
     (!writes.iter().any(may_win)).then(|| format!("{value} is later"))
 }
 
@@ -126,12 +161,15 @@ mod tests {
             invoked: 2 * at,
             returned: Some(2 * at + 1),
             is_strict: true,
-            clocks: (Duration::from_secs(2 * at), Duration::from_secs(2 * at + 1)),
+            is_single: false,
+            clocks: (2 * at, 2 * at + 1),
+            is_misdated: false,
         };
         let values = values.iter().copied().collect();
         let reads = vec![Read { key: KEY, values, invoked: 98, returned: 99, promise }];
         let writes = (0..).zip(writes).map(write).collect();
-        KvHistory { writes, reads, strong: Vec::new() }.check(None, false).is_ok()
+        // A node has lost its data, which excuses no write that has a second copy.
+        KvHistory { writes, reads }.check(&[50], &drop).is_ok()
     }
 
     #[test]

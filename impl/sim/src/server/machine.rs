@@ -9,6 +9,7 @@ use ringleader_node::system::{Files as _, System};
 use ringleader_state::NodeState;
 use ringleader_storage::disk::{SimulatedDisk, with_key};
 use ringleader_storage::wal::{Options, Recovered, Wal};
+use ringleader_table::partition::Source;
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -84,8 +85,8 @@ pub(super) struct Machine {
     pub(super) goes_back: Cell<bool>,
     /// It runs from a copy of another machine's disk, and no client knows it.
     pub(super) is_clone: bool,
-    /// The groups with a partition of which it had a replica when its process last ended.
-    pub(super) held: RefCell<Vec<GroupId>>,
+    /// The partitions of which it had a replica when its process last ended.
+    pub(super) held: RefCell<Vec<(GroupId, Source)>>,
     pub(super) clock: RefCell<Clock>,
     pub(super) random: RefCell<Random>,
     pub(super) paused_until: Cell<Instant>,

@@ -24,11 +24,12 @@ const INDIRECT_PERCENT: u64 = 60;
 /// Steady mishaps strike the calls to nodes for this long, and then spare those calls for as long.
 const SERVICE_PHASE_MS: u64 = 5_000;
 
-/// Shorter separations of regions do not explain that one is given up, even with timeouts and elections.
-pub(super) const SEPARATION_MS_MIN: u64 = 5_000;
+/// Shorter separations of regions do not explain that one is given up. The server waits for ten seconds of silence, and
+/// its last exchange may have been two seconds before the separation.
+pub(super) const SEPARATION_MS_MIN: u64 = 8_000;
 
 /// A machine that makes no call to another region for this long may have been able to reach it meanwhile.
-const CALL_GAP_MS_MAX: u64 = 2_500;
+pub(super) const CALL_GAP_MS_MAX: u64 = 2_500;
 
 pub(super) const EVENTS: [&str; 13] = [
     "mishap: a refused call",

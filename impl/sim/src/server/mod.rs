@@ -20,9 +20,11 @@
 //! | `network`, `files`, `bucket`, `machine`, `world` | TCP, file systems, the object store, clocks, and what holds them |
 //! | `process`, `supervisor` | a process of the server, and its restarts and repairs |
 //! | `nemesis`, `mishaps`, `disaster` | the faults: of machines, of inner calls, and those that lose data by design |
-//! | `operator` | `init`, drains and recoveries |
+//! | `operator`, `settings`, `resizing` | `init`, drains, recoveries, and changes of the cluster |
 //! | `connection`, `workload` | the clients |
 //! | `raft`, `leases`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health`, `identity`, `consistency`, `cost` | the checks |
+//! | `exemptions` | all that the checks excuse, with the manual's words |
+//! | `times` | the steps of the clocks, and the times in log entries |
 //! | `encryption` | master keys, and the search for readable data |
 //! | `keys` | the access keys of a cluster that checks signatures |
 //! | `regions` | several clusters with a global table: their workload, faults and checks |
@@ -54,6 +56,7 @@ mod correction_cases;
 mod cost;
 mod disaster;
 mod encryption;
+mod exemptions;
 mod files;
 mod health;
 mod history;
@@ -85,16 +88,19 @@ mod ring_cases;
 #[cfg(test)]
 mod rollback_cases;
 mod serializable;
+mod settings;
 #[cfg(test)]
 mod settings_cases;
 mod settle;
 #[cfg(test)]
 mod stream_cases;
 mod supervisor;
+mod times;
 mod traffic;
 mod workload;
 mod world;
 
+pub use exemptions::{Allowance, EXEMPTIONS};
 pub use plan::{Plan, Preset};
 pub use rare::rare_events;
 pub use regions::events::rare_events_of_regions;
@@ -260,6 +266,7 @@ impl Phase {
         clients.push(spawn_local(consistency::watch(Rc::clone(world), end_ms)));
         clients.extend((0..world.setup.clients()).map(start_client));
         clients.extend((0..world.setup.users).map(start_user));
+        clients.push(spawn_local(Rc::clone(workload).read_at_outcasts(Rc::clone(world), end_ms)));
         let start_fault = |&it| spawn_local(nemesis::inject(Rc::clone(world), it));
         Self { clients, faults: faults.iter().map(start_fault).collect() }
     }
@@ -303,6 +310,7 @@ async fn pass_disaster(world: &Rc<World>, workload: &Rc<Workload>, plan: &mut Pl
 
 async fn run_phases(world: Rc<World>, mut plan: Plan) {
     plan.setup.theme.event().into_iter().for_each(|it| world.record.count(it));
+    world.record.add(plan::TWO_THEMES, plan.setup.second_theme.is_some().into());
     if let Some(regions) = plan.setup.regions {
         return regions::run_phases(&world, regions, plan).await;
     }
@@ -329,8 +337,11 @@ async fn run_phases(world: Rc<World>, mut plan: Plan) {
     let pending = RefCell::new(("LIVENESS", "a client has not finished".to_owned()));
     let finishing = async {
         if let Some(lasting) = world.lasting.take() {
+            // Nobody knows yet when the impairment will end.
+            let until_ms = world.faults_until_ms.replace(u64::MAX / 2);
             workload.serve_without(&world, lasting.unsound).await;
             (lasting.end)();
+            world.faults_until_ms.set(until_ms.max(world.record.now_ms()));
         }
         encryption::finish_change(&world).await;
         for client in clients {
@@ -348,6 +359,8 @@ async fn run_phases(world: Rc<World>, mut plan: Plan) {
         pending.replace(("LIVENESS", "the audit has not finished".to_owned()));
         workload.audit(&world).await;
         identity::check_drains(&world, world.nodes()[0].number).await;
+        settings::check(&world, |it| drop(pending.replace(it))).await;
+        health::await_partitions(&world, |it| drop(pending.replace(it))).await;
         consistency::check(&world, |it| drop(pending.replace(it))).await;
         health::await_healthy(&world, |it| drop(pending.replace(it))).await;
     };

@@ -3,12 +3,10 @@
 
 use super::machine::{Ending, HOUR_MS, Machine, Order, Role, Sequel};
 use super::mishaps::{CUT_OFF_MS, Rates};
-use super::plan::{
-    CLOCK_SETTLING_MS, FOUNDERS, Fault, Impairment, PlannedFault, REGION_MACHINES, Theme,
-};
+use super::plan::{FOUNDERS, Fault, Impairment, PlannedFault, REGION_MACHINES, Theme};
 use super::supervisor::{self, RESERVE_BYTES};
 use super::world::{Lasting, World, sleep_ms};
-use super::{identity, operator, resizing};
+use super::{identity, operator, resizing, settings};
 use crate::random::Random;
 use ringleader_storage::disk::{self, Volume};
 use std::rc::Rc;
@@ -93,6 +91,7 @@ pub(super) async fn strike(
             | Fault::HungDisk
             | Fault::Lag
             | Fault::Clone
+            | Fault::CopiesAfterKill
             | Fault::FullDisk
             | Fault::Drain
     ) && (wanted.is_none() || world.setup.spares_nodes || random.below(2) == 0);
@@ -118,7 +117,11 @@ impl Strike {
             Fault::PowerLossInWrite => self.end_in_write(Ending::PowerLoss).await,
             Fault::Restart => self.end(Ending::Stop, Sequel::Restart).await,
             Fault::Move => self.end(Ending::Kill, Sequel::Move).await,
-            Fault::Drain | Fault::Absence | Fault::Lasting(_) | Fault::Clone
+            Fault::Drain
+            | Fault::Absence
+            | Fault::Lasting(_)
+            | Fault::Clone
+            | Fault::CopiesAfterKill
                 if !self.has_formed() => {}
             fault if fault.may_lose_data() && !self.has_formed() => {}
             Fault::DamagedLog => self.end(Ending::Kill, Sequel::DamageLog).await,
@@ -182,6 +185,8 @@ impl Strike {
             Fault::Join | Fault::SmallDisk => self.add_node().await,
             Fault::MoreCopies => self.change_copies([4, 5]).await,
             Fault::FewerCopies => self.change_copies([1, 2]).await,
+            Fault::CopiesAfterKill => self.change_copies_after_kill().await,
+            Fault::Settings => self.change_settings().await,
             Fault::OfRegion(_) | Fault::OldDisks | Fault::LostNodes => {
                 unreachable!("it does not strike a single machine")
             }
@@ -253,10 +258,41 @@ impl Strike {
     }
 
     /// Sets `copies` to one of these numbers for a while.
-    async fn change_copies(&mut self, counts: [usize; 2]) {
-        resizing::set_copies(&self.world, self.random.pick(&counts)).await;
+    async fn change_copies(&mut self, counts: [u64; 2]) {
+        settings::set(&self.world, "copies", self.random.pick(&counts)).await;
         self.last().await;
-        resizing::set_copies(&self.world, FOUNDERS).await;
+        settings::set(&self.world, "copies", FOUNDERS as u64).await;
+    }
+
+    /// Kills a node, which stays away, and changes `copies` before the control plane takes that node for dead.
+    async fn change_copies_after_kill(&mut self) {
+        if self.machine.end(Ending::Kill, 0, Sequel::StayAway) {
+            self.keep_away();
+            sleep_ms(self.random.pick(&[0, 50, 400])).await;
+            let counts = self.random.pick(&[[1, 2], [1, 2], [2, 5]]);
+            self.change_copies(counts).await;
+        }
+    }
+
+    /// Changes some settings one after another, and may restart the machines so that the new values take effect.
+    async fn change_settings(&mut self) {
+        self.note();
+        for _ in 0..4 {
+            settings::change_any(&self.world, &mut self.random).await;
+            sleep_ms(self.random.below(self.duration_ms)).await;
+        }
+        if self.random.below(2) == 0 {
+            self.duration_ms = 50;
+            self.restart_each().await;
+        }
+    }
+
+    /// Has the machine return only when the others have served without it.
+    fn keep_away(&self) {
+        let machine = Rc::clone(&self.machine);
+        let (unsound, end) =
+            (Some(machine.number), Box::new(move || machine.stays_away.set(false)));
+        self.world.lasting.replace(Some(Lasting { unsound, end }));
     }
 
     async fn cut_all_power(&mut self) {
@@ -311,15 +347,12 @@ impl Strike {
     async fn set_most_clocks(&mut self) {
         let mut machines = self.world.machines();
         machines.retain(|it| it.number != self.machine.number || self.random.below(3) > 0);
-        let from_ms = self.world.record.now_ms();
-        let span = from_ms..from_ms + self.duration_ms + CLOCK_SETTLING_MS;
-        self.world.wrong_times.borrow_mut().push(span);
         self.set_clocks(&machines).await;
     }
 
     async fn set_clocks(&mut self, machines: &[Rc<Machine>]) {
         let step_ms = HOUR_MS * self.random.pick(&[-1, 1, 1, 40 * 24, 365 * 24]);
-        self.world.has_clock_step.set(true);
+        self.world.note_step(self.duration_ms, self.fault == Fault::ClockSteps);
         for machine in machines {
             machine.clock.borrow_mut().step_ms += step_ms;
         }
@@ -385,6 +418,10 @@ impl Strike {
         supervisor::supervise(world, Rc::clone(&clone));
         sleep_ms(CLONE_MS).await;
         clone.retire();
+        world.faults_until_ms.update(|it| it.max(world.record.now_ms()));
+        if world.cloned.get().is_some() {
+            world.note_loss();
+        }
         identity::check_drains(world, self.machine.number).await;
     }
 
@@ -432,10 +469,7 @@ impl Strike {
             (0..MACHINES_MAX).filter(|&it| it != lagging).map(|it| (it, lagging)).collect();
         self.world.network.cut(&ways, true);
         sleep_ms(self.duration_ms).await;
-        let machine = Rc::clone(&self.machine);
-        let (unsound, end) =
-            (Some(machine.number), Box::new(move || machine.stays_away.set(false)));
-        self.world.lasting.replace(Some(Lasting { unsound, end }));
+        self.keep_away();
         self.end(Ending::PowerLoss, Sequel::StayAway).await;
         self.world.network.cut(&ways, false);
     }
@@ -445,6 +479,8 @@ impl Strike {
         self.note();
         for machine in self.world.machines() {
             machine.end(Ending::Stop, self.duration_ms, Sequel::Restart);
+            let until_ms = self.world.record.now_ms() + self.duration_ms + RESTART_GAP_MS;
+            self.world.faults_until_ms.update(|it| it.max(until_ms));
             sleep_ms(self.duration_ms + RESTART_GAP_MS).await;
         }
     }

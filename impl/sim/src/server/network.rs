@@ -262,7 +262,7 @@ impl Network {
         Ok(Box::new(dialer))
     }
 
-    fn is_cut(&self, [from, to]: [usize; 2]) -> bool {
+    pub(super) fn is_cut(&self, [from, to]: [usize; 2]) -> bool {
         self.cuts.borrow().get(&(from, to)).is_some_and(|&count| count > 0)
     }
 

@@ -1,15 +1,18 @@
-//! What an operator does with `ringleader init`, `drain` and `recover`, and on the advice of the health report.
+//! What an operator does with `ringleader init`, `drain`, `recover` and `backup`, and on the advice of the health report.
 
-use super::connection::Connections;
+use super::connection::{Connections, NO_ANSWER};
+use super::exemptions::Exemption;
 use super::files::CONFIGURATION;
 use super::machine::{Ending, Machine, Role, Sequel};
 use super::nemesis::MACHINES_MAX;
 use super::plan::FOUNDERS;
 use super::world::{World, sleep_ms};
-use super::{process, supervisor};
+use super::{encryption, process, supervisor};
 use crate::random::Random;
-use ringleader::simulated::{self, Failure};
-use serde_json::json;
+use ringleader::simulated::{self, Console, Failure};
+use ringleader_node::LocalBoxFuture;
+use serde_json::{Value, json};
+use std::cell::{Cell, RefCell};
 use std::fmt::Write as _;
 use std::rc::Rc;
 
@@ -27,7 +30,8 @@ pub(super) async fn init(world: Rc<World>) {
         let seeds = supervisor::as_seeds(0..FOUNDERS);
         match process::run((&world, &laptop), seeds, command).await {
             Some(Ok(())) => return true,
-            None | Some(Err(Failure::NoAnswer(_))) => {}
+            None => {}
+            Some(Err(Failure::NoAnswer(_))) => world.record.excuse(Exemption::UnreachedCluster),
             Some(Err(failure)) => world.record.fail("EXIT", format!("init: {failure}")),
         }
         false
@@ -36,6 +40,83 @@ pub(super) async fn init(world: Rc<World>) {
     world.record.count("operator: init");
     sleep_ms(Random::fork(world.setup.seed, 62).between(0, 8_000)).await;
     run().await;
+}
+
+/// How `ringleader backup` has ended.
+pub(super) struct Printed {
+    pub(super) is_done: bool,
+    pub(super) text: String,
+    /// Whether one of its requests may still take effect.
+    pub(super) is_in_doubt: bool,
+}
+
+/// Passes the requests of `ringleader backup` to the cluster.
+struct Terminal {
+    world: Rc<World>,
+    cluster: Option<String>,
+    /// What the name of each restored table begins with.
+    prefix: String,
+    text: RefCell<String>,
+    requests: Cell<usize>,
+    is_in_doubt: Rc<Cell<bool>>,
+}
+
+impl Console for Terminal {
+    fn cluster(&self) -> Option<String> {
+        self.cluster.clone()
+    }
+
+    fn ask(&self, method: &str, path: &str) -> LocalBoxFuture<(u16, Value)> {
+        let (method, path) =
+            (method.to_owned(), path.replace("&table=", &format!("&table={}", self.prefix)));
+        let (nodes, is_in_doubt) = (self.world.nodes(), Rc::clone(&self.is_in_doubt));
+        let machine = nodes[self.requests.replace(self.requests.get() + 1) % nodes.len()].number;
+        let mut connections = Connections::new(&self.world, "operator".to_owned());
+        Box::pin(async move {
+            let reply = connections.http(machine, (&method, &path), &[], b"").await;
+            let (status, body) = reply.map_or((503, Value::Null), |it| (it.status, it.body));
+            is_in_doubt.update(|it| it || status != 200);
+            // The operator would run the command again.
+            (if matches!(status, NO_ANSWER | 500) { 503 } else { status }, body)
+        })
+    }
+
+    fn print(&self, line: &str) {
+        self.world.record.step(MACHINES_MAX, || format!("prints {line}"));
+        self.text.borrow_mut().extend([line, "\n"]);
+    }
+}
+
+/// Runs `ringleader backup` with these words on a copy of the archive as it is now. A table that it restores gets a name
+/// that begins with `prefix`.
+pub(super) async fn backup(world: &Rc<World>, words: &str, prefix: &str) -> Printed {
+    let (archive, mut words) = (world.objects.frozen(), words.to_owned());
+    let key = encryption::key_path(world.setup.keys.at(0, u64::MAX));
+    words.extend(key.map(|it| format!(" --encryption-key-file {it}")));
+    let (mut connections, route) =
+        (Connections::new(world, "operator".to_owned()), ("GET", "/ringleader/status"));
+    let status = connections.http(world.nodes()[0].number, route, &[], b"").await;
+    let terminal = Rc::new(Terminal {
+        world: Rc::clone(world),
+        cluster: status.and_then(|it| Some(it.body["cluster"].as_str()?.to_owned())),
+        prefix: prefix.to_owned(),
+        text: RefCell::default(),
+        requests: Cell::new(0),
+        is_in_doubt: Rc::default(),
+    });
+    let command =
+        simulated::backup(words.split(' ').map(str::to_owned).collect(), Rc::clone(&terminal) as _);
+    let command = Box::pin(async move {
+        simulated::substitute_buckets(archive.opener());
+        command.await
+    });
+    let laptop = Rc::new(Machine::new(&world.setup, MACHINES_MAX, Role::Router, world.true_ms()));
+    let result = process::run((world, &laptop), String::new(), command).await;
+    if let Some(Err(failure)) = &result {
+        terminal.print(&failure.to_string());
+    }
+    let (text, is_in_doubt) = (terminal.text.take(), terminal.is_in_doubt.get());
+    Printed { is_done: matches!(result, Some(Ok(()))), text, is_in_doubt }
 }
 
 /// Runs a recovery from the loss of these machines to its end. Returns whether one was needed.

@@ -12,11 +12,15 @@ mod themes;
 pub(super) use backups::{AMPLE_BACKLOG_BYTES, Job};
 pub(super) use faults::{Fault, Impairment, PlannedFault};
 pub(super) use regions::{Action, REGION_MACHINES, REGION_NAMES, RegionFault, Regions, Setting};
-pub(super) use themes::{CLOCK_SETTLING_MS, DISASTER_TAIL_MS, LARGEST_PADDING_BYTES, Theme};
+pub(super) use themes::{
+    CLOCK_SETTLING_MS, DISASTER_TAIL_MS, LARGEST_PADDING_BYTES, TWO_THEMES, Theme,
+};
 
 use super::encryption::Keys;
 use crate::random::Random;
-use faults::{plan_faults, plan_mishaps, plan_old_disk, plan_resizing, plan_single_fault};
+use faults::{
+    plan_faults, plan_long_step, plan_mishaps, plan_old_disk, plan_resizing, plan_single_fault,
+};
 use ringleader_node::system::Limit;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -78,6 +82,10 @@ pub struct Plan {
 pub(super) struct Setup {
     pub(super) seed: u64,
     pub(super) theme: Theme,
+    /// A wrong time or days that pass, beside the first theme.
+    pub(super) second_theme: Option<Fault>,
+    /// Whether a fault sets a clock.
+    pub(super) has_clock_step: bool,
     pub(super) regions: Option<Regions>,
     /// The number of the cluster's first machine. Lower ones belong to other regions.
     pub(super) first_machine: usize,
@@ -258,11 +266,14 @@ impl Plan {
             Some(single) => plan.faults.push(single),
             None => plan_old_disk(&mut plan.setup, &mut plan.faults),
         }
-        plan.add_theme(end_ms);
         if is_ordinary {
             plan.add_users(end_ms);
             plan.add_scratch_tables(end_ms);
         }
+        if !is_scripted && !plan.setup.has_theme(Fault::ClockSteps) && !theme.rewinds() {
+            plan.faults.extend(plan_long_step(&plan.setup, end_ms));
+        }
+        plan.add_themes(end_ms);
         if !is_scripted && !theme.rewinds() {
             let resizing = plan_resizing(&plan.setup, &plan.faults, end_ms);
             plan.faults.extend(resizing);
@@ -272,6 +283,9 @@ impl Plan {
         if is_scripted {
             return plan;
         }
+        plan.setup.has_clock_step =
+            plan.faults.iter().any(|it| matches!(it.fault, Fault::ClockStep | Fault::ClockSteps));
+        plan.setup.choose_pages();
         plan.setup.fit_segments();
         plan.setup.choose_founding();
         plan.setup.choose_lookups();
@@ -346,7 +360,8 @@ impl Plan {
     #[doc(hidden)]
     #[must_use]
     pub fn summary(&self) -> String {
-        format!("{:?}\n{}", self.setup, self.faults().join("\n"))
+        let themes = if self.setup.second_theme.is_some() { TWO_THEMES } else { "" };
+        format!("{:?} {themes}\n{}", self.setup, self.faults().join("\n"))
     }
 
     /// A line for each operation.
@@ -484,6 +499,12 @@ impl Setup {
         self.is_initialized = !self.has_log_replica && Random::fork(self.seed, 61).below(5) == 0;
     }
 
+    /// Has the nodes of most clusters exchange their lists in short pages.
+    fn choose_pages(&mut self) {
+        let entries = Random::fork(self.seed, 108).pick(&[2, 3, 8, usize::MAX]);
+        self.limits.insert(Limit::Page, entries);
+    }
+
     /// Makes the name server of some clusters slow for good, once they have formed.
     fn choose_lookups(&mut self) {
         let random = &mut Random::fork(self.seed, 107);
@@ -537,6 +558,8 @@ impl Setup {
         Self {
             seed,
             theme: Theme::Plain,
+            second_theme: None,
+            has_clock_step: false,
             regions: None,
             is_initialized: false,
             copied_at_start: None,

@@ -1,7 +1,9 @@
 //! Checks Raft's invariants in every group: on each message that a node sends, and when a node starts.
 
+use super::exemptions::Exemption;
 use super::machine::Machine;
 use super::record::Record;
+use super::times::Dated;
 use super::traffic::Traffic;
 use crate::describe::describe_message;
 use crate::digest;
@@ -19,9 +21,6 @@ use ringleader_wire::packet::{Envelope, Packet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tokio::sync::Notify;
-
-/// No run reaches this time, even with a jump of days. The items that must not expire have a later one.
-const NEVER_SECOND: u64 = super::machine::FIRST_SECOND + 100 * 86_400;
 
 /// A leader proposes the same background work at most so often, with no pause between two attempts.
 const REPETITIONS_MAX: u32 = 12;
@@ -52,6 +51,10 @@ pub(super) struct Raft {
     pub(super) given_up: Vec<usize>,
     /// Whether violations are ignored, because a disaster has broken Raft's assumptions.
     pub(super) is_suspended: bool,
+    /// The groups that have kept their majority in that disaster. Their messages are checked all the same.
+    pub(super) spared: BTreeSet<GroupId>,
+    /// The times of the new entries, until they are checked.
+    pub(super) dated: Vec<Dated>,
     /// The machine that has an old disk, and whether that lacks a vote or an entry that it has reported.
     pub(super) restored: Option<(usize, bool)>,
 }
@@ -105,6 +108,8 @@ impl Raft {
             loads: BTreeMap::new(),
             given_up,
             is_suspended: false,
+            spared: BTreeSet::new(),
+            dated: Vec::new(),
             restored: None,
         }
     }
@@ -120,8 +125,14 @@ impl Raft {
         format!("one {} (index {})", kind.unwrap_or(&"entry"), index.0)
     }
 
+    fn is_rewound(&self, group: GroupId) -> bool {
+        self.is_suspended && !self.spared.contains(&group)
+    }
+
     pub(super) fn on_packet(&mut self, machine: &Machine, to: NodeId, packet: &Packet) {
-        if self.given_up.contains(&machine.number) || machine.is_clone {
+        if self.given_up.contains(&machine.number)
+            || self.record.excuses(Exemption::Clone, machine.is_clone)
+        {
             return;
         }
         let Packet::Raft(envelope, message) = packet else {
@@ -146,7 +157,9 @@ impl Raft {
                     .flatten()
                     .unwrap_or(Ok(()))
             });
-        if let Some((check, detail)) = checked.err().filter(|_| !self.is_suspended) {
+        if let Err((check, detail)) = checked
+            && !self.record.excuses(Exemption::RewoundLog, self.is_rewound(group))
+        {
             self.record
                 .fail(check, format!("group {group} on machine {}: {detail}", machine.number));
         }
@@ -178,6 +191,7 @@ impl Raft {
                 format!("group {group}, to node {to}: {}", describe_message(message).0)
             });
         }
+        let is_rewound = self.is_rewound(group);
         let seen = self.groups.entry(group).or_default();
         let promises = seen.replicas.get_mut(&machine).expect("the caller has added it");
         let mut vote = |term: Term, candidate| match promises.votes.insert(term, candidate) {
@@ -200,7 +214,7 @@ impl Raft {
                     None => {
                         self.record
                             .log(machine, || format!("leads group {group} in term {}", term.0));
-                        self.begun_term = (!self.is_suspended).then_some((group, *term));
+                        self.begun_term = (!is_rewound).then_some((group, *term));
                     }
                     Some(other) if other == machine => {}
                     Some(other) => {
@@ -236,10 +250,11 @@ impl Raft {
                 digest::of(format!("{other:?}").as_bytes())
             }
         };
+        let is_rewound = self.is_rewound(group);
         let seen = self.groups.entry(group).or_default();
         match seen.entries.insert((index, entry.term), (before, content)) {
             Some(known) if known == (before, content) => return Ok(()),
-            Some(_) if self.is_suspended => {}
+            Some(_) if self.record.excuses(Exemption::RewoundLog, is_rewound) => {}
             Some(_) => {
                 return Err((
                     "LOG-4",
@@ -248,12 +263,16 @@ impl Raft {
             }
             None => {}
         }
-        let operation = match &entry.payload {
-            Payload::Command(command) => {
-                codec::decode_command(command.as_bytes()).ok().map(|it| it.operation)
-            }
+        let command = match &entry.payload {
+            Payload::Command(command) => codec::decode_command(command.as_bytes()).ok(),
             Payload::NoOp | Payload::Members(_) => None,
         };
+        self.dated.extend(command.as_ref().map(|it| Dated {
+            group,
+            unix_ms: it.now_unix_ms,
+            expired_second: last_expired(&it.operation),
+        }));
+        let operation = command.map(|it| it.operation);
         let (kind, is_background) = kind_of(&entry.payload, operation.as_ref());
         seen.kinds.insert(index, kind);
         self.record.event(machine, kind);
@@ -271,12 +290,6 @@ impl Raft {
         }
         if let Some(Operation::TwoPhase(two_phase::Operation::Decide { .. })) = &operation {
             self.record.trigger(machine, "entry: decision");
-        }
-        if let Some(Operation::Expire { items, .. }) = &operation
-            && let Some((second, _)) = items.iter().find(|it| it.0 > NEVER_SECOND)
-        {
-            self.record
-                .fail("EXPIRY-2", format!("group {group} expires an item whose time is {second}"));
         }
         if let Some(
             load @ Operation::Backup(
@@ -301,7 +314,7 @@ impl Raft {
 
     /// `ELECTION-2`: a node that starts still has the votes and the entries that it has reported.
     pub(super) fn on_start(&mut self, machine: usize, node: &Node<NodeState>) {
-        if self.is_suspended {
+        if self.record.excuses(Exemption::RewoundLog, self.is_suspended) {
             return;
         }
         node.with_host(|host| {
@@ -418,6 +431,12 @@ impl Seen {
         }
         Ok(())
     }
+}
+
+/// The latest second among the items that an operation lets expire.
+fn last_expired(operation: &Operation) -> Option<u64> {
+    let Operation::Expire { items, .. } = operation else { return None };
+    items.iter().map(|it| it.0).max()
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other messages are common")]

@@ -1,7 +1,7 @@
 //! The events that a batch of seeds must reach. A simulator that no longer reaches one checks less than it seems to.
 
 use super::history::FRESHNESS_EVENTS;
-use super::plan::{Fault, Theme};
+use super::plan::{Fault, TWO_THEMES, Theme};
 use super::record::LOGGED;
 use super::workload::{ACCESS_EVENTS, DELETED_ITEM_EVENT, DESCRIPTIONS, REQUESTS};
 
@@ -15,12 +15,15 @@ const OTHERS: &[&str] = &[
     "answer: unknown outcome",
     "answer: unprocessed write",
     "check: a full disk gets no replica",
+    "check: a key of Dynamo mode after a disaster",
     "check: a list of keys",
     "check: a list of streams",
     "check: a list of tables",
     "check: a needed node may not stop",
     "check: a node may stop",
     "check: a reused token",
+    "check: a stream after a disaster",
+    "check: a strong read at an outcast",
     "check: a tag or a policy",
     "check: a write beside a hung disk",
     "check: an item after a disaster",
@@ -60,6 +63,7 @@ const OTHERS: &[&str] = &[
     "partitions: in the second home group",
     "partitions: splits of a table",
     "partitions: splits of an index",
+    "request: a later page of a list",
     "request: a route for operators",
     "request: at its limit",
     "request: native protocol",
@@ -72,11 +76,12 @@ const OTHERS: &[&str] = &[
     "stream: shards with a parent",
 ];
 
-const OF_BACKUPS: [&str; 12] = [
+const OF_BACKUPS: [&str; 13] = [
     "backup: system backup",
     "bucket: a failed put takes effect",
     "bucket: deletion",
     "check: a backup against the history",
+    "check: a disaster restore",
     "check: a restored index",
     "check: a restored key of Dynamo mode",
     "check: a time against the history",
@@ -94,6 +99,7 @@ pub fn rare_events() -> impl Iterator<Item = &'static str> {
     requests
         .chain(Fault::all().map(|it| it.1))
         .chain(Theme::EVENTS)
+        .chain([TWO_THEMES, super::settings::EVENT])
         .chain(super::mishaps::EVENTS)
         .chain(LOGGED)
         .chain(super::consistency::EVENTS)

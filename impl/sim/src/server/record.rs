@@ -1,12 +1,13 @@
 //! What a run reports: its first violation, how often each event occurred, a digest of all traffic, and the steps
 //! of a diagram. The server's log events and panics arrive here too.
 
+use super::exemptions::Exemption;
 use crate::digest::Digest;
 use crate::violation::Violation;
 use ringleader_storage::engine::is_catching;
 use ringleader_trace::Step;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::hash::Hasher as _;
 use std::rc::Rc;
@@ -38,8 +39,10 @@ pub(super) struct Record {
     /// Several nodes run on old disks, and the cluster has not settled since. If no witness was up when they started,
     /// they may have overwritten committed entries, and a replica that holds those must halt.
     pub(super) has_two_histories: Cell<bool>,
-    /// The groups that the control plane has deleted.
-    pub(super) deleted_groups: RefCell<BTreeSet<u64>>,
+    /// How often each machine has logged [`LAPSE`].
+    pub(super) lapses: RefCell<BTreeMap<usize, u64>>,
+    /// When a node has logged [`GAP`], unless a disaster explains that.
+    pub(super) gaps_ms: RefCell<Vec<u64>>,
 }
 
 thread_local! {
@@ -67,7 +70,8 @@ impl Record {
             watchers: RefCell::default(),
             running: Cell::new(0),
             has_two_histories: Cell::new(false),
-            deleted_groups: RefCell::default(),
+            lapses: RefCell::default(),
+            gaps_ms: RefCell::default(),
         });
         CURRENT.set(Some(Rc::clone(&record)));
         record
@@ -243,23 +247,10 @@ struct Fields {
     others: Option<String>,
     /// Whether the event says that a leader contradicts a committed entry.
     is_contradiction: bool,
-    group: Option<u64>,
-    /// Whether the group is deleted, if the event names its phase.
-    is_deleted: Option<bool>,
 }
 
 impl Visit for Fields {
-    fn record_u64(&mut self, field: &Field, value: u64) {
-        if field.name() == "group" {
-            self.group = Some(value);
-        }
-        self.record_debug(field, &value);
-    }
-
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() == "phase" {
-            self.is_deleted = Some(format!("{value:?}") == "Deleted");
-        }
         if field.name() == "invariant" {
             self.is_contradiction = format!("{value:?}").contains("contradicts a committed entry");
         }
@@ -292,20 +283,23 @@ impl Subscriber for ServerLog {
         if let Some(name) = rare {
             record.event(machine, name);
         }
-        if let Some((group, is_deleted)) = fields.group.zip(fields.is_deleted) {
-            // A recovery can bring a group back.
-            let mut deleted = record.deleted_groups.borrow_mut();
-            deleted.remove(&group);
-            deleted.extend(is_deleted.then_some(group));
+        if rare == Some(LAPSE) {
+            *record.lapses.borrow_mut().entry(machine).or_default() += 1;
         }
-        if fields.message.starts_with(super::consistency::JUMPED.0) {
-            record.event(machine, super::consistency::JUMPED.1);
+        if rare == Some(GAP)
+            && !record.excuses(Exemption::RewoundArchive, super::disaster::is_under_way(&record))
+        {
+            record.gaps_ms.borrow_mut().push(record.now_ms());
+        }
+        if fields.message.starts_with(super::times::JUMPED.0) {
+            record.event(machine, super::times::JUMPED.1);
         }
         if fields.message == super::consistency::FOUND {
             super::consistency::judge_finding(&record, text());
         }
         if fields.message.ends_with("an invariant is broken") {
-            if record.has_two_histories.get() && fields.is_contradiction {
+            let is_overwritten = record.has_two_histories.get() && fields.is_contradiction;
+            if record.excuses(Exemption::OverwrittenEntries, is_overwritten) {
                 record.event(machine, CONTRADICTED);
             } else {
                 record.fail("HALT", format!("machine {machine}: {}", text()));

@@ -83,6 +83,8 @@ enum Life {
     /// It is removed, and its writes from this time on may have reached no remaining region.
     Lost {
         from_ms: u64,
+        /// Whether a region was lost for good, and not only silent.
+        is_destroyed: bool,
     },
 }
 
@@ -230,7 +232,8 @@ impl Run {
 
     /// A node whose clock is set goes by its readings of its peers' clocks.
     fn error_ms(&self) -> u64 {
-        let is_set = self.worlds.iter().any(|it| it.has_clock_step.get());
+        let now_ms = self.record.now_ms();
+        let is_set = self.worlds.iter().any(|it| it.had_step(now_ms, now_ms));
         u64::from(is_set) * READING_ERROR_MS.unsigned_abs()
     }
 

@@ -1,39 +1,13 @@
-//! What an operator does to the size of a cluster's groups and disks, and the check that no replica goes to a full disk.
+//! A node that joins with too small a disk, and the check that no replica goes to a full disk.
 
-use super::connection::Connections;
 use super::machine::Role;
 use super::settle::each_replica;
 use super::supervisor::{self, RESERVE_BYTES};
 use super::world::{World, sleep_ms};
-use crate::random::Random;
 use std::rc::Rc;
 
 /// A node measures its disk less often than this.
 const LOOK_INTERVAL_MS: u64 = 10;
-
-/// How often the operator tries a change. The other faults of a run end long before.
-const ATTEMPTS_MAX: usize = 600;
-
-/// Sets `copies`, through any node that takes the change.
-pub(super) async fn set_copies(world: &Rc<World>, copies: usize) {
-    let mut connections = Connections::new(world, "operator".to_owned());
-    let (mut random, path) =
-        (Random::fork(world.setup.seed, 10), format!("/ringleader/settings?copies={copies}"));
-    let mut last_reply = String::new();
-    for _ in 0..ATTEMPTS_MAX {
-        let nodes = world.nodes();
-        match connections
-            .http(nodes[random.index(nodes.len())].number, ("POST", &path), &[], b"")
-            .await
-        {
-            Some(reply) if reply.status == 200 => return,
-            Some(reply) => last_reply = reply.body.to_string(),
-            None => {}
-        }
-        sleep_ms(200).await;
-    }
-    world.record.fail("LIVENESS", format!("copies cannot be set to {copies}: {last_reply}"));
-}
 
 /// Starts a node whose disk is full from the start, and enlarges the disk after a while. Until then the node must get no replica
 /// (`CONTROL-10`).

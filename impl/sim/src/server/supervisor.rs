@@ -2,10 +2,12 @@
 //! damaged node or a founder without a disk, and lets any other empty node join.
 
 use super::bucket::{ARCHIVE, EXPORTS};
+use super::exemptions::Exemption;
 use super::files::{CONFIGURATION, DATA, FileSystem};
 use super::machine::{Ending, Machine, Order, Role, Sequel};
 use super::network::{API_PORT, PEER_PORT, host_name};
 use super::plan::{FOUNDERS, Fault};
+use super::settings::KV_GRACE_SECONDS;
 use super::world::{World, sleep_ms};
 use super::{encryption, identity, process};
 use ringleader::simulated::{self, Failure};
@@ -76,6 +78,7 @@ impl Supervisor {
             machine.may_stop.set(machine.fillers.get() > 0);
             let may_convert = machine.role != Role::Router && !self.needs_repair;
             let is_doomed = may_convert && encryption::before_start(&world, &machine, self.key());
+            world.note_start();
             let result =
                 process::run((&world, &machine), self.configuration(), self.command(is_doomed))
                     .await;
@@ -152,7 +155,7 @@ impl Supervisor {
             }
             identity::check_store(&world, &machine, node, !has_store);
             if machine.is_clone {
-                world.has_run_clone.set(true);
+                world.cloned.set(Some(machine.position));
                 world.note_loss();
             }
             world.raft.borrow_mut().on_start(machine.number, node);
@@ -186,7 +189,7 @@ impl Supervisor {
         lines.push(format!(
             "peer_address = \"{ip}:{PEER_PORT}\"\ndata_dir = \"{DATA}\"\nengine = \"btree\"\n\
              disk_reserve_bytes = {RESERVE_BYTES}\nscrub_rate = 20000\n\
-             kv_timeout_ms = 1000\nkv_tombstone_grace = 8\nkv_abandon_after = 8"
+             kv_timeout_ms = 1000\nkv_tombstone_grace = {KV_GRACE_SECONDS}\nkv_abandon_after = 8"
         ));
         lines.push(format!("exact_count_items = {}", setup.exact_count_items));
         // A string of JSON is also one of TOML.
@@ -260,14 +263,15 @@ impl Supervisor {
         let may_be_damaged =
             if text.contains(": log: ") { self.must_refuse } else { machine.may_be_damaged.get() };
         match failure {
-            // Nothing is promised to a clone.
-            _ if machine.is_clone => {
+            _ if record.excuses(Exemption::Clone, machine.is_clone) => {
                 record.add("exit: a clone is refused", text.contains("is a copy of").into());
             }
             // A clone that has started while this machine was down cannot be told from a node that has moved.
             Failure::Configuration(_)
-                if self.world.has_run_clone.get() && text.contains("is a copy of") => {}
+                if text.contains("is a copy of")
+                    && record.excuses(Exemption::Clone, self.is_cloned()) => {}
             Failure::NoAnswer(_) if self.is_repair_optional => {
+                record.excuse(Exemption::UnreachedCluster);
                 (self.needs_repair, self.is_repair_optional) = (false, false);
             }
             Failure::Storage(_)
@@ -280,12 +284,15 @@ impl Supervisor {
             Failure::Storage(_) if text == simulated::RESTARTS => {
                 let is_restored =
                     self.world.raft.borrow().restored.is_some_and(|it| it.0 == machine.number);
-                if !is_restored && !self.world.has_rewound.get() && !self.world.has_run_clone.get()
+                let is_rewound = is_restored || self.world.is_in_disaster();
+                if !record.excuses(Exemption::ForgottenData, is_rewound)
+                    && !record.excuses(Exemption::Clone, self.is_cloned())
                 {
                     record
                         .fail("WITNESS-3", format!("machine {} has all its data", machine.number));
                 }
                 record.count("exit: forgotten data");
+                self.world.note_loss();
                 self.world.raft.borrow_mut().forget(machine.number);
             }
             Failure::Configuration(_)
@@ -302,24 +309,37 @@ impl Supervisor {
                     && self.world.setup.keys.changes()
                     && !self.has_last_key =>
             {
+                record.excuse(Exemption::RefusedKey);
                 record.count("operator: the new key for a refused node");
                 self.has_last_key = true;
             }
             // A router, a repair or a new node may not reach the cluster in time.
-            Failure::NoAnswer(_) => {}
+            Failure::NoAnswer(_) => record.excuse(Exemption::UnreachedCluster),
             Failure::Configuration(_)
-                if machine.role == Role::Router && text.starts_with("join ") => {}
-            Failure::Storage(_) if is_damaged && may_be_damaged => {
+                if machine.role == Role::Router && text.starts_with("join ") =>
+            {
+                record.excuse(Exemption::UnreachedCluster);
+            }
+            Failure::Storage(_)
+                if is_damaged && record.excuses(Exemption::DamagedNode, may_be_damaged) =>
+            {
                 record.count("exit: damage");
                 self.renew();
             }
-            Failure::Storage(_) if !is_damaged && machine.may_stop.get() => {
+            Failure::Storage(_)
+                if !is_damaged && record.excuses(Exemption::FailedDisk, machine.may_stop.get()) =>
+            {
                 record.count("exit: disk failure");
             }
             Failure::Storage(_) | Failure::Configuration(_) | _ => {
                 record.fail("EXIT", format!("machine {}: {failure}", machine.number));
             }
         }
+    }
+
+    /// Whether a clone of this machine has run.
+    fn is_cloned(&self) -> bool {
+        self.world.cloned.get() == Some(self.machine.position)
     }
 
     /// Gives the machine a new store.

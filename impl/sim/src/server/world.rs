@@ -8,18 +8,21 @@ use super::plan::{FOUNDERS, Setup};
 use super::raft::Raft;
 use super::record::Record;
 use super::settle::each_replica;
+use super::times::Times;
 use crate::random::Random;
 use ringleader_core::host::GroupId;
 use ringleader_storage::store::Store;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// The error with which a node reads a peer's clock: half of the longest round trip that it accepts.
 pub(super) const READING_ERROR_MS: i64 = 500;
+
+/// A cluster has leaders again within this time after a fault.
+pub(super) const RECOVERY_MS: u64 = 4_000;
 
 /// The machines and the network of a run.
 pub(super) struct World {
@@ -36,25 +39,28 @@ pub(super) struct World {
     moments: RefCell<Vec<(u64, u64)>>,
     /// The time that has passed while all machines were suspended, and the moment at which that last happened.
     pub(super) skipped: Cell<(u64, u64)>,
-    /// The virtual times at which the cluster may have gone by a wrong time, because most of its clocks were set.
-    pub(super) wrong_times: RefCell<Vec<Range<u64>>>,
+    pub(super) times: Times,
     pub(super) mishaps: Rc<Mishaps>,
     /// Each client of items holds a clone while it has operations left.
     pub(super) at_work: Rc<()>,
     /// The id of every store that has run.
     pub(super) store_ids: RefCell<BTreeSet<u64>>,
-    /// Whether a disaster has struck, so that groups may have gone back in time.
+    /// Whether a disaster has struck, so that founders may be gone.
     pub(super) has_rewound: Cell<bool>,
-    /// Whether a clone has started because its original did not answer.
-    pub(super) has_run_clone: Cell<bool>,
+    /// The position of the machine whose clone has started, because the original did not answer.
+    pub(super) cloned: Cell<Option<usize>>,
     /// The impairment that lasts until the sound machines have served.
     pub(super) lasting: RefCell<Option<Lasting>>,
     /// The least and the most by which any clock has been ahead, apart from steps.
     skews_ms: Cell<(i64, i64)>,
-    /// Whether a clock has been set.
-    pub(super) has_clock_step: Cell<bool>,
-    /// The moment at which a node first lost its data.
-    pub(super) first_loss: Cell<Option<u64>>,
+    /// The moments at which a node has lost its data.
+    pub(super) losses: RefCell<Vec<u64>>,
+    /// By their ids, the tables whose deletion no client has begun, and whether the same holds for all their indexes.
+    pub(super) wanted_tables: RefCell<BTreeMap<String, bool>>,
+    /// When a client last changed a table. The maps of the table may be outdated from then on.
+    pub(super) table_changed_ms: Cell<Option<u64>>,
+    /// The values that the operator has given to settings of the cluster.
+    pub(super) settings: RefCell<BTreeMap<&'static str, u64>>,
     /// Until when a pause or a slow disk may have held a request back.
     pub(super) delayed_until_ms: Cell<u64>,
     /// Until when the faults that have struck so far last, apart from a lasting one.
@@ -98,16 +104,18 @@ impl World {
             ObjectStore::new(Rc::clone(&record), Random::fork(setup.seed, 10), setup.network_ms);
         let skews_ms = Cell::new((-setup.skew_ms.cast_signed(), setup.skew_ms.cast_signed()));
         let raft = RefCell::new(Raft::new(Rc::clone(&record)));
-        let (machines, moments, has_clock_step, first_loss, delayed_until_ms, drains) =
-            Default::default();
+        let (machines, moments, losses, delayed_until_ms, drains) = Default::default();
         Rc::new(Self {
             mishaps,
             at_work: Rc::default(),
             skipped: Cell::default(),
-            wrong_times: RefCell::default(),
+            times: Times::default(),
+            wanted_tables: RefCell::default(),
+            table_changed_ms: Cell::new(None),
+            settings: RefCell::default(),
             store_ids: RefCell::default(),
             has_rewound: Cell::new(false),
-            has_run_clone: Cell::new(false),
+            cloned: Cell::new(None),
             lasting: RefCell::default(),
             faults_until_ms: Cell::new(0),
             setup,
@@ -119,8 +127,7 @@ impl World {
             regions: RefCell::default(),
             moments,
             skews_ms,
-            has_clock_step,
-            first_loss,
+            losses,
             delayed_until_ms,
             drains,
         })
@@ -176,21 +183,16 @@ impl World {
     /// Before the first moment no node's checked clock had reached a time of day, and after the second all had passed it.
     pub(super) fn moments_around(&self, unix_ms: u64) -> (u64, u64) {
         let (least, most) = self.skews_ms.get();
-        // A node whose clock is set reads those of its peers, and drifts on from there. Any clock is rounded.
-        let error = if self.has_clock_step.get() { READING_ERROR_MS + most - least } else { 1 };
         let until = |skew_ms| {
             let at_ms = unix_ms.saturating_sub_signed(skew_ms).saturating_sub(FIRST_SECOND * 1_000);
             self.moments.borrow().partition_point(|it| it.1 <= at_ms) as u64
         };
+        // A node whose clock is set reads those of its peers, and drifts on from there. Any clock is rounded.
+        let widest = READING_ERROR_MS + most - least;
+        let [from_ms, until_ms] =
+            [most + widest, least - widest].map(|it| self.ms_of(until(it)).unwrap_or(0));
+        let error = if self.had_step(from_ms, until_ms) { widest } else { 1 };
         (until(most + error), until(least - error))
-    }
-
-    /// What the slowest and the fastest clock show.
-    pub(super) fn clock_range(&self) -> (Duration, Duration) {
-        let times = self.machines().into_iter().map(|it| it.clock.borrow().unix_time());
-        times.fold((Duration::MAX, Duration::ZERO), |(least, most), it| {
-            (least.min(it), most.max(it))
-        })
     }
 
     /// The true time of day, in seconds since 1970.
@@ -203,9 +205,16 @@ impl World {
         self.record.now_ms() + self.skipped.get().0
     }
 
-    /// Whether the cluster may have gone by a wrong time at any point between two virtual times.
-    pub(super) fn had_wrong_time(&self, from_ms: u64, until_ms: u64) -> bool {
-        self.wrong_times.borrow().iter().any(|it| it.start <= until_ms && from_ms < it.end)
+    /// Until when the faults that have struck so far are in force.
+    pub(super) fn calm_ms(&self) -> u64 {
+        let is_impaired = self.lasting.borrow().is_some() || self.drains.get() > 0;
+        let least_ms = if is_impaired { self.record.now_ms() } else { 0 };
+        self.faults_until_ms.get().max(self.delayed_until_ms.get()).max(least_ms)
+    }
+
+    /// Whether a disaster has struck, and the tables from before it still exist.
+    pub(super) fn is_in_disaster(&self) -> bool {
+        self.has_rewound.get() && self.record.count_of(super::disaster::OVER) == 0
     }
 
     /// Lets time pass while all machines are suspended.
@@ -213,6 +222,7 @@ impl World {
         for machine in self.machines() {
             machine.clock.borrow_mut().skip(time);
         }
+        self.times.first_skip_ms.update(|it| it.or(Some(self.record.now_ms())));
         let skipped_ms = u64::try_from(time.as_millis()).expect("a run skips only days");
         self.skipped.set((self.skipped.get().0 + skipped_ms, self.next_moment()));
     }
@@ -247,7 +257,7 @@ impl World {
     }
 
     pub(super) fn note_loss(&self) {
-        self.first_loss.set(self.first_loss.get().or(Some(self.next_moment())));
+        self.losses.borrow_mut().push(self.next_moment());
     }
 
     /// Adds the figures of a node's store to the counts, when its process or the run ends.

@@ -4,9 +4,11 @@ use crate::batch::run_seeds;
 use crate::{HOLDS, VIOLATED, VOID};
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum as _;
-use ringleader_sim::server::{self, Plan, Preset, Report, rare_events, rare_events_of_regions};
+use ringleader_sim::server::{
+    self, Allowance, EXEMPTIONS, Plan, Preset, Report, rare_events, rare_events_of_regions,
+};
 use ringleader_trace::diagram;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -15,6 +17,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 const OPERATIONS: u32 = 200;
+
+/// What the event of each exemption begins with.
+const EXEMPTION: &str = "exemption: ";
 
 /// A batch this large must reach every rare event.
 const EVERY_EVENT_SEEDS: usize = 200;
@@ -110,6 +115,35 @@ impl Sum {
             sum.virtual_ms += report.virtual_ms;
         }
         sum
+    }
+
+    /// How many seeds have reached an event.
+    fn seeds_with(&self, event: &str) -> u64 {
+        self.counts.get(event).map_or(0, |it| it.1)
+    }
+
+    /// Each exemption with the words of the manual, and how many seeds have used it.
+    fn exemptions(&self) -> Value {
+        let describe = |it: &Allowance| {
+            let (name, seeds) = (it.event.trim_start_matches(EXEMPTION), self.seeds_with(it.event));
+            json!({ "name": name, "page": it.page, "sentence": it.sentence, "seeds": seeds })
+        };
+        EXEMPTIONS.iter().map(describe).collect()
+    }
+
+    /// Writes how often each event occurred, and the share of `seeds` that used each exemption.
+    fn write(&self, out: &mut impl std::io::Write, seeds: usize) -> Result<()> {
+        writeln!(out, "{:>10} {:>6}  event", "times", "seeds")?;
+        for (name, (count, seeds)) in self.counts.iter().filter(|it| !it.0.starts_with(EXEMPTION)) {
+            writeln!(out, "{count:>10} {seeds:>6}  {name}")?;
+        }
+        writeln!(out, "\n{:>10} {:>6}  exemption", "share", "seeds")?;
+        for it in EXEMPTIONS {
+            let (name, used) = (it.event.trim_start_matches(EXEMPTION), self.seeds_with(it.event));
+            let permille = (1_000 * used).div_ceil(seeds as u64);
+            writeln!(out, "{:>7}.{}% {used:>6}  {name}", permille / 10, permille % 10)?;
+        }
+        Ok(())
     }
 }
 
@@ -245,16 +279,14 @@ impl Arguments {
                 "digest": format!("{:016x}", sum.digest),
                 "events": events.collect::<serde_json::Map<_, _>>(),
                 "events_missing": missing,
+                "exemptions": sum.exemptions(),
                 "violations": failures.collect::<Vec<_>>(),
                 "diagram": story,
             });
             writeln!(out, "{document:#}")?;
             return Ok(code);
         }
-        writeln!(out, "{:>10} {:>6}  event", "times", "seeds")?;
-        for (name, (count, seeds)) in &sum.counts {
-            writeln!(out, "{count:>10} {seeds:>6}  {name}")?;
-        }
+        sum.write(&mut out, reports.len())?;
         for name in missing {
             writeln!(out, "void: no seed has reached {name:?}")?;
         }

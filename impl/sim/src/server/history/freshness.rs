@@ -7,7 +7,8 @@
 //!
 //! One value counts as older than another if every write of it had returned before any write of the other began.
 
-use super::{Access, Finding, History, Key, Level, Operation, Write};
+use super::{Access, Excuse, Finding, History, Key, Level, Operation, Write};
+use crate::server::exemptions::Exemption;
 use crate::violation::Violation;
 use std::collections::BTreeMap;
 
@@ -28,14 +29,18 @@ pub(in crate::server) struct Origin {
     pub(in crate::server) is_of_global_index: bool,
     /// Where an item was read without a session and without a cache.
     pub(in crate::server) stretch: Option<Stretch>,
+    /// How many lapses that machine had logged when the request was sent, and when it had returned.
+    pub(in crate::server) lapses: (u64, u64),
+    pub(in crate::server) sent_ms: u64,
+    /// Until when the faults and the changes of tables from before its answer could cause a lapse.
+    pub(in crate::server) calm_ms: u64,
 }
 
-/// A time in which a machine runs the same process, and no process has logged that its reads may go back.
+/// A time in which a machine runs the same process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::server) struct Stretch {
     pub(in crate::server) machine: usize,
     pub(in crate::server) exits: u32,
-    pub(in crate::server) lapses: u64,
 }
 
 /// An answered operation on one item.
@@ -66,17 +71,25 @@ impl History {
         &self,
         has_expired: impl Fn(u64, u64) -> bool,
         count: impl Fn(&'static str),
+        excuse: Excuse<'_>,
     ) -> Result<(), Finding> {
         for (key, all) in self.seen_by_key() {
             let is_bound = |it: &&Seen<'_>| {
                 it.operation.level == Level::Eventual
-                    && !it.origin.is_of_global_index
                     && self.ends.get(&key.table).is_none_or(|&end| it.returned < end)
             };
             for read in all.iter().filter(is_bound) {
                 for earlier in all.iter().filter(|it| it.returned < read.operation.invoked) {
                     let is_write = matches!(earlier.access, Access::Write(_));
                     let is_missed = read.written.1 < earlier.written.0;
+                    if read.origin.is_of_global_index {
+                        if is_missed {
+                            excuse(Exemption::IndexLag);
+                        }
+                        continue;
+                    }
+                    let may_lapse = read.origin.lapses.1 > earlier.origin.lapses.0
+                        && read.origin.calm_ms >= earlier.origin.sent_ms;
                     let is_own = read.origin.session.is_some()
                         && read.origin.session == earlier.origin.session;
                     let meets_cache = read.origin.is_cached && is_write;
@@ -97,6 +110,10 @@ impl History {
                         .for_each(|it| count(it.0));
                     let check = match () {
                         () if !is_missed => continue,
+                        () if is_repeated && may_lapse => {
+                            excuse(Exemption::LapsedFloor);
+                            continue;
+                        }
                         () if is_repeated => "MONOTONIC",
                         () if is_own => "TOKEN-1",
                         () if has_passed_cache => "CACHE-1",
@@ -155,7 +172,10 @@ mod tests {
             history.record(Operation { name: "", level, invoked, returned, accesses });
             history.note_origin(invoked + 1, origin);
         }
-        history.check_freshness(|from, to| to - from >= ttl, |_| {}).err().map(|it| it.0.check)
+        history
+            .check_freshness(|from, to| to - from >= ttl, |_| {}, &drop)
+            .err()
+            .map(|it| it.0.check)
     }
 
     #[test]

@@ -8,9 +8,9 @@
 use super::{Access, History, Key, Level};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The items of a table, as the archive has given them back.
+/// The items of some tables, as the archive has given them back.
 pub(in crate::server) struct Snapshot {
-    pub(in crate::server) table: usize,
+    pub(in crate::server) tables: Vec<usize>,
     pub(in crate::server) values: BTreeMap<Key, u64>,
     /// It holds every write that returned before the first moment, and none that was invoked after the second.
     pub(in crate::server) span: (u64, u64),
@@ -57,15 +57,18 @@ impl History {
             let operation = &self.operations[touch.operation];
             !is_undated(operation.invoked) && !operation.returned.is_some_and(is_undated)
         };
-        let (mut items, expiring) = (self.touches(snapshot.table), self.expiring());
-        for key in snapshot.values.keys().filter(|it| it.table == snapshot.table) {
+        let (tables, expiring) = (&snapshot.tables, self.expiring());
+        let mut items: BTreeMap<_, _> = tables.iter().flat_map(|&it| self.touches(it)).collect();
+        for key in snapshot.values.keys().filter(|it| tables.contains(&it.table)) {
             items.entry(*key).or_default();
         }
-        let is_due = |it: &&Touch| {
-            self.acknowledged(it.operation, snapshot.table) < snapshot.span.0 && is_dated(it)
-        };
-        let mut held: BTreeSet<_> =
-            items.values().flatten().filter(is_due).map(|it| it.operation).collect();
+        let mut held = BTreeSet::new();
+        for (key, touches) in &items {
+            let is_due = |it: &&Touch| {
+                self.acknowledged(it.operation, key.table) < snapshot.span.0 && is_dated(it)
+            };
+            held.extend(touches.iter().filter(is_due).map(|it| it.operation));
+        }
         loop {
             let count = held.len();
             for (&key, touches) in &items {
@@ -162,7 +165,7 @@ mod tests {
         }
         let passes = |state: &[u64; 2]| {
             let values = (0..).map(key).zip(*state).filter(|it| it.1 > 0).collect();
-            history.check_prefix(&Snapshot { table: 0, values, span }, &|_| false).is_ok()
+            history.check_prefix(&Snapshot { tables: vec![0], values, span }, &|_| false).is_ok()
         };
         (0..16).map(|it| [it / 4, it % 4]).filter(passes).collect()
     }

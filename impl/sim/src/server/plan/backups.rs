@@ -23,6 +23,8 @@ pub(in crate::server) enum Job {
     Import,
     /// Backs up a new table of Dynamo mode, and restores it.
     Kv,
+    /// Restores both tables as if the cluster had just been lost.
+    Drill,
 }
 
 impl Plan {
@@ -33,6 +35,7 @@ impl Plan {
         let fifths = match setup.theme {
             // Much of what depends on the time is in the archive.
             Theme::Around(Fault::ClockSteps | Fault::DaysPass) => 4,
+            _ if setup.second_theme.is_some() => 3,
             Theme::Errors => 3,
             Theme::Large | Theme::Wide => 1,
             Theme::Plain | Theme::Regions | Theme::Around(_) => 2,
@@ -41,7 +44,7 @@ impl Plan {
         if !(preset == Preset::Backups || preset == Preset::All && is_chosen) {
             return;
         }
-        setup.backlog_bytes = Some(if random.below(5) == 0 { 6_000 } else { AMPLE_BACKLOG_BYTES });
+        setup.backlog_bytes = Some(if random.below(4) == 0 { 6_000 } else { AMPLE_BACKLOG_BYTES });
         setup.limits.insert(Limit::ArchiveFile, random.pick(&[128, 700, 700, 4_000]));
         if matches!(setup.theme, Theme::Large | Theme::Wide) {
             setup.limits.insert(Limit::ArchiveFile, 1 << 20);
@@ -69,6 +72,22 @@ impl Plan {
             let (client, kind) = (setup.clients() - 1, Kind::Job(Job::Kv));
             let at_ms = random.between(FIRST_OPERATION_MS, end_ms.midpoint(FIRST_OPERATION_MS));
             self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
+        }
+        if setup.tables == 2 {
+            let (client, kind) = (setup.clients() - 2, Kind::Job(Job::Drill));
+            let at_ms = random.between(end_ms / 3, end_ms).max(FIRST_OPERATION_MS);
+            self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
+            // A small backlog then overflows, and the next copy takes long.
+            let (fault, seed) = (Fault::SlowBucket, random.draw());
+            let slow = PlannedFault { at_ms, trigger: None, fault, duration_ms: 3_000, seed };
+            self.faults.extend((setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES)).then_some(slow));
+        }
+        // The coordinator's own replicas lag while it reads the source of a backup.
+        for _ in 0..random.pick(&[0, 2]) {
+            let (at_ms, trigger) =
+                (random.between(FIRST_OPERATION_MS / 2, end_ms), Some("bucket: put"));
+            let (fault, seed) = (Fault::Lag, random.draw());
+            self.faults.push(PlannedFault { at_ms, trigger, fault, duration_ms: 3_000, seed });
         }
         // The coordinator sleeps through the end of a job that it has begun.
         let loading = self

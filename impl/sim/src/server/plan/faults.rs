@@ -47,6 +47,10 @@ pub(in crate::server) enum Fault {
     MoreCopies,
     /// The operator lowers `copies`, and later sets it back.
     FewerCopies,
+    /// A node is killed and stays away as for an absence, and the operator changes `copies` at once.
+    CopiesAfterKill,
+    /// The operator changes other settings of the cluster.
+    Settings,
     /// A machine loses power, and returns only when all other faults have ended and the cluster serves without it.
     Absence,
     /// A machine restarts from an old copy of its disk, or a founder from an empty one with `--bootstrap`.
@@ -122,12 +126,14 @@ impl Fault {
     ];
 
     /// Those that a run has at most one of.
-    const SINGLE: [(Self, &'static str); 16] = [
+    const SINGLE: [(Self, &'static str); 18] = [
         (Self::SteadyMishaps, "fault: steady mishaps of inner calls"),
         (Self::RollingRestart, "fault: rolling restart"),
         (Self::SmallDisk, "fault: new node with a small disk"),
         (Self::MoreCopies, "fault: more copies"),
         (Self::FewerCopies, "fault: fewer copies"),
+        (Self::CopiesAfterKill, "fault: other copies after a kill"),
+        (Self::Settings, "fault: other settings"),
         (Self::Absence, "fault: long absence"),
         (Self::OldDisk, "fault: old disk"),
         (Self::Lasting(Impairment::HungDisk), "fault: lasting hung disk"),
@@ -316,7 +322,7 @@ pub(super) fn plan_single_fault(
     Some(PlannedFault { at_ms, trigger, fault, duration_ms, seed: random.draw() })
 }
 
-/// A node with a small disk and a change of `copies`, each for some seeds.
+/// A node with a small disk, a change of `copies` and changes of other settings, each for some seeds.
 pub(super) fn plan_resizing(
     setup: &Setup,
     others: &[PlannedFault],
@@ -329,9 +335,12 @@ pub(super) fn plan_resizing(
     };
     // A cluster forgets its log replica with the second copy, and may have no node for a third storage replica.
     let may_lower = !setup.has_log_replica && !others.iter().any(needs_three);
-    let copies =
-        if may_lower && random.below(3) > 0 { Fault::FewerCopies } else { Fault::MoreCopies };
-    let plan = |fault| {
+    let copies = match random.below(5) {
+        0 | 1 if may_lower => Fault::FewerCopies,
+        2 | 3 if may_lower => Fault::CopiesAfterKill,
+        _ => Fault::MoreCopies,
+    };
+    let plan = |(fault, one_in)| {
         let planned = PlannedFault {
             at_ms: random.between(FIRST_OPERATION_MS, end_ms.max(FIRST_OPERATION_MS)),
             trigger: None,
@@ -339,9 +348,24 @@ pub(super) fn plan_resizing(
             duration_ms: random.pick(&[300, 2_000, 5_000]),
             seed: random.draw(),
         };
-        (random.below(6) == 0).then_some(planned)
+        (random.below(one_in) == 0).then_some(planned)
     };
-    [Fault::SmallDisk, copies].into_iter().filter_map(plan).collect()
+    [(Fault::SmallDisk, 6), (copies, 5), (Fault::Settings, 3)]
+        .into_iter()
+        .filter_map(plan)
+        .collect()
+}
+
+/// A step of one clock that lasts for a good part of the run, for some seeds. It costs next to nothing.
+pub(super) fn plan_long_step(setup: &Setup, end_ms: u64) -> Option<PlannedFault> {
+    let random = &mut Random::fork(setup.seed, 83);
+    (random.below(4) == 0).then(|| PlannedFault {
+        at_ms: random.between(end_ms / 4, end_ms * 3 / 4).max(FIRST_OPERATION_MS),
+        trigger: None,
+        fault: Fault::ClockStep,
+        duration_ms: 3_000,
+        seed: random.draw(),
+    })
 }
 
 /// An old disk, for some seeds. No cluster can detect it while the peers that know better are away, so the other

@@ -189,6 +189,8 @@ impl Plan {
         faults.sort_by_key(|it| it.at_ms);
         let mut plan = Self { setup, operations, faults };
         plan.outlast_wrong_time();
+        plan.setup.choose_pages();
+        plan.setup.choose_lookups();
         plan.setup.fit_segments();
         plan.with_keys(false)
     }

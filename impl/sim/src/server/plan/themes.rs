@@ -1,7 +1,8 @@
-//! The themes of ordinary seeds. A theme is too costly or too drastic to meet the others, so a seed has at most one.
-//! It meets the seed's usual operations and faults.
+//! The themes of ordinary seeds. A theme is too costly or too drastic for every seed. It meets the seed's usual operations
+//! and faults. Some seeds have a wrong time or days that pass as a second theme.
 
-use super::{FIRST_OPERATION_MS, FOUNDERS, Fault, Plan, PlannedFault, Setup};
+use super::{CLIENTS, Change, FIRST_OPERATION_MS, FOUNDERS, Fault, Kind, Plan};
+use super::{PlannedFault, PlannedOperation, Setup};
 use crate::random::Random;
 use ringleader_node::system::Limit;
 
@@ -13,6 +14,12 @@ pub(in crate::server) const DISASTER_TAIL_MS: u64 = 1_500;
 
 /// The nodes compare their clocks every five seconds, so they may go by a wrong time for a little longer after it ends.
 pub(in crate::server) const CLOCK_SETTLING_MS: u64 = 7_000;
+
+/// The event of a seed with a second theme.
+pub(in crate::server) const TWO_THEMES: &str = "theme: two at once";
+
+/// Before a disaster, survivors lag for this long if a table is to be deleted and created again meanwhile.
+const RECREATING_MS: u64 = 3_000;
 
 /// What sets a seed apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +66,17 @@ impl Theme {
         }
     }
 
+    fn choose_second(self, seed: u64) -> Option<Fault> {
+        let random = &mut Random::fork(seed, 84);
+        let percent = match self {
+            _ if self.rewinds() => 50,
+            Self::Errors | Self::Large | Self::Wide => 15,
+            Self::Plain | Self::Regions | Self::Around(_) => 0,
+        };
+        let faults = [Fault::ClockSteps, Fault::ClockSteps, Fault::DaysPass];
+        (random.below(100) < percent).then(|| random.pick(&faults))
+    }
+
     /// Whether the run may lose data by design, or must get its state from before. It then has no other fault that lasts
     /// until its end.
     pub(super) fn rewinds(self) -> bool {
@@ -67,6 +85,11 @@ impl Theme {
 }
 
 impl Setup {
+    /// Whether a fault is that of the first or the second theme.
+    pub(super) fn has_theme(&self, fault: Fault) -> bool {
+        self.theme == Theme::Around(fault) || self.second_theme == Some(fault)
+    }
+
     /// Makes the segments of a log that is never trimmed long enough for the longest append, as real segments are. A new
     /// replica gets all of such a log, and stores each append as one record.
     pub(super) fn fit_segments(&mut self) {
@@ -92,6 +115,7 @@ impl Setup {
     pub(super) fn take_theme(&mut self, theme: Theme) {
         let random = &mut Random::fork(self.seed, 81);
         self.theme = theme;
+        self.second_theme = theme.choose_second(self.seed);
         match theme {
             Theme::Large => {
                 self.make_room();
@@ -117,7 +141,7 @@ impl Setup {
                 self.limits.extend([(Limit::Checkpoint, 200_000), (Limit::Memory, 8 << 20)]);
             }
             Theme::Around(fault) if fault.is_disaster() => {
-                (self.joiners, self.has_router) = (random.pick(&[0, 2]), true);
+                (self.joiners, self.has_router) = (random.pick(&[0, 2, 2]), true);
                 (self.favorite, self.fragile) = (self.router(), random.index(FOUNDERS));
                 self.split_bytes = self.split_bytes.max(1024);
                 self.features_percent[0] = 100;
@@ -128,8 +152,62 @@ impl Setup {
 }
 
 impl Plan {
-    /// Adds the fault of the seed's theme.
-    pub(super) fn add_theme(&mut self, end_ms: u64) {
+    /// Adds the faults of the seed's themes.
+    pub(super) fn add_themes(&mut self, end_ms: u64) {
+        self.add_first_theme(end_ms);
+        let random = &mut Random::fork(self.setup.seed, 85);
+        let disaster_ms = self.faults.iter().find(|it| it.fault.is_disaster()).map(|it| it.at_ms);
+        if let Some(fault) = self.setup.second_theme {
+            // It mostly comes a while before a disaster, and otherwise overlaps the disaster.
+            let until_ms =
+                disaster_ms.map_or(end_ms / 2, |it| it - random.pick(&[0, 1_100, 1_100]));
+            let at_ms =
+                random.between(until_ms.saturating_sub(800), until_ms).max(FIRST_OPERATION_MS);
+            let (duration_ms, seed) = (random.pick(&[3_000, 6_000]), random.draw());
+            self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms, seed });
+        }
+        self.have_wrong_time_believed(random);
+        self.outlast_wrong_time();
+        self.recreate_before_disaster(random);
+    }
+
+    /// Has all machines start under some wrong times, so that the cluster believes those. A table is then created.
+    fn have_wrong_time_believed(&mut self, random: &mut Random) {
+        let step = self.faults.iter().find(|it| it.fault == Fault::ClockSteps);
+        if let Some(at_ms) = step.map(|it| it.at_ms).filter(|_| random.below(3) > 0) {
+            let (at_ms, fault, seed) = (at_ms + 20, Fault::Outage, random.draw());
+            self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms: 50, seed });
+            self.recreate_at(at_ms + 900, random);
+        }
+    }
+
+    /// Has a table deleted and created again just before some disasters, so that the survivors hold both tables.
+    fn recreate_before_disaster(&mut self, random: &mut Random) {
+        let Some(at) = self.faults.iter().position(|it| it.fault.is_disaster()) else { return };
+        if random.below(3) == 0 {
+            return;
+        }
+        let PlannedFault { at_ms, duration_ms, .. } = self.faults[at];
+        self.postpone(at_ms + duration_ms, RECREATING_MS - duration_ms);
+        self.faults[at].duration_ms = RECREATING_MS;
+        self.recreate_at(at_ms + 50, random);
+    }
+
+    fn recreate_at(&mut self, at_ms: u64, random: &mut Random) {
+        let (kind, seed) = (Kind::Schema(Change::Recreate, 0), random.draw());
+        let operation = PlannedOperation { at_ms, client: CLIENTS, kind, seed };
+        self.operations.extend((self.setup.tables > 0).then_some(operation));
+    }
+
+    /// Postpones all that is planned after a time.
+    fn postpone(&mut self, from_ms: u64, pause_ms: u64) {
+        let times = self.operations.iter_mut().map(|it| &mut it.at_ms);
+        for at_ms in times.chain(self.faults.iter_mut().map(|it| &mut it.at_ms)) {
+            *at_ms += if *at_ms > from_ms { pause_ms } else { 0 };
+        }
+    }
+
+    fn add_first_theme(&mut self, end_ms: u64) {
         let random = &mut Random::fork(self.setup.seed, 82);
         if self.setup.theme == Theme::Errors && random.below(3) == 0 {
             // Moving replicas and keys takes inner calls of other kinds.
@@ -159,7 +237,6 @@ impl Plan {
             duration_ms,
             seed: random.draw(),
         });
-        self.outlast_wrong_time();
     }
 
     /// Postpones most of what follows a step of most clocks until the nodes go by the right time again. Only the writes
@@ -168,10 +245,6 @@ impl Plan {
         let Some(&step) = self.faults.iter().find(|it| it.fault == Fault::ClockSteps) else {
             return;
         };
-        let (from_ms, pause_ms) = (step.at_ms + 1_000, step.duration_ms + CLOCK_SETTLING_MS);
-        let times = self.operations.iter_mut().map(|it| &mut it.at_ms);
-        for at_ms in times.chain(self.faults.iter_mut().map(|it| &mut it.at_ms)) {
-            *at_ms += if *at_ms > from_ms { pause_ms } else { 0 };
-        }
+        self.postpone(step.at_ms + 1_000, step.duration_ms + CLOCK_SETTLING_MS);
     }
 }

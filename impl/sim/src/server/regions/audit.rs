@@ -3,7 +3,7 @@
 use super::client::Client;
 use super::items::{Items, number_in, values_of};
 use super::settings::THROUGHPUT_KEY;
-use super::writes::{check_convergence, check_versions};
+use super::writes::check_versions;
 use super::{Replica, Run, TABLE};
 use crate::server::machine::Machine;
 use crate::server::plan::REGION_NAMES;
@@ -90,7 +90,7 @@ impl Client {
         }
         self.await_agreement().await;
         let regions = self.compare_regions().await;
-        if let Err(Violation { check, detail }) = check_convergence(&run.final_writes(), &regions) {
+        if let Err(Violation { check, detail }) = run.check_final_items(&regions) {
             run.record.fail(&check, detail);
         }
         while let Err((check, why)) = run.is_settled()
@@ -99,7 +99,9 @@ impl Client {
             self.wait(check, why).await;
         }
         for replica in &*run.replicas.borrow() {
-            if let Err((Violation { check, detail }, _)) = replica.history.borrow().check() {
+            if let Err((Violation { check, detail }, _)) =
+                replica.history.borrow().check(&|it| run.record.excuse(it))
+            {
                 run.fail_in(replica.region, &check, &detail);
             }
         }

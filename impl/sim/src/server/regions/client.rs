@@ -3,6 +3,7 @@
 use super::{Replica, Run, TABLE};
 use crate::random::Random;
 use crate::server::connection::{Connections, Reply};
+use crate::server::exemptions::Exemption;
 use crate::server::keys::GRACE_MS;
 use crate::server::plan::{Action, Kind, PlannedOperation, REGION_NAMES};
 use crate::server::world::sleep_ms;
@@ -93,9 +94,13 @@ impl Client {
             let text = it.body.to_string();
             it.status == 400 && (text.contains("Throttling") || text.contains("ThroughputExceeded"))
         };
-        reply.map(
-            |it| if has_admission && is_throttled(&it) { Reply { status: 503, ..it } } else { it },
-        )
+        reply.map(|it| {
+            if is_throttled(&it) && self.run.record.excuses(Exemption::Throttled, has_admission) {
+                Reply { status: 503, ..it }
+            } else {
+                it
+            }
+        })
     }
 
     /// Gives each region that checks signatures a user who may do everything with tables.

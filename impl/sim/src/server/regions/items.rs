@@ -5,6 +5,7 @@ use super::writes::Write;
 use super::{Life, Replica, TABLE};
 use crate::random::Random;
 use crate::server::connection::{NO_ANSWER, Reply};
+use crate::server::exemptions::Exemption;
 use crate::server::history::{Access, Key, Level, Operation};
 use crate::server::workload::{Outcome, list};
 use crate::server::world::sleep_ms;
@@ -135,12 +136,12 @@ impl Client {
         if reply.outcome() != Outcome::Refused {
             return Some(reply);
         }
-        let is_conflict = ["TransactionConflict", "ConditionalCheckFailed"]
-            .iter()
-            .any(|it| reply.body.to_string().contains(it));
-        if [before, replica.life.get()] == [Life::Active; 2]
-            && !is_conflict
-            && !reply.is_unavailable()
+        let (record, text) = (&self.run.record, reply.body.to_string());
+        let is_active = [before, replica.life.get()] == [Life::Active; 2];
+        if !(text.contains("ConditionalCheckFailed")
+            || record.excuses(Exemption::Conflict, text.contains("TransactionConflict"))
+            || record.excuses(Exemption::Unavailable, reply.is_unavailable())
+            || record.excuses(Exemption::ChangingTable, !is_active))
         {
             if reply.body.to_string().contains("is being made") || reply.error() == "ResourceInUse"
             {

@@ -5,8 +5,9 @@ use super::faults::ways_between;
 use super::items::{CONTENDED, LAST_KEY, OLD, read_of, values_of};
 use super::{Life, Replica, Run, TABLE};
 use crate::server::connection::Reply;
+use crate::server::exemptions::Exemption;
 use crate::server::machine::{Ending, Sequel};
-use crate::server::mishaps::SEPARATION_MS_MIN;
+use crate::server::mishaps::{CALL_GAP_MS_MAX, SEPARATION_MS_MIN};
 use crate::server::plan::REGION_NAMES;
 use crate::server::settle::each_replica;
 use crate::server::workload::{Outcome, list};
@@ -43,15 +44,16 @@ impl Run {
         self.present().into_iter().filter(|it| it.number != replica.number).collect()
     }
 
+    /// Whether faults have separated regions for long enough, without a break in which they would have met.
     fn may_have_been_silent(&self, since_ms: u64) -> bool {
         let (from, until) = (since_ms.saturating_sub(SILENCE_MS), self.record.now_ms());
-        let separated_ms: u64 = self
-            .separations
-            .borrow()
-            .iter()
-            .map(|it| it.end.min(until).saturating_sub(it.start.max(from)))
-            .sum();
-        separated_ms > SEPARATION_MS_MIN
+        let (mut joined, mut longest_ms) = (0..0, 0);
+        for it in self.separations.borrow().iter().filter(|it| it.end > from) {
+            let continues = !joined.is_empty() && it.start <= joined.end + CALL_GAP_MS_MAX;
+            joined = if continues { joined.start..joined.end.max(it.end) } else { it.clone() };
+            longest_ms = longest_ms.max(joined.end.min(until) - joined.start);
+        }
+        longest_ms > SEPARATION_MS_MIN
             || self.worlds.iter().any(|it| it.mishaps.separated_ms.get() >= Some(from))
     }
 
@@ -71,12 +73,12 @@ impl Run {
     }
 
     /// A replica that was removed earlier may have left its writes only with the one that is lost now.
-    fn note_loss(&self, from_ms: u64) {
+    fn note_loss(&self, from_ms: u64, is_destroyed: bool) {
         self.replicas
             .borrow()
             .iter()
             .filter(|it| it.life.get() == Life::Removed)
-            .for_each(|it| it.life.set(Life::Lost { from_ms }));
+            .for_each(|it| it.life.set(Life::Lost { from_ms, is_destroyed }));
     }
 }
 
@@ -185,12 +187,16 @@ impl Client {
             let other = self.any_of(&others);
             self.remove_through(&other, region).await;
         }
+        let mut was_silent = false;
         while let table = self.describe(region).await
             && !table.is_null()
         {
             let is_kept = table["TableStatus"] != "DELETING";
             let is_ordinary = is_kept && statuses(&table).is_empty();
-            if is_ordinary && !run.may_have_been_silent(since_ms) {
+            was_silent |= is_ordinary;
+            if is_ordinary
+                && !run.record.excuses(Exemption::SilentReplica, run.may_have_been_silent(since_ms))
+            {
                 run.record
                     .fail("GLOBAL-6", format!("{name} keeps its table, although it has answered"));
             }
@@ -202,8 +208,8 @@ impl Client {
             }
         }
         replica.life.set(Life::Removed);
-        if run.may_have_been_silent(since_ms) {
-            run.note_loss(floor_ms);
+        if was_silent {
+            run.note_loss(floor_ms, false);
         }
         self.await_agreement().await;
         // Nodes that replay their logs pass through views in which the replica was invited.
@@ -249,7 +255,7 @@ impl Client {
             machine.retire();
         }
         replica.life.set(Life::Removed);
-        run.note_loss(floor_ms);
+        run.note_loss(floor_ms, true);
         if self.random.below(2) == 0 {
             self.await_last_write(far.region).await;
             run.record.count("check: a lost region's write is relayed");

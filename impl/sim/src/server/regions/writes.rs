@@ -6,6 +6,7 @@
 use super::items::Items;
 use super::settings::THROUGHPUT_KEY;
 use super::{Life, Replica, Run};
+use crate::server::exemptions::Exemption;
 use crate::server::workload::Outcome;
 use crate::violation::Violation;
 use lincheck::levels::convergence::{self, Verdict};
@@ -47,8 +48,8 @@ impl Run {
         if outcome != Outcome::Refused {
             let latest_ms = (outcome == Outcome::Done).then(|| self.fastest_ms());
             let dated = |&it: &Write| {
-                // While most clocks of a region are wrong, a write may get any stamp.
-                if self.had_wrong_time(it.sent_ms) {
+                // While a region goes by a wrong time, a write may get any stamp.
+                if self.record.excuses(Exemption::WrongStamp, self.had_wrong_time(it.sent_ms)) {
                     Write { earliest_ms: 0, ..it }
                 } else {
                     Write { latest_ms, ..it }
@@ -58,8 +59,23 @@ impl Run {
         }
     }
 
+    /// Checks what the settled regions hold, with as few exemptions as that takes.
+    pub(super) fn check_final_items(&self, regions: &[Items]) -> Result<(), Violation> {
+        use Exemption::{LeavingSetting, LostRegion, SilentReplica};
+        let check = |allowed: &[Exemption]| check_convergence(&self.final_writes(allowed), regions);
+        let mut needed = vec![LeavingSetting, LostRegion, SilentReplica];
+        check(&needed)?;
+        for exemption in needed.clone() {
+            needed.retain(|&it| it != exemption);
+            if self.record.excuses(exemption, check(&needed).is_err()) {
+                needed.push(exemption);
+            }
+        }
+        Ok(())
+    }
+
     /// The writes as they count for the settled table.
-    pub(super) fn final_writes(&self) -> Vec<Write> {
+    fn final_writes(&self, allowed: &[Exemption]) -> Vec<Write> {
         // An expiry ranks just above its version, or at a sealed time. That is one retention old, by a clock that may drift.
         let sealed_ms = self.expired_ms.get().saturating_sub(self.setup.tombstone_seconds * 900);
         let mut writes = self.writes.borrow().clone();
@@ -70,10 +86,19 @@ impl Run {
             }
             let life = write.replica.map(|it| self.replicas.borrow()[it].life.get());
             // A replica that leaves waits only for its items to be delivered.
-            if write.key == THROUGHPUT_KEY && life >= Some(Life::Removed) {
+            if write.key == THROUGHPUT_KEY
+                && life >= Some(Life::Removed)
+                && allowed.contains(&Exemption::LeavingSetting)
+            {
                 write.latest_ms = None;
             }
-            if let Some(Life::Lost { from_ms }) = life {
+            if let Some(Life::Lost { from_ms, is_destroyed }) = life
+                && allowed.contains(&if is_destroyed {
+                    Exemption::LostRegion
+                } else {
+                    Exemption::SilentReplica
+                })
+            {
                 write.latest_ms.take_if(|it| *it >= from_ms);
             }
         }
@@ -82,7 +107,7 @@ impl Run {
 }
 
 /// In all regions, each key holds a write that no acknowledged one follows.
-pub(super) fn check_convergence(writes: &[Write], regions: &[Items]) -> Result<(), Violation> {
+fn check_convergence(writes: &[Write], regions: &[Items]) -> Result<(), Violation> {
     let mut names = Names::default();
     let mut token = |number: u64| names.token(&number.to_string());
     let keys: BTreeSet<_> =

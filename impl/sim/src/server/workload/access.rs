@@ -1,6 +1,6 @@
-//! Users that are given one partition key of a table, and lose it again. They only read, on any machine.
+//! Users that are given one partition key of a table, and lose it again. They read and write, on any machine.
 //!
-//! * `ACCESS-1` a user reads no other key, by any operation;
+//! * `ACCESS-1` a user reads and writes no other key, by any operation;
 //! * `ACCESS-2` no request that begins more than the grace period after a revocation succeeds;
 //! * `ACCESS-3` no request that begins so long after a grant is denied;
 //! * `ACCESS-4` the cluster lists the keys that were created and not deleted, and no machine knows any other.
@@ -9,8 +9,10 @@ use super::audit::{ATTEMPTS_MAX, RETRY_MS, served};
 use super::reads::premises_of;
 use super::table::{Life, Table};
 use super::validity::Outcome;
+use super::writes::{self, Form};
 use super::{Client, Outgoing, Workload};
 use crate::server::connection::Reply;
+use crate::server::exemptions::Exemption;
 use crate::server::history::Key;
 use crate::server::keys::GRACE_MS;
 use crate::server::world::{World, sleep_ms};
@@ -19,12 +21,13 @@ use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::rc::Rc;
 
-pub(in crate::server) const ACCESS_EVENTS: [&str; 5] = [
+pub(in crate::server) const ACCESS_EVENTS: [&str; 6] = [
     "access: another key is denied",
     "access: allowed by a user's policy",
     "access: allowed by a table's policy",
     "access: denied after a revocation",
     "access: a table asks for encryption",
+    "access: a user writes",
 ];
 
 /// The user with this number gets its right from the table's policy, or loses it by that policy.
@@ -33,18 +36,29 @@ const BY_RESOURCE: usize = 0;
 /// An access key and its secret.
 type Credentials = (String, String);
 
-/// The keys that were created, each with whether it must still exist.
+/// Whether a key must still exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Kept,
+    /// Its deletion has begun.
+    Deleted,
+    /// It is from before a disaster, and has not been seen since.
+    Exposed,
+}
+
+/// The keys that were created.
 #[derive(Default)]
-pub(super) struct Keys(RefCell<Vec<(Credentials, bool)>>);
+pub(super) struct Keys(RefCell<Vec<(Credentials, Fate)>>);
 
 impl Keys {
-    /// Notes that any key may be gone.
-    pub(super) fn doubt_all(&self) {
-        self.0.borrow_mut().iter_mut().for_each(|it| it.1 = false);
+    /// Notes that a disaster may have taken any key.
+    pub(super) fn expose_all(&self) {
+        let mut keys = self.0.borrow_mut();
+        keys.iter_mut().filter(|it| it.1 == Fate::Kept).for_each(|it| it.1 = Fate::Exposed);
     }
 
-    fn doubt(&self, id: &str) {
-        self.0.borrow_mut().iter_mut().for_each(|it| it.1 &= it.0.0 != id);
+    fn set_fate(&self, id: &str, fate: Fate) {
+        self.0.borrow_mut().iter_mut().filter(|it| it.0.0 == id).for_each(|it| it.1 = fate);
     }
 }
 
@@ -95,7 +109,7 @@ impl Client {
         let [id, secret] =
             ["access_key_id", "secret_access_key"].map(|it| key[it].as_str().map(str::to_owned));
         let credentials = id.zip(secret)?;
-        self.shared.keys.0.borrow_mut().push((credentials.clone(), true));
+        self.shared.keys.0.borrow_mut().push((credentials.clone(), Fate::Kept));
         Some((user, credentials))
     }
 
@@ -109,7 +123,7 @@ impl Client {
             let (listed, keys) = (listed.to_string(), self.shared.keys.0.borrow());
             self.world.record.count("check: a list of keys");
             if let Some((key, _)) =
-                keys[..count].iter().find(|it| it.1 && !listed.contains(&it.0.0))
+                keys[..count].iter().find(|it| it.1 == Fate::Kept && !listed.contains(&it.0.0))
             {
                 self.world.record.fail("ACCESS-4", format!("the key {} is not listed", key.0));
             }
@@ -126,8 +140,16 @@ impl Client {
         let (world, root) = (Rc::clone(&self.world), self.connections.key.clone());
         self.only_machine = Some(world.nodes()[0].number);
         let listed = served!(self, self.manage(json!({ "command": "list" })).await).to_string();
-        for (key, must_exist) in keys.into_iter().filter(|it| !listed.contains(&it.0.0)) {
-            if must_exist {
+        for (key, fate) in keys {
+            if listed.contains(&key.0) {
+                if fate == Fate::Exposed {
+                    self.shared.keys.set_fate(&key.0, Fate::Kept);
+                }
+                continue;
+            }
+            if fate != Fate::Deleted
+                && !world.record.excuses(Exemption::LostChanges, fate == Fate::Exposed)
+            {
                 world.record.fail("ACCESS-4", format!("the key {} is lost", key.0));
             }
             self.connections.key = Some(key);
@@ -201,10 +223,10 @@ impl Client {
                 ACCESS_EVENTS[1 + usize::from(number == BY_RESOURCE)],
                 (reply.status == 200).into(),
             );
-            if is_late
-                && is_denied(&reply)
+            if is_denied(&reply)
+                && !world.record.excuses(Exemption::AccessGrace, !is_late)
+                && !world.record.excuses(Exemption::ChangingTable, table.life.get() != Life::Active)
                 && number != BY_RESOURCE
-                && table.life.get() == Life::Active
             {
                 world
                     .record
@@ -213,7 +235,7 @@ impl Client {
         }
         match number {
             2 => {
-                self.shared.keys.doubt(&key.0);
+                self.shared.keys.set_fate(&key.0, Fate::Deleted);
                 self.manage(json!({ "command": "delete-key", "key": key.0 })).await?;
             }
             3 => drop(
@@ -230,13 +252,17 @@ impl Client {
             let described = self.call("DescribeTable", &json!({ "TableName": table.name })).await;
             (described.body["Table"]["TableStatus"] == "ACTIVE").then_some(())?;
         }
-        for (_, reply) in tenant.probe(&table, 2 * GRACE_MS).await.into_iter().filter(|it| it.0) {
-            world.record.add(ACCESS_EVENTS[3], is_denied(&reply).into());
+        for (is_late, reply) in tenant.probe(&table, 2 * GRACE_MS).await {
+            world.record.add(ACCESS_EVENTS[3], (is_late && is_denied(&reply)).into());
             // The next table of this name has no policy.
-            if reply.status == 200 && (!has_both || table.life.get() == Life::Active) {
+            let is_replaced = has_both && table.life.get() != Life::Active;
+            if reply.status == 200
+                && !world.record.excuses(Exemption::AccessGrace, !is_late)
+                && !world.record.excuses(Exemption::ChangingTable, is_replaced)
+            {
                 world
                     .record
-                    .fail("ACCESS-2", format!("{user} reads long after its right was revoked"));
+                    .fail("ACCESS-2", format!("{user} is served long after its right was revoked"));
             }
         }
         Some(())
@@ -257,12 +283,56 @@ impl Client {
         }
     }
 
-    /// Reads for a while. Returns the answers for its own key, each with whether the grace period had passed.
+    /// Writes its own item, or also one that it may not write. A write that must be denied is not recorded, so no read may
+    /// ever show it.
+    async fn probe_write(&mut self, table: &Rc<Table>, is_own: bool) -> (&'static str, Reply) {
+        let mut partitions = vec![u64::from(!is_own)];
+        let is_single = self.percent(40);
+        if !is_own && !is_single {
+            partitions.insert(self.random.index(2), 0);
+        }
+        let mut all = Vec::new();
+        for partition in partitions {
+            let key = (Rc::clone(table), Key { table: table.number, partition, sort: 0 });
+            let form = self.random.pick(&[Form::Put, Form::Update, Form::Delete]);
+            all.push(self.new_write(key, form, false));
+        }
+        let part = |it: &writes::Write| json!({ format!("{:?}", it.form): it.body() });
+        let request = |it: &writes::Write| match it.form {
+            Form::Delete => json!({ "DeleteRequest": { "Key": table.key(it.key) } }),
+            Form::Put | Form::Update | Form::Check => json!({ "PutRequest": { "Item": it.item } }),
+        };
+        let (operation, body) = match all[0].form {
+            Form::Put if is_single => ("PutItem", all[0].body()),
+            Form::Update if is_single => ("UpdateItem", all[0].body()),
+            _ if is_single => ("DeleteItem", all[0].body()),
+            _ if self.percent(50) => (
+                "TransactWriteItems",
+                json!({ "TransactItems": all.iter().map(part).collect::<Value>() }),
+            ),
+            _ => {
+                let requests: Value = all.iter().map(request).collect();
+                ("BatchWriteItem", json!({ "RequestItems": { &table.name: requests } }))
+            }
+        };
+        let (premises, reply) = (writes::premises_of(&all), self.call(operation, &body).await);
+        if is_own && !is_denied(&reply) {
+            let is_left = !reply.body["UnprocessedItems"][&table.name].is_null();
+            let outcome = self.judge(operation, &premises, &reply);
+            let outcome = if is_left { Outcome::Refused } else { outcome };
+            self.world.record.add(ACCESS_EVENTS[5], (outcome == Outcome::Done).into());
+            self.record_writes(operation, &all, outcome, (reply.invoked, reply.returned));
+        }
+        self.shared.open.borrow_mut().remove(&self.number);
+        (operation, reply)
+    }
+
+    /// Reads and writes for a while. Returns the answers for its own key, each with whether the grace period had passed.
     async fn probe(&mut self, table: &Rc<Table>, duration_ms: u64) -> Vec<(bool, Reply)> {
         let (world, mut replies) = (Rc::clone(&self.world), Vec::new());
         let (begun_ms, name) = (world.record.now_ms(), &table.name);
         while world.record.now_ms() < begun_ms + duration_ms {
-            let (is_own, is_late) = (self.percent(75), world.record.now_ms() > begun_ms + GRACE_MS);
+            let (is_own, is_late) = (self.percent(70), world.record.now_ms() > begun_ms + GRACE_MS);
             let (key, machines) = (key_of(table, (!is_own).into()), world.machines());
             let statement =
                 format!("SELECT * FROM \"{name}\" WHERE {} = ?", table.partition_attribute);
@@ -280,15 +350,22 @@ impl Client {
                 _ => ("GetItem", json!({ "TableName": name, "Key": key })),
             };
             self.only_machine = Some(machines[self.random.index(machines.len())].number);
-            let (premises, reply) =
-                (premises_of([table], false), self.call(operation, &body).await);
-            if is_own && !is_denied(&reply) {
-                self.judge(operation, &premises, &reply);
-            }
+            let (operation, reply) = if self.percent(40) && table.life.get() == Life::Active {
+                self.probe_write(table, is_own).await
+            } else {
+                let (premises, reply) =
+                    (premises_of([table], false), self.call(operation, &body).await);
+                if is_own && !is_denied(&reply) {
+                    self.judge(operation, &premises, &reply);
+                }
+                (operation, reply)
+            };
             if is_own {
                 replies.push((is_late, reply));
             } else if reply.status == 200 {
-                world.record.fail("ACCESS-1", format!("a user may send {operation} {body}"));
+                world
+                    .record
+                    .fail("ACCESS-1", format!("a user may send {operation} for another key"));
             } else {
                 world.record.add(ACCESS_EVENTS[0], is_denied(&reply).into());
             }

@@ -3,10 +3,12 @@
 //! | module | holds |
 //! |---|---|
 //! | `copies` | the tables that restores and imports make |
+//! | `drill` | disaster recovery from the archive |
 //! | `exports` | exports, their files, and imports |
 //! | `finish` | the checks after the faults |
 
 mod copies;
+mod drill;
 mod exports;
 mod finish;
 
@@ -15,7 +17,7 @@ use super::table::{Life, Table, key_in};
 use super::validity::Outcome;
 use super::{Client, list};
 use crate::server::connection::Reply;
-use crate::server::consistency;
+use crate::server::exemptions::Exemption;
 use crate::server::history::{Finding, History, Key, Snapshot};
 use crate::server::plan::{AMPLE_BACKLOG_BYTES, Job};
 use crate::server::world::{World, sleep_ms};
@@ -28,6 +30,9 @@ use std::time::Duration;
 
 /// How long times can be restored, and system backups are kept.
 const RETENTION_MS: u64 = 35 * 86_400_000;
+
+/// A fault of the object store or a delay may make the archive seem unusable for so long afterwards.
+const ARCHIVE_RECOVERY_MS: u64 = 10_000;
 
 /// The items of a table, each by its value.
 type Values = BTreeMap<Key, u64>;
@@ -42,6 +47,9 @@ pub(super) struct Archive {
     times: RefCell<BTreeMap<(usize, u64), Values>>,
     /// By the backup's resource name.
     backups: RefCell<BTreeMap<String, Snapshot>>,
+    drills: RefCell<Vec<drill::Drill>>,
+    /// The gaps that the tables have been described with.
+    gaps: RefCell<BTreeSet<(usize, Window)>>,
     /// The tables that must have a system backup, and the moments at which their deletions began.
     pub(super) deleted: RefCell<Vec<(Rc<Table>, u64)>>,
     /// The ids of the restored and imported tables from which a client has deleted all items.
@@ -57,22 +65,58 @@ pub(super) struct Archive {
 
 impl Archive {
     pub(super) fn check(&self, world: &World, history: &History) -> Result<(), Finding> {
+        let record = &world.record;
         let is_undated =
             |moment| world.ms_of(moment).is_some_and(|it| world.had_wrong_time(it, it));
         let check = |what: &str, snapshot: &Snapshot| {
             let violation = |why| (Violation::new("RESTORE", format!("{what} {why}")), None);
-            history.check_prefix(snapshot, &is_undated).map_err(violation)
+            history.check_prefix(snapshot, &|_| false).or_else(|_| {
+                history.check_prefix(snapshot, &is_undated).map_err(violation)?;
+                record.excuse(Exemption::WrongTime);
+                Ok(())
+            })
         };
         for (&(table, unix_ms), values) in self.times.borrow().iter() {
-            // A time that only a wrong clock has reached is no moment of the run.
-            if consistency::has_believed_wrong_time(world) && unix_ms / 1_000 > world.unix_seconds()
-            {
-                continue;
-            }
-            let (values, span) = (values.clone(), world.moments_around(unix_ms));
-            check(&format!("the time {unix_ms}"), &Snapshot { table, values, span })?;
+            // A time that only a wrong clock has reached is no moment of the run, but its transactions are whole.
+            let is_ahead = unix_ms > world.latest_ms() && world.wrong_time().is_some();
+            let span = if record.excuses(Exemption::WrongTime, is_ahead) {
+                (0, u64::MAX)
+            } else {
+                world.moments_around(unix_ms)
+            };
+            let (tables, values) = (vec![table], values.clone());
+            check(&format!("the time {unix_ms}"), &Snapshot { tables, values, span })?;
         }
-        self.backups.borrow().iter().try_for_each(|(arn, snapshot)| check(arn, snapshot))
+        for drill in self.drills.borrow().iter() {
+            if let Err(finding) = check("a disaster restore", &drill.snapshot)
+                && !record.excuses(Exemption::WarnedRestore, drill.has_warned)
+            {
+                return Err(finding);
+            }
+        }
+        self.backups.borrow().iter().try_for_each(|(arn, snapshot)| check(arn, snapshot))?;
+        self.check_gaps(world, history)
+    }
+
+    /// A gap must lie around a write that may have filled a small backlog, or around a wrong time.
+    fn check_gaps(&self, world: &World, history: &History) -> Result<(), Finding> {
+        let (record, writes) = (&world.record, history.writes());
+        for &(table, (from_ms, to_ms)) in self.gaps.borrow().iter() {
+            let (from, to) = (world.moments_around(from_ms).0, world.moments_around(to_ms).1);
+            let mut own = writes.iter().filter(|it| it.0.table == table).flat_map(|it| it.1);
+            let may_be_full = world.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES)
+                && own.any(|it| it.invoked <= to && from <= it.returned);
+            let [from, to] = [from, to].map(|it| world.ms_of(it).unwrap_or(0));
+            let is_misdated = world.had_wrong_time(0, to) && world.was_misdated_since(from);
+            if !record.excuses(Exemption::FullBacklog, may_be_full)
+                && !record.excuses(Exemption::WrongTimeGap, is_misdated)
+            {
+                let detail =
+                    format!("table {table} has a gap from {from_ms} to {to_ms} without a cause");
+                return Err((Violation::new("ARCHIVE", detail), None));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -105,6 +149,21 @@ impl Source {
             && self.recovery.0 == Some(true)
             && self.recovery == self.table.recovery.get()
     }
+
+    /// Returns what explains that a restore or an export is refused, if anything does.
+    fn excuse(&self, refusal: &Reply) -> Option<Exemption> {
+        // The times that a wrong clock has left in a window go when the cluster undoes them.
+        let is_undone =
+            refusal.body["message"].as_str().is_some_and(|it| it.contains("is not restorable"))
+                && self.world.was_misdated_since(self.world.ms_of(self.since).unwrap_or(0));
+        if self.world.has_jumped_since(self.since) {
+            Some(Exemption::HistoryExpired)
+        } else if self.is_recoverable() {
+            is_undone.then_some(Exemption::WrongTimeGap)
+        } else {
+            Some(Exemption::HistoryDeleted)
+        }
+    }
 }
 
 fn seconds(unix_ms: u64) -> Value {
@@ -119,6 +178,9 @@ impl Client {
     pub(super) async fn run_job(&mut self, job: Job) {
         if job == Job::Kv {
             return self.copy_kv_table().await;
+        }
+        if job == Job::Drill {
+            return self.drill().await.unwrap_or(());
         }
         let source = Source::of(&self.any_table(), &self.world);
         if job == Job::OnDemand {
@@ -156,23 +218,27 @@ impl Client {
         reply
     }
 
+    /// Whether the object store has failed lately, or a pause has made it seem slow.
+    pub(super) fn has_archive_failed(&self) -> bool {
+        let (world, delayed_ms) = (&self.world, self.world.delayed_until_ms.get());
+        let since_ms = world.record.now_ms().saturating_sub(ARCHIVE_RECOVERY_MS);
+        world.objects.has_had_fault_since(since_ms) || delayed_ms > since_ms
+    }
+
     fn is_passing(&self, reply: &Reply) -> bool {
-        match reply.error() {
-            // A pause makes the store seem slow.
-            "ContinuousBackupsUnavailable" => {
-                self.world.objects.has_had_fault() || self.world.delayed_until_ms.get() > 0
+        let (exemption, applies) = match reply.error() {
+            "ContinuousBackupsUnavailable" => (Exemption::ArchiveAway, self.has_archive_failed()),
+            "ProvisionedThroughputExceeded" | "Throttling" => {
+                (Exemption::Throttled, self.world.setup.admission.is_some())
             }
-            "ProvisionedThroughputExceeded" | "Throttling" => self.world.setup.admission.is_some(),
-            _ => reply.is_unavailable(),
-        }
+            _ => (Exemption::Unavailable, reply.is_unavailable()),
+        };
+        self.world.record.excuses(exemption, applies)
     }
 
     /// The body of a success. A refusal without an excuse is a violation.
-    fn accepted(&self, operation: &str, reply: Reply, is_excused: bool) -> Option<Value> {
-        // The times that a wrong clock has left in a window go when the cluster undoes them.
-        let is_undone = consistency::has_believed_wrong_time(&self.world)
-            && reply.body["message"].as_str().is_some_and(|it| it.contains("is not restorable"));
-        if reply.status != 200 && !is_excused && !is_undone {
+    fn accepted(&self, operation: &str, reply: Reply, excuse: Option<Exemption>) -> Option<Value> {
+        if reply.status != 200 && !excuse.is_some_and(|it| self.world.record.excuses(it, true)) {
             let detail = format!("a valid {operation} is refused: {}", reply.body);
             self.world.record.fail("VALID-1", detail);
         }
@@ -182,13 +248,7 @@ impl Client {
     /// The answer to a request that must succeed.
     pub(super) async fn demand(&mut self, operation: &str, body: &Value) -> Value {
         let reply = self.insist(operation, body).await;
-        self.accepted(operation, reply, false).unwrap_or_default()
-    }
-
-    pub(super) fn may_have_gaps(&self) -> bool {
-        self.world.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES)
-            || self.world.has_rewound.get()
-            || consistency::has_believed_wrong_time(&self.world)
+        self.accepted(operation, reply, None).unwrap_or_default()
     }
 
     pub(super) async fn toggle_recovery(&mut self, table: &Table) {
@@ -204,7 +264,7 @@ impl Client {
             if reply.outcome() == Outcome::Unknown {
                 self.unknown_change_ms = Some(self.world.record.now_ms());
             } else if !self.is_passing(&reply) {
-                self.accepted(name, reply, false);
+                self.accepted(name, reply, None);
                 return table.recovery.set((Some(enables), changes + 1));
             }
             sleep_ms(POLL_MS).await;
@@ -221,7 +281,15 @@ impl Client {
         }
         let earlier = list(&it["EarlierWindows"]).iter().map(|it| (&it["From"], &it["To"]));
         let latest = (&it["EarliestRestorableDateTime"], &it["LatestRestorableDateTime"]);
-        earlier.chain([latest]).filter_map(|(from, to)| unix_ms(from).zip(unix_ms(to))).collect()
+        let windows: Vec<_> = earlier
+            .chain([latest])
+            .filter_map(|(from, to)| unix_ms(from).zip(unix_ms(to)))
+            .collect();
+        if source.is_recoverable() {
+            let gaps = windows.windows(2).map(|it| (source.table.number, (it[0].1, it[1].0)));
+            self.shared.archive.gaps.borrow_mut().extend(gaps);
+        }
+        windows
     }
 
     /// An end of a window, a time that was read before, or any.
@@ -275,8 +343,8 @@ impl Client {
             Some(time) => body["RestoreDateTime"] = seconds(time),
             None => body["UseLatestRestorableTime"] = true.into(),
         }
-        let is_excused = || !source.is_recoverable();
-        let (table, values) = self.restore("RestoreTableToPointInTime", body, &is_excused).await?;
+        let excuse = |reply: &Reply| source.excuse(reply);
+        let (table, values) = self.restore("RestoreTableToPointInTime", body, &excuse).await?;
         // The request may have reached the next table of that name.
         if source.table.life.get() != Life::Replaced {
             let restored = unix_ms(&table["RestoreSummary"]["RestoreDateTime"]);
@@ -322,7 +390,11 @@ impl Client {
             sleep_ms(POLL_MS).await;
         };
         let (invoked, met_deletion) = (reply.invoked, table.life.get() != Life::Active);
-        let created = self.accepted("CreateBackup", reply, met_deletion)?;
+        let created = self.accepted(
+            "CreateBackup",
+            reply,
+            met_deletion.then_some(Exemption::BackupOfDeletedTable),
+        )?;
         Some(Begun { arn: created["BackupDetails"]["BackupArn"].clone(), invoked, met_deletion })
     }
 
@@ -338,7 +410,7 @@ impl Client {
             sleep_ms(POLL_MS).await;
         };
         if described["BackupDetails"]["BackupStatus"] != "AVAILABLE" {
-            if !met_deletion && !self.world.has_rewound.get() {
+            if !self.world.record.excuses(Exemption::BackupOfDeletedTable, *met_deletion) {
                 self.world.record.fail("JOB", format!("a backup has failed: {described}"));
             }
             return;
@@ -359,20 +431,37 @@ impl Client {
     /// Restores a backup that must hold every write from before a moment.
     async fn restore_backup(&mut self, table: &Table, arn: &Value, since: u64) {
         let (span, body) = ((since, self.world.next_moment()), json!({ "BackupArn": arn }));
-        if let Some((_, values)) = self.restore("RestoreTableFromBackup", body, &|| false).await {
+        if let Some((_, values)) = self.restore("RestoreTableFromBackup", body, &|_| None).await {
             self.world.record.count("check: a backup against the history");
-            let snapshot = Snapshot { table: table.number, values, span };
+            let snapshot = Snapshot { tables: vec![table.number], values, span };
             self.shared.archive.backups.borrow_mut().insert(arn.to_string(), snapshot);
         }
     }
 
-    async fn check_listed(&mut self, operation: &str, arn: &Value, exists: bool) {
-        let mut page = self.demand(operation, &json!({})).await;
-        let mut listed = page.to_string();
-        while let Some(token) = page.get("NextToken") {
-            page = self.demand(operation, &json!({ "NextToken": token })).await;
-            listed += &page.to_string();
+    /// Reads all pages of a list of backups, exports or imports, which are mostly short.
+    async fn list_jobs(&mut self, operation: &str, mut body: Value) -> Vec<Value> {
+        let (member, limit, last, start) = match operation {
+            "ListBackups" => {
+                ("BackupSummaries", "Limit", "LastEvaluatedBackupArn", "ExclusiveStartBackupArn")
+            }
+            "ListExports" => ("ExportSummaries", "MaxResults", "NextToken", "NextToken"),
+            _ => ("ImportSummaryList", "PageSize", "NextToken", "NextToken"),
+        };
+        body[limit] = self.random.pick(&[1, 1, 2, 25]).into();
+        let mut entries = Vec::new();
+        loop {
+            let page = self.demand(operation, &body).await;
+            entries.extend_from_slice(list(&page[member]));
+            if page[last].is_null() {
+                return entries;
+            }
+            self.world.record.count("request: a later page of a list");
+            body[start] = page[last].clone();
         }
+    }
+
+    async fn check_listed(&mut self, operation: &str, arn: &Value, exists: bool) {
+        let listed = Value::from(self.list_jobs(operation, json!({})).await).to_string();
         if listed.contains(&arn.to_string()) != exists {
             self.world.record.fail("STALE", format!("{operation} is wrong about {arn}: {listed}"));
         }

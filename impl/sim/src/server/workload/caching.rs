@@ -6,9 +6,9 @@ use super::writes::Form;
 use crate::server::connection::Reply;
 use crate::server::history::{Key, Origin, Stretch};
 use crate::server::machine::Machine;
-use crate::server::record::LAPSE;
-use crate::server::world::sleep_ms;
+use crate::server::world::{RECOVERY_MS, sleep_ms};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use tokio::time::Instant;
 
@@ -17,8 +17,12 @@ pub(in crate::server) const DELETED_ITEM_EVENT: &str = "check: a cached item of 
 /// A router that can reach its cluster learns within this time that a table was deleted elsewhere.
 const LEARNING_MS: u64 = 2_500;
 
-/// A cluster has leaders again within this time after a fault.
-const RECOVERY_MS: u64 = 4_000;
+/// How the processes were when a request was sent.
+pub(super) struct Before {
+    stretches: Vec<Stretch>,
+    lapses: BTreeMap<usize, u64>,
+    sent_ms: u64,
+}
 
 /// An item of a table that is about to be deleted, which the cache or the session has seen.
 pub(super) struct Planted {
@@ -42,29 +46,40 @@ impl Client {
     }
 
     /// Returns the current stretch of each machine at which this client's reads by an operation must be monotonic.
-    pub(super) fn stretches(&self, operation: &str) -> Vec<Stretch> {
+    fn stretches(&self, operation: &str) -> Vec<Stretch> {
         if self.connections.token.is_some() || !["GetItem", "BatchGetItem"].contains(&operation) {
             return Vec::new();
         }
-        let (machines, lapses) = (self.world.machines(), self.world.record.count_of(LAPSE));
-        let stretch =
-            |it: &Rc<Machine>| Stretch { machine: it.number, exits: it.exits.get(), lapses };
+        let machines = self.world.machines();
+        let stretch = |it: &Rc<Machine>| Stretch { machine: it.number, exits: it.exits.get() };
         machines.iter().filter(|it| Some(it.number) != self.cache_machine()).map(stretch).collect()
     }
 
-    /// Notes how a request was sent. `before` are the stretches from when it began.
+    pub(super) fn before_request(&self, operation: &str) -> Before {
+        let (record, stretches) = (&self.world.record, self.stretches(operation));
+        Before { stretches, lapses: record.lapses.borrow().clone(), sent_ms: record.now_ms() }
+    }
+
+    /// Notes how a request was sent.
     pub(super) fn note_origin(
         &self,
         (operation, body): (&str, &Value),
-        before: &[Stretch],
+        before: &Before,
         reply: &Reply,
     ) {
-        let spans_request = |it: &Stretch| it.machine == self.last_machine && before.contains(it);
+        let spans_request =
+            |it: &Stretch| it.machine == self.last_machine && before.stretches.contains(it);
+        let (world, lapses_in) = (&self.world, |all: &BTreeMap<usize, u64>| {
+            all.get(&self.last_machine).copied().unwrap_or(0)
+        });
         let origin = Origin {
             session: self.connections.token.as_ref().map(|_| self.number),
             is_cached: Some(self.last_machine) == self.cache_machine(),
             is_of_global_index: body["IndexName"].as_str().is_some_and(|it| it != LOCAL_INDEX),
             stretch: self.stretches(operation).into_iter().find(spans_request),
+            lapses: (lapses_in(&before.lapses), lapses_in(&world.record.lapses.borrow())),
+            sent_ms: before.sent_ms,
+            calm_ms: world.calm_ms().max(world.table_changed_ms.get().unwrap_or(0)) + RECOVERY_MS,
         };
         self.shared.history.borrow_mut().note_origin(reply.returned, origin);
     }

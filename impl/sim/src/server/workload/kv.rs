@@ -1,6 +1,7 @@
 //! Dynamo mode: its tables and keys, and the guarantee of each kind of table.
 
 mod backups;
+mod remains;
 
 use super::audit::{ATTEMPTS_MAX, RETRY_MS, served};
 use super::schema::POLL_MS;
@@ -8,20 +9,23 @@ use super::table::Life;
 use super::validity::Outcome;
 use super::{Client, Outgoing, list};
 use crate::server::connection::{NO_ANSWER, Reply};
+use crate::server::exemptions::Exemption;
 use crate::server::history::{Access, Key, Level};
 use crate::server::kv_history::{KvHistory, Promise, Read, Write};
-use crate::server::plan::{Fault, Theme};
-use crate::server::world::sleep_ms;
+use crate::server::settings::KV_GRACE_SECONDS;
+use crate::server::world::{READING_ERROR_MS, World, sleep_ms};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::Duration;
 
 const KEYS: u64 = 6;
 const REPLICAS: usize = 3;
+
+/// The most siblings of a key. A put that is sent again within the cluster may leave two.
+const SIBLINGS_MAX: usize = 64;
 
 const STRONG: &str = "strong";
 const SIBLINGS: &str = "siblings";
@@ -42,6 +46,7 @@ struct Table {
     number: usize,
     path: String,
     conflicts: &'static str,
+    is_first_of_name: bool,
     life: Cell<Life>,
 }
 
@@ -86,6 +91,13 @@ fn values_in(reply: &Reply) -> BTreeSet<u64> {
     list(&reply.body["values"]).iter().map(|it| value(it).unwrap_or(u64::MAX)).collect()
 }
 
+/// How far a node's time may be beyond the clocks, for a write since this time. A node whose clock is set goes by its
+/// readings of the others, and drifts on from there.
+fn clock_error_ms(world: &World, sent_ms: u64) -> u64 {
+    let is_set = world.had_step(sent_ms, world.record.now_ms());
+    if is_set { 2 * READING_ERROR_MS.unsigned_abs() } else { 1 }
+}
+
 fn context_of(reply: Option<&Reply>) -> Option<(&str, &str)> {
     Some(("x-ringleader-context", reply?.body["context"].as_str()?))
 }
@@ -104,13 +116,16 @@ fn outcome_of(reply: &Reply) -> Outcome {
 
 impl Client {
     pub(super) async fn create_kv_table(&mut self, slot: usize) {
-        let conflicts = self.random.pick(&CONFLICTS);
+        // A wrong clock matters most where the last write wins.
+        let first = if self.world.setup.has_clock_step && self.percent(50) { 5 } else { 0 };
+        let conflicts = self.random.pick(&CONFLICTS[first..]);
         let (number, path) = (self.shared.next_table_number(), format!("/kv/table{slot}"));
         let definition =
             json!({ "n": REPLICAS, "conflicts": conflicts, "hints": self.percent(80) }).to_string();
         self.change_kv_table("request: PUT /kv/{table}", ("PUT", &path), &definition).await;
-        self.shared.kv.history.borrow_mut().strong.extend((conflicts == STRONG).then_some(number));
-        let table = Table { number, path, conflicts, life: Cell::new(Life::Active) };
+        let is_first_of_name = !self.shared.kv.latest.borrow().contains_key(&slot);
+        let table =
+            Table { number, path, conflicts, is_first_of_name, life: Cell::new(Life::Active) };
         self.shared.kv.latest.borrow_mut().insert(slot, Rc::new(table));
     }
 
@@ -183,9 +198,18 @@ impl Client {
     async fn ask_kv(&mut self, table: &Table, name: &'static str, request: Outgoing<'_>) -> Reply {
         let reply = self.send(name, request).await;
         let is_refused = outcome_of(&reply) == Outcome::Refused && reply.status != 503;
+        let (record, is_deleted) = (&self.world.record, table.life.get() != Life::Active);
+        let is_full = || {
+            let history = self.shared.kv.history.borrow();
+            let count = |key| history.writes.iter().filter(|it| it.key == key).count();
+            let keys = history.writes.iter().map(|it| it.key).filter(|it| it.table == table.number);
+            keys.map(count).any(|it| it >= SIBLINGS_MAX / 2)
+        };
+        record.excuses(Exemption::Unavailable, matches!(reply.status, NO_ANSWER | 503));
         if is_refused
-            && table.life.get() == Life::Active
-            && reply.body["error"] != "too-many-siblings"
+            && !record.excuses(Exemption::DeletedKvTable, is_deleted)
+            && !(reply.body["error"] == "too-many-siblings"
+                && record.excuses(Exemption::FullKey, is_full()))
         {
             self.world.record.fail("VALID-1", format!("a valid {name} is refused: {}", reply.body));
         }
@@ -223,15 +247,19 @@ impl Client {
             );
         }
         self.world.record.add("kv: siblings", (values.len() > 1).into());
-        // A node whose clock is ahead takes a token for expired.
+        let (world, now_ms) = (&self.world, self.world.record.now_ms());
+        let is_old = |it: &Reply| {
+            let sent_ms = world.ms_of(it.invoked).unwrap_or(0);
+            now_ms - sent_ms + 2_000 > KV_GRACE_SECONDS * 1_000
+                || world.has_jumped_since(it.invoked)
+                || world.had_wrong_time(sent_ms, now_ms)
+        };
         let session = write
-            .filter(|it| {
-                !self.world.has_clock_step.get() && !self.world.has_jumped_since(it.invoked)
-            })
+            .filter(|it| !world.record.excuses(Exemption::OldContext, is_old(it)))
             .map(|it| Promise::Session(it.invoked));
         if let Some(promise) = session.or(quorums.is_strict.then_some(Promise::Strict))
             && table.conflicts == SIBLINGS
-            && table.life.get() == Life::Active
+            && !world.record.excuses(Exemption::DeletedKvTable, table.life.get() != Life::Active)
         {
             self.world.record.add("kv: session read", session.is_some().into());
             let read = Read { key, values, invoked: *invoked, returned: *returned, promise };
@@ -258,7 +286,8 @@ impl Client {
             format!("{}/{key:?}?{}", table.path, quorums.query),
             value.map(|it| json!({ "v": it }).to_string()),
         );
-        let (context, earliest) = (context_of(read), self.world.clock_range().0);
+        let (context, sent_ms) = (context_of(read), self.world.record.now_ms());
+        let earliest_ms = self.world.clock_range_ms().0;
         let request = Outgoing::Http(
             (method, &path),
             context.as_slice(),
@@ -266,8 +295,17 @@ impl Client {
         );
         let (hung, seen) =
             (self.hung_disks(), read.map(values_in).or(value.map(|_| BTreeSet::new())));
-        let (is_strict, clocks) = (quorums.is_strict, (earliest, Duration::MAX));
-        let open = Write { key, value, seen, invoked: 0, returned: None, is_strict, clocks };
+        let open = Write {
+            key,
+            value,
+            seen,
+            invoked: 0,
+            returned: None,
+            is_strict: quorums.is_strict,
+            is_single: quorums.query == ONE.query,
+            clocks: (earliest_ms - clock_error_ms(&self.world, sent_ms), u64::MAX),
+            is_misdated: self.world.had_wrong_time(sent_ms, sent_ms),
+        };
         self.shared.kv.open.borrow_mut().insert(self.number, open);
         let reply = self.ask_kv(table, name, request).await;
         let open = self.shared.kv.open.borrow_mut().remove(&self.number)?;
@@ -276,7 +314,12 @@ impl Client {
             self.check_durable(&reply, &hung);
         }
         // A write that the next table of this name refuses may have reached the deleted one before.
-        if outcome == Outcome::Refused && table.life.get() == Life::Active {
+        if outcome == Outcome::Refused
+            && !self
+                .world
+                .record
+                .excuses(Exemption::DeletedKvTable, table.life.get() != Life::Active)
+        {
             return None;
         }
         let (invoked, returned) =
@@ -291,11 +334,14 @@ impl Client {
                 vec![(key, Access::Write(value))],
             );
         }
-        let clocks = (earliest, self.world.clock_range().1);
+        let (world, error_ms) = (&self.world, clock_error_ms(&self.world, sent_ms));
+        let clocks = (earliest_ms - error_ms, world.clock_range_ms().1 + error_ms);
+        let is_misdated = world.had_wrong_time(sent_ms, world.record.now_ms());
         self.shared.kv.history.borrow_mut().writes.push(Write {
             invoked,
             returned,
             clocks,
+            is_misdated,
             ..open
         });
         returned.map(|_| reply)
@@ -311,7 +357,7 @@ impl Client {
     fn check_durable(&self, reply: &Reply, hung_before: &[(usize, u32)]) {
         let world = &self.world;
         let hung = self.hung_disks().iter().filter(|it| hung_before.contains(it)).count();
-        if hung == 0 || world.setup.theme == Theme::Around(Fault::Clone) {
+        if hung == 0 {
             return;
         }
         let sound = world.nodes().len() + world.retired().len() - hung;
@@ -320,7 +366,8 @@ impl Client {
             .filter_map(|it| reply.body["replicas"][it].as_u64())
             .sum();
         world.record.count("check: a write beside a hung disk");
-        if copies > sound as u64 {
+        let is_clones = copies == sound as u64 + 1 && world.cloned.get().is_some();
+        if copies > sound as u64 && !world.record.excuses(Exemption::Clone, is_clones) {
             let detail = format!("a write has {copies} copies, and only {sound} disks have worked");
             world.record.fail("KV-3", detail);
         }

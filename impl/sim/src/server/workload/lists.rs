@@ -45,7 +45,8 @@ impl Client {
 
     /// Reads all pages of a list, whose entries are in `member` and are named by `key`. `None` if a page has failed.
     async fn read_list(&mut self, operation: &str, member: &str, key: &str) -> Option<Vec<Value>> {
-        let (mut body, mut entries) = (json!({ "Limit": self.random.pick(&[2, 100]) }), Vec::new());
+        let (mut body, mut entries) =
+            (json!({ "Limit": self.random.pick(&[1, 1, 2, 100]) }), Vec::new());
         loop {
             let reply = self.call(operation, &body).await;
             (self.judge(operation, &Premises::default(), &reply) == Outcome::Done).then_some(())?;
@@ -53,6 +54,7 @@ impl Client {
             let Some(last) = reply.body.get(format!("LastEvaluated{key}")) else {
                 return Some(entries);
             };
+            self.world.record.count("request: a later page of a list");
             body[format!("ExclusiveStart{key}")] = last.clone();
         }
     }

@@ -7,6 +7,7 @@ mod caching;
 mod describe;
 mod kv;
 mod lists;
+mod outcasts;
 mod reads;
 mod registers;
 mod remains;
@@ -40,6 +41,9 @@ use tokio::time::Instant;
 
 /// The number of the client that reads everything once the cluster has settled.
 const AUDITOR: usize = 99;
+
+/// A write that was refused: its item, its value, and the moments of its request and its answer.
+type RefusedWrite = (Key, Option<u64>, (u64, u64));
 
 /// A write of an operation that has not ended, and the moment at which it was made up.
 type OpenWrite = (Key, Access, u64);
@@ -96,6 +100,11 @@ pub(super) struct Workload {
     table_count: Cell<usize>,
     /// Each item that was sent, by its value.
     items: RefCell<Vec<Value>>,
+    /// When each of those items was made up: the true second, and the virtual time.
+    born: RefCell<BTreeMap<u64, (u64, u64)>>,
+    /// The item of the last acknowledged write.
+    last_written: RefCell<Option<(Rc<Table>, Key)>>,
+    refused: RefCell<Vec<RefusedWrite>>,
     /// The last value seen of each item, for conditions that mostly hold.
     latest: RefCell<BTreeMap<Key, Option<u64>>>,
     /// The values of the transactions whose token may have been deleted with a table before they were repeated.
@@ -190,18 +199,21 @@ impl Workload {
     }
 
     pub(super) fn check(&self, world: &World) -> Result<(), Finding> {
-        let (kv, loss) = (self.kv.history.borrow(), world.first_loss.get());
-        kv.check(loss, world.has_clock_step.get())?;
-        if let Some(loss) = loss {
-            kv.strong.iter().for_each(|&table| self.history.borrow_mut().end(table, loss));
-        }
-        self.history.borrow().check()?;
+        let excuse = &|it| world.record.excuse(it);
+        self.pass_time(world);
+        self.kv.history.borrow().check(&world.losses.borrow(), excuse)?;
+        self.history.borrow().check(excuse)?;
         let has_expired = |from, to| {
             let span = world.ms_of(from).zip(world.ms_of(to));
             span.is_some_and(|(from, to)| to - from >= world.setup.cache_age_max_ms())
         };
-        self.history.borrow().check_freshness(has_expired, |it| world.record.count(it))?;
+        self.history.borrow().check_freshness(has_expired, |it| world.record.count(it), excuse)?;
         self.archive.check(world, &self.history.borrow())
+    }
+
+    /// Tells the history which items may have expired by now.
+    fn pass_time(&self, world: &World) {
+        self.history.borrow_mut().pass_time(world.latest_ms() / 1_000, world.next_moment());
     }
 
     /// The tables that exist, and how many global indexes each has.
@@ -368,7 +380,7 @@ impl Client {
 
     /// Calls an operation of the `DynamoDB` API.
     async fn call(&mut self, operation: &str, body: &Value) -> Reply {
-        let before = self.stretches(operation);
+        let before = self.before_request(operation);
         let reply = self.call_by_any_protocol(operation, body).await;
         self.note_origin((operation, body), &before, &reply);
         reply
@@ -423,6 +435,7 @@ impl Client {
         {
             self.shared.latest.borrow_mut().insert(key, value);
         }
+        self.shared.pass_time(&self.world);
         self.last_key.set(accesses.last().map(|it| it.0));
         self.shared.history.borrow_mut().record(Operation {
             name,

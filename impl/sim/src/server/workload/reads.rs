@@ -6,6 +6,7 @@ use super::table::{
 use super::validity::{IndexUse, Outcome, Premises};
 use super::{Client, list};
 use crate::server::connection::Reply;
+use crate::server::exemptions::Exemption;
 use crate::server::history::{Access, Key, Level};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -201,9 +202,18 @@ impl Client {
             0 => json!({ "IndexName": GLOBAL_INDEX }),
             1 => segment(self.random.below(SEGMENTS)),
             2 => json!({}),
+            3 if table.has_local_index => return self.scan_local_index(&table).await,
             _ => return drop(self.scan_table(&table).await),
         };
         self.read_pages("Scan", &table, body).await;
+    }
+
+    /// Reads the local index consistently. An item may move within that index between two pages.
+    pub(super) async fn scan_local_index(&mut self, table: &Rc<Table>) {
+        let body = json!({ "IndexName": LOCAL_INDEX, "ConsistentRead": true });
+        if let Some(pages) = self.read_pages("Scan", table, body).await.filter(|it| it.count == 1) {
+            table.keys().for_each(|key| self.record_pages("Scan", &pages, [key].into_iter()));
+        }
     }
 
     /// Reads a whole table consistently.
@@ -276,6 +286,7 @@ impl Client {
                         && !is_strong
                         && self.number != super::AUDITOR =>
                 {
+                    self.world.record.excuse(Exemption::OldSchema);
                     return None;
                 }
                 Some(last) => body["ExclusiveStartKey"] = last.clone(),

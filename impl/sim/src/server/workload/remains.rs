@@ -1,31 +1,41 @@
 //! Checks what must remain after a fault that may lose data by design.
 //!
-//! * `REMAINS-1` no item is older than on any replica that has survived. After a restart from old disks, no item is
-//!   older than it was on the machine that was copied first, when it was copied;
+//! * `REMAINS-1` no item is older than on any replica that has survived, and none is back that such a replica had
+//!   deleted. After a restart from old disks, the same holds for the machine that was copied first, when it was copied. A
+//!   survivor cannot tell the end of its log from committed entries, so a write that was refused may be there;
+//! * `REMAINS-2` the same for the keys of Dynamo mode;
+//! * `STREAM-1` a stream leads to what its table holds;
 //! * `INDEX-2` a global index equals its table once the cluster has rebuilt it.
 
-use super::audit::values;
+use super::audit::{ATTEMPTS_MAX, RETRY_MS, served, values};
 use super::schema::{PENDING_MS, POLL_MS};
 use super::table::{GLOBAL_INDEX, Life, Table, key_in, number_in};
 use super::{Client, Workload, list};
-use crate::server::history::{Access, History, Key, Level, Operation};
+use crate::server::exemptions::Exemption;
+use crate::server::history::{Access, History, Key, Level, Operation, Write};
 use crate::server::machine::Machine;
 use crate::server::settle::Pending;
 use crate::server::world::{World, sleep_ms};
 use ringleader_api::{Answer, Place, Request, native};
+use ringleader_core::host::GroupId;
+use ringleader_table::partition::PartitionInfo;
 use ringleader_table::request::{Found, Read};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// What is known to have survived a disaster.
 pub(in crate::server) struct Remains {
-    /// The values that surviving replicas had of items.
-    pub(in crate::server) held: Vec<(Key, u64)>,
+    pub(in crate::server) held: Vec<Held>,
+    /// The values that surviving replicas had of the keys of Dynamo mode.
+    pub(in crate::server) keys: BTreeMap<Key, BTreeSet<u64>>,
 }
 
-/// The values that the replicas on a machine have of an item. A replica that is no member does not count.
-fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<u64>> {
+/// What one surviving replica had of the items of one table that it owned.
+pub(in crate::server) type Held = BTreeMap<Key, Option<u64>>;
+
+/// What each replica on a machine has of an item, if it owns the item. A replica that is no member does not count.
+fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<(GroupId, Option<u64>)>> {
     let (node, body) = (machine.node()?, json!({ "TableName": table.name, "Key": table.key(key) }));
     let Ok(Request::GetItem(get)) = native::parse_json("GetItem", body.to_string().as_bytes())
     else {
@@ -33,26 +43,31 @@ fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<u64>> {
     };
     let (store, read) = (node.store()?, Read::Item(get));
     let value_in = |group| {
-        let found =
-            store.blocking(|| node.reader(group).read_eventual(|it| it.tables().lookup(&read)));
+        let (reader, id) = (node.reader(group), table.id_text());
+        let is_its = |it: &PartitionInfo| it.placement.source.table.to_string() == id;
+        reader.read_eventual(|it| it.tables().partitions().iter().any(is_its))?.then_some(())?;
+        let found = store.blocking(|| reader.read_eventual(|it| it.tables().lookup(&read)));
         let Ok(Found::Item { item, .. }) = found? else { return None };
         let answer = Answer::GetItem { item, consumed: None }.encode(&Place::default());
-        number_in(&serde_json::from_slice::<Value>(&answer).ok()?["Item"], "v")
+        Some((group, number_in(&serde_json::from_slice::<Value>(&answer).ok()?["Item"], "v")))
     };
     Some(node.groups().into_iter().filter_map(value_in).collect())
 }
 
 impl Workload {
     /// What these machines have applied of the tables that exist.
-    pub(in crate::server) fn held_by(&self, machines: &[Rc<Machine>]) -> Vec<(Key, u64)> {
-        let mut held = Vec::new();
+    pub(in crate::server) fn held_by(&self, machines: &[Rc<Machine>]) -> Vec<Held> {
+        let mut held = BTreeMap::<_, Held>::new();
         for table in self.tables.borrow().values() {
-            for key in table.keys() {
-                let values = machines.iter().filter_map(|it| values_on(it, table, key)).flatten();
-                held.extend(values.map(|value| (key, value)));
+            for (machine, key) in
+                machines.iter().flat_map(|it| table.keys().map(move |key| (it, key)))
+            {
+                for (group, value) in values_on(machine, table, key).unwrap_or_default() {
+                    held.entry((machine.number, group, key.table)).or_default().insert(key, value);
+                }
             }
         }
-        held
+        held.into_values().collect()
     }
 
     /// Records that all clients have been stopped. Their open writes may take effect, and reads of the present tables
@@ -68,16 +83,16 @@ impl Workload {
         };
         for (key, access, invoked) in self.open.take().into_values().flatten() {
             history.record(unknown(key, access, invoked));
-            self.note_expiry(&mut history, key, access, world);
+            self.note_expiry(&mut history, key, access);
         }
         for (key, value) in self.kv.interrupt() {
             history.record(unknown(key, Access::Write(value), 0));
         }
         (0..self.table_count.get()).for_each(|table| history.end(table, now));
-        self.archive.deleted.take();
-        self.archive.withdrawn.take();
+        let changes = self.archive.deleted.take().len() + self.archive.withdrawn.take().len();
+        world.record.excuses(Exemption::LostChanges, changes > 0);
         self.token.take();
-        self.keys.doubt_all();
+        self.keys.expose_all();
     }
 
     /// Checks the tables of a cluster that has settled after a disaster, and deletes them.
@@ -92,7 +107,9 @@ impl Workload {
         for table in self.tables.take().into_values().filter(|it| it.life.get() == Life::Active) {
             client.check_table_remains(&table, remains).await;
         }
+        client.check_kv_remains(&remains.keys).await;
         client.audit_keys().await;
+        world.wanted_tables.take();
         report(("LIVENESS", "the tables from before it cannot be deleted".to_owned()));
         // A change that a stopped client has sent may still be on its way.
         world.sleep_until_ms(world.delayed_until_ms.get() + PENDING_MS).await;
@@ -108,8 +125,77 @@ impl Workload {
     }
 }
 
+/// Says why an item may not have a value after a disaster, given these writes of each item.
+fn objection(
+    writes: &BTreeMap<Key, Vec<Write>>,
+    remains: &Remains,
+    (key, found): (Key, Option<u64>),
+) -> Option<String> {
+    let of = |key: &Key| writes.get(key).map_or(&[][..], Vec::as_slice);
+    let sources = || of(&key).iter().filter(|it| it.value == found);
+    if found.is_some() && sources().next().is_none() {
+        return Some("that write was refused or never sent".to_owned());
+    }
+    remains.held.iter().find_map(|held| {
+        let Some(kept) = *held.get(&key)? else {
+            // A replica that has a write has applied all that its group had acknowledged before.
+            let is_behind = |(other, value): (&Key, &Option<u64>)| {
+                let mut later = of(other).iter().filter(|it| it.value == *value).peekable();
+                let is_later = |it: &Write| sources().all(|source| source.returned < it.invoked);
+                value.is_some() && later.peek().is_some() && later.all(is_later)
+            };
+            let is_back = found.is_some() && held.iter().any(is_behind);
+            return is_back.then(|| "a replica had deleted it".to_owned());
+        };
+        History::is_older(of(&key), found, Some(kept)).then(|| format!("a replica had {kept}"))
+    })
+}
+
 impl Client {
-    async fn check_table_remains(&mut self, table: &Table, remains: &Remains) {
+    /// `REMAINS-1`, for one item.
+    fn check_item_remains(&self, remains: &Remains, key: Key, found: Option<u64>) {
+        let (record, mut writes) = (&self.world.record, self.shared.history.borrow().writes());
+        record.count("check: an item after a disaster");
+        if objection(&writes, remains, (key, found)).is_none() {
+            let own = writes.get(&key).map_or(&[][..], Vec::as_slice);
+            let mut acknowledged = own.iter().filter(|it| it.returned < u64::MAX);
+            let is_lost = acknowledged.any(|it| History::is_older(own, found, it.value));
+            record.excuses(Exemption::LostWrites, is_lost);
+            return;
+        }
+        // A refused write lies in a log where it was sent, so it is older than what began after its refusal.
+        for &(key, value, (invoked, returned)) in self.shared.refused.borrow().iter() {
+            writes.entry(key).or_default().push(Write::between(value, invoked, returned));
+        }
+        match objection(&writes, remains, (key, found)) {
+            None => record.excuse(Exemption::RevivedWrite),
+            Some(why) => {
+                record.fail("REMAINS-1", format!("item {key:?} is {found:?}, although {why}"))
+            }
+        }
+    }
+
+    /// `STREAM-1`, unless the disaster has undone a change of the stream or has taken a whole partition.
+    async fn check_stream_remains(
+        &mut self,
+        (table, described): (&Rc<Table>, &Value),
+        remains: &Remains,
+        values: &BTreeMap<Key, u64>,
+    ) {
+        let Some((arn, _)) = table.stream.borrow().clone() else { return };
+        let is_on = described["LatestStreamArn"] == arn
+            && described["StreamSpecification"]["StreamEnabled"] == true;
+        let is_whole = table.keys().all(|key| remains.held.iter().any(|it| it.contains_key(&key)));
+        let record = Rc::clone(&self.world.record);
+        if !record.excuses(Exemption::LostChanges, !is_on)
+            && !record.excuses(Exemption::LostPartition, !is_whole)
+        {
+            served!(self, self.audit_stream(table, values).await.then_some(()));
+            record.count("check: a stream after a disaster");
+        }
+    }
+
+    async fn check_table_remains(&mut self, table: &Rc<Table>, remains: &Remains) {
         let name = json!(table.name);
         let described =
             self.insist("DescribeTable", &json!({ "TableName": name })).await.body["Table"].take();
@@ -118,14 +204,12 @@ impl Client {
         let items = if exists { self.scan_copy(scan).await } else { Vec::new() };
         let items: BTreeMap<_, _> =
             items.into_iter().filter_map(|it| Some((key_in(&it)?, it))).collect();
-        let writes = self.shared.history.borrow().writes();
-        for &(key, kept) in remains.held.iter().filter(|it| it.0.table == table.number) {
-            let found = items.get(&key).and_then(|it| self.value_of(it));
-            self.world.record.count("check: an item after a disaster");
-            if History::is_older(writes.get(&key).map_or(&[], Vec::as_slice), found, Some(kept)) {
-                let detail = format!("item {key:?} is {found:?}, although a replica had {kept}");
-                self.world.record.fail("REMAINS-1", detail);
-            }
+        self.shared.pass_time(&self.world);
+        for key in table.keys() {
+            self.check_item_remains(remains, key, items.get(&key).and_then(|it| self.value_of(it)));
+        }
+        if !self.world.record.excuses(Exemption::LostChanges, !exists) {
+            self.check_stream_remains((table, &described), remains, &values(items.iter())).await;
         }
         let is_active =
             |it: &Value| it["IndexName"] == GLOBAL_INDEX && it["IndexStatus"] == "ACTIVE";

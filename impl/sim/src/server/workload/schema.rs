@@ -34,6 +34,9 @@ fn has_stream(reply: &Reply) -> bool {
 impl Client {
     /// Makes up the next table of a name.
     fn new_table(&mut self, slot: usize, earlier: Option<&Table>) -> Table {
+        for number in earlier.into_iter().flat_map(|it| [it.number, it.register_number]) {
+            self.shared.history.borrow_mut().end(number, self.world.next_moment());
+        }
         let numbers = [(); 2].map(|()| self.shared.next_table_number());
         let origin = (numbers, slot, self.world.next_moment());
         Table::new(origin, earlier, &self.world.setup, &mut self.random)
@@ -44,6 +47,7 @@ impl Client {
         let described =
             self.converge(("CreateTable", &body), "DescribeTable", &|it| it.status == 200).await;
         table.id.replace(described.body["Table"]["TableId"].clone());
+        self.world.wanted_tables.borrow_mut().insert(table.id_text(), true);
         table.set_index(Some(with_index));
         self.note_stream(table, &described);
     }
@@ -53,9 +57,7 @@ impl Client {
         self.has_changed_through_cache = false;
         table.life.set(Life::Deleting);
         let now = self.world.next_moment();
-        for number in [table.number, table.register_number] {
-            self.shared.history.borrow_mut().end(number, now);
-        }
+        self.world.wanted_tables.borrow_mut().remove(&table.id_text());
         if table.recovery.get().0 == Some(true) {
             self.shared.archive.deleted.borrow_mut().push((Rc::clone(table), now));
         }
@@ -159,6 +161,9 @@ impl Client {
             Change::ToggleIndex => {
                 let creates = table.index.get().0 == Some(false);
                 table.set_index(None);
+                if !creates {
+                    self.world.wanted_tables.borrow_mut().insert(table.id_text(), false);
+                }
                 self.update(&table.index_update(creates), &|it| has_index(it) == creates).await;
                 table.set_index(Some(creates));
                 self.world.record.count(if creates {
@@ -280,6 +285,7 @@ impl Client {
                         .fail("VALID-1", format!("a valid {name} is refused: {}", reply.body));
                 }
             }
+            self.world.table_changed_ms.set(Some(self.world.record.now_ms()));
             let described = self.call(describe, &json!({ "TableName": body["TableName"] })).await;
             if is_done(&described) {
                 if !(is_accepted || is_unknown) {

@@ -1,9 +1,9 @@
 //! Reads a table's stream as a consumer does, and compares it with the history and with the table.
 
-use super::table::{Life, Table, key_in};
+use super::table::{Life, Table, key_in, number_in};
 use super::validity::{IndexUse, Outcome, Premises};
 use super::{Client, list};
-use crate::server::consistency;
+use crate::server::exemptions::Exemption;
 use crate::server::history::Key;
 use crate::server::machine::FIRST_SECOND;
 use serde_json::{Value, json};
@@ -12,9 +12,6 @@ use std::rc::Rc;
 
 /// How far the time of a record may be from the truth: the clocks' tolerance, and their drift.
 const SKEW_SECONDS: u64 = 10;
-
-/// Records that a believed step has dated get the right time within so long after the last fault.
-const REDATING_MS: u64 = 10_000;
 
 /// The values of an item, from that before its first record on.
 type Changes = BTreeMap<Key, Vec<Option<u64>>>;
@@ -26,6 +23,8 @@ struct Stream {
     since: u64,
     /// The moment at which the client began to read it.
     opened: u64,
+    /// Whether a disaster may have taken writes of its table.
+    is_rewound: bool,
 }
 
 impl Client {
@@ -38,16 +37,21 @@ impl Client {
 
     /// Checks that a stream has shown every write that was acknowledged before the client began to read it.
     fn check_complete(&self, stream: &Stream, changes: &Changes) {
-        let since = stream.since.max(self.world.skipped.get().1);
+        let (record, jumped) = (&self.world.record, self.world.skipped.get().1);
         let writes = self.shared.history.borrow().writes();
         for (key, writes) in writes.iter().filter(|it| it.0.table == stream.table.number) {
             let changes = changes.get(key).map_or(&[][..], Vec::as_slice);
             let acknowledged =
-                writes.iter().filter(|it| it.invoked > since && it.returned < stream.opened);
-            let is_missing = |value: &u64| !changes.iter().skip(1).any(|it| *it == Some(*value));
-            if let Some(value) = acknowledged.filter_map(|it| it.value).find(is_missing) {
-                let detail = format!("the write of {value} to item {key:?} is not in {changes:?}");
-                self.world.record.fail("STREAM-1", detail);
+                writes.iter().filter(|it| it.invoked > stream.since && it.returned < stream.opened);
+            for (value, invoked) in acknowledged.filter_map(|it| Some((it.value?, it.invoked))) {
+                if !changes.iter().skip(1).any(|it| *it == Some(value))
+                    && !record.excuses(Exemption::TrimmedStream, invoked <= jumped)
+                    && !record.excuses(Exemption::LostWrites, stream.is_rewound)
+                {
+                    let detail =
+                        format!("the write of {value} to item {key:?} is not in {changes:?}");
+                    record.fail("STREAM-1", detail);
+                }
             }
         }
     }
@@ -74,6 +78,12 @@ impl Client {
             let mut latest_invoked = 0;
             for value in recorded.iter().filter(|it| !repeatable.contains(it)) {
                 let write = writes.iter().find(|it| it.value == Some(*value));
+                let is_refused = self.shared.refused.borrow().iter().any(|it| it.1 == Some(*value));
+                if write.is_none()
+                    && record.excuses(Exemption::RevivedWrite, stream.is_rewound && is_refused)
+                {
+                    continue;
+                }
                 if write.is_none_or(|it| it.returned < latest_invoked)
                     || recorded.iter().filter(|it| *it == value).count() > 1
                 {
@@ -96,9 +106,7 @@ impl Client {
         if !list(&listed["Streams"]).iter().any(|it| it["StreamArn"] == stream.arn) {
             self.world.record.fail("STREAM-1", format!("{listed} lacks {}", stream.arn));
         }
-        let described =
-            self.ask_stream(stream, "DescribeStream", json!({ "StreamArn": stream.arn })).await?;
-        let mut unread = list(&described["StreamDescription"]["Shards"]).to_vec();
+        let mut unread = self.list_shards(stream).await?;
         self.world
             .record
             .add("stream: shards with a parent", unread.len().saturating_sub(1) as u64);
@@ -106,12 +114,13 @@ impl Client {
         let mut expired = BTreeSet::new();
         let name = |shard: &Value| shard.as_str().map(str::to_owned);
         // A closed shard goes when its last record has expired.
-        if self.world.has_jumped_since(stream.since) {
-            let is_listed = |id: &&Value| unread.iter().any(|it| it["ShardId"] == **id);
-            finished.extend(
-                unread.iter().map(|it| &it["ParentShardId"]).filter(|it| !is_listed(it)).map(name),
-            );
-        }
+        let is_listed = |id: &&Value| id.is_null() || unread.iter().any(|it| it["ShardId"] == **id);
+        let has_jumped = self.world.has_jumped_since(stream.since);
+        let gone = unread.iter().map(|it| &it["ParentShardId"]).filter(|it| !is_listed(it));
+        finished.extend(
+            gone.filter(|_| self.world.record.excuses(Exemption::TrimmedStream, has_jumped))
+                .map(name),
+        );
         // The latest shard whose parent is finished comes first, so that no other order helps.
         while let Some(at) =
             unread.iter().rposition(|it| finished.contains(&name(&it["ParentShardId"])))
@@ -129,7 +138,7 @@ impl Client {
             for record in records {
                 self.bridge_trimmed(&mut changes, &mut expired, &record["dynamodb"]);
                 self.add_record(&mut changes, &record["eventName"], &record["dynamodb"]);
-                self.check_time(&stream.table, &record["dynamodb"]);
+                self.check_time(stream, &record["dynamodb"]);
             }
             finished.insert(name(&shard["ShardId"]));
         }
@@ -138,6 +147,28 @@ impl Client {
         }
         self.check_complete(stream, &changes);
         Some(changes)
+    }
+
+    /// Reads all pages of the list of shards. A split may add shards before the next page, so a list of several pages is
+    /// read until it comes twice.
+    async fn list_shards(&mut self, stream: &Stream) -> Option<Vec<Value>> {
+        let (limit, mut earlier) = (self.random.pick(&[2, 100, 100]), None);
+        loop {
+            let (mut body, mut shards) =
+                (json!({ "StreamArn": stream.arn, "Limit": limit }), Vec::new());
+            loop {
+                let page = self.ask_stream(stream, "DescribeStream", body.clone()).await?;
+                shards.extend_from_slice(list(&page["StreamDescription"]["Shards"]));
+                let Some(last) = page["StreamDescription"].get("LastEvaluatedShardId") else {
+                    break;
+                };
+                body["ExclusiveStartShardId"] = last.clone();
+            }
+            if body.get("ExclusiveStartShardId").is_none() || earlier.as_ref() == Some(&shards) {
+                return Some(shards);
+            }
+            earlier = Some(shards);
+        }
     }
 
     async fn read_shard(&mut self, stream: &Stream, shard: &Value) -> Option<Vec<Value>> {
@@ -181,6 +212,7 @@ impl Client {
         if expired.remove(&key)
             && let Some(values) = changes.get_mut(&key)
             && values.last() != Some(&old)
+            && self.world.record.excuses(Exemption::TrimmedStream, self.world.skipped.get().0 > 0)
         {
             values.push(old);
         }
@@ -216,24 +248,33 @@ impl Client {
         }
     }
 
-    /// Checks that a record has about the true time. The records from before a jump of days have expired, except that
-    /// those which an index had not got by then are kept for another minute, and all while the jump is doubted.
-    fn check_time(&self, table: &Table, record: &Value) {
-        let has_had_index = table.index.get() != (Some(false), 1) || table.extra_indexes > 0;
-        let (world, keeps_old) =
-            (&self.world, has_had_index || consistency::has_doubted(&self.world));
-        let first = FIRST_SECOND + if keeps_old { 0 } else { world.skipped.get().0 / 1_000 };
-        let may_be_ahead = consistency::has_believed_wrong_time(world)
-            && world.record.now_ms() < world.faults_until_ms.get() + REDATING_MS;
-        let times = first - SKEW_SECONDS..if may_be_ahead {
-            u64::MAX
+    /// Checks that a record has a time between its write and the present. The records from before a jump of days have
+    /// expired, except that those which an index had not got by then are kept for another minute, and all while the jump is
+    /// doubted.
+    fn check_time(&self, stream: &Stream, record: &Value) {
+        let (world, table) = (&self.world, &stream.table);
+        let excuses = |exemption, applies| world.record.excuses(exemption, applies);
+        let second = record["ApproximateCreationDateTime"].as_u64().unwrap_or(0);
+        let born = number_in(&record["NewImage"], "v")
+            .and_then(|it| self.shared.born.borrow().get(&it).copied());
+        let (born_second, born_ms) = born.unwrap_or((FIRST_SECOND, 0));
+        let fault = if second >= world.unix_seconds() + SKEW_SECONDS {
+            let opened_ms = world.ms_of(stream.opened).unwrap_or(0);
+            (!excuses(Exemption::WrongTime, world.was_misdated_since(opened_ms)))
+                .then_some("the future")
+        } else if second + SKEW_SECONDS < born_second {
+            let was_wrong = world.had_wrong_time(born_ms, world.record.now_ms());
+            (!excuses(Exemption::WrongTime, was_wrong)).then_some("before its write")
+        } else if second + SKEW_SECONDS < FIRST_SECOND + world.skipped.get().0 / 1_000 {
+            let has_had_index = table.index.get() != (Some(false), 1) || table.extra_indexes > 0;
+            let may_stay = excuses(Exemption::TrimmedStream, has_had_index)
+                || excuses(Exemption::Doubt, world.has_doubted());
+            (!may_stay).then_some("before a jump of days")
         } else {
-            world.unix_seconds() + SKEW_SECONDS
+            None
         };
-        if !record["ApproximateCreationDateTime"].as_u64().is_some_and(|it| times.contains(&it)) {
-            self.world
-                .record
-                .fail("CLOCK", format!("a record is of {}", record["ApproximateCreationDateTime"]));
+        if let Some(fault) = fault {
+            world.record.fail("CLOCK", format!("a record is of {second}, which is from {fault}"));
         }
     }
 
@@ -248,13 +289,21 @@ impl Client {
         let has_expired = reply.body["__type"]
             .as_str()
             .is_some_and(|it| it.ends_with("ExpiredIteratorException"));
-        if has_expired && consistency::has_believed_wrong_time(&self.world) {
+        let (world, opened_ms) = (&self.world, self.world.ms_of(stream.opened).unwrap_or(0));
+        if has_expired
+            && world.record.excuses(
+                Exemption::EarlyIterator,
+                world.had_wrong_time(opened_ms, world.record.now_ms()),
+            )
+        {
             return None;
         }
         // A closed shard is deleted a day after its last record, which may be between two requests.
         let is_trimmed =
             reply.body["message"].as_str().is_some_and(|it| it.ends_with("Shard does not exist"));
-        if is_trimmed && self.world.has_jumped_since(stream.since) {
+        if is_trimmed
+            && world.record.excuses(Exemption::TrimmedStream, world.has_jumped_since(stream.since))
+        {
             return None;
         }
         (self.judge(name, &premises, &reply) == Outcome::Done).then_some(reply.body)
@@ -263,6 +312,12 @@ impl Client {
     fn stream_of(&self, table: &Rc<Table>) -> Option<Stream> {
         let (arn, since) =
             table.stream.borrow().clone().filter(|_| table.life.get() == Life::Active)?;
-        Some(Stream { table: Rc::clone(table), arn, since, opened: self.world.next_moment() })
+        Some(Stream {
+            table: Rc::clone(table),
+            arn,
+            since,
+            opened: self.world.next_moment(),
+            is_rewound: self.world.is_in_disaster(),
+        })
     }
 }

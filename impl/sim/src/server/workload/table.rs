@@ -124,7 +124,7 @@ impl Table {
             partition_attribute: earlier.map_or(attribute, |it| it.partition_attribute),
             has_sort_key,
             // The limit of an item's size includes its entry in a local index.
-            has_local_index: has_sort_key && random.below(4) == 0 && setup.theme != Theme::Large,
+            has_local_index: has_sort_key && random.below(2) == 0 && setup.theme != Theme::Large,
             partition_keys: if is_small { 1 } else { setup.partition_keys },
             extra_indexes: setup.extra_indexes,
             life: Cell::new(Life::Active),
@@ -138,6 +138,10 @@ impl Table {
 
     pub(super) fn set_index(&self, state: Option<bool>) {
         self.index.update(|(_, changes)| (state, changes + 1));
+    }
+
+    pub(super) fn id_text(&self) -> String {
+        self.id.borrow().as_str().unwrap_or_default().to_owned()
     }
 
     pub(super) fn arn(&self) -> String {

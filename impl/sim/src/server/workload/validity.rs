@@ -5,6 +5,7 @@
 use super::Client;
 use super::table::{Life, Table};
 use crate::server::connection::{NO_ANSWER, Reply};
+use crate::server::exemptions::Exemption;
 use serde_json::Value;
 use std::rc::Rc;
 
@@ -106,10 +107,15 @@ impl Client {
     pub(super) fn judge(&self, operation: &str, premises: &Premises, reply: &Reply) -> Outcome {
         let (record, outcome) = (&self.world.record, reply.outcome());
         let validity: Vec<_> = premises.tables.iter().map(Premise::is_valid).collect();
-        if outcome == Outcome::Done && validity.contains(&Some(false)) && !premises.is_eventual {
+        if outcome == Outcome::Done
+            && validity.contains(&Some(false))
+            && !record.excuses(Exemption::OldSchema, premises.is_eventual)
+        {
             record.fail("VALID-2", format!("an invalid {operation} succeeds"));
         }
-        if outcome == Outcome::Done || reply.is_unavailable() {
+        if outcome == Outcome::Done
+            || record.excuses(Exemption::Unavailable, reply.is_unavailable())
+        {
             record.add("answer: unknown outcome", (outcome == Outcome::Unknown).into());
             record.add("answer: unavailable", (reply.status == 503).into());
             return outcome;
@@ -123,12 +129,17 @@ impl Client {
                 "ConditionalCheckFailed" | "DuplicateItem" => {
                     (premises.has_condition, "answer: condition failed")
                 }
-                "TransactionConflict" => (true, "answer: conflict"),
+                "TransactionConflict" => {
+                    (record.excuses(Exemption::Conflict, true), "answer: conflict")
+                }
                 "ProvisionedThroughputExceeded" | "Throttling" => {
-                    (self.world.setup.admission.is_some(), "answer: throttled")
+                    let has_admission = self.world.setup.admission.is_some();
+                    (record.excuses(Exemption::Throttled, has_admission), "answer: throttled")
                 }
                 "Validation" | "ResourceNotFound" => {
-                    (validity.iter().any(|&it| it != Some(true)), "answer: invalid")
+                    let is_allowed = validity.contains(&Some(false))
+                        || record.excuses(Exemption::ChangingTable, validity.contains(&None));
+                    (is_allowed, "answer: invalid")
                 }
                 _ => (false, "answer: other"),
             };

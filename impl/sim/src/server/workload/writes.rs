@@ -4,15 +4,16 @@ use super::table::{CATEGORIES, Life, Table, category, key_in, number, number_in,
 use super::validity::{IndexUse, Outcome, Premises, plain_name};
 use super::{Client, Workload, list};
 use crate::server::connection::Reply;
-use crate::server::consistency;
+use crate::server::exemptions::Exemption;
 use crate::server::history::{Access, History, Key, Level};
 use crate::server::plan::{LARGEST_PADDING_BYTES, Theme};
-use crate::server::world::{World, sleep_ms};
+use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
-/// No item with this time to live expires during a run.
-const FAR_SECONDS: u64 = 200 * 86_400;
+/// The times to live, in seconds from now. Each longer one lies just below a step of the clocks or a jump of days, and
+/// none ends during an audit.
+const LIVES_SECONDS: [i64; 8] = [-5, 1, 2, 1_200, 1_200, 5 * 3_600, 21 * 86_400, 200 * 86_400];
 
 /// The attributes beside the key. A write sets or removes each, so its value says what the item holds.
 pub(super) const ATTRIBUTES: [&str; 4] = ["v", "g", "pad", "expires"];
@@ -47,7 +48,7 @@ impl Write {
     }
 
     /// Its body, alone or within a transaction.
-    fn body(&self) -> Value {
+    pub(super) fn body(&self) -> Value {
         let mut body = json!({ "TableName": self.table.name });
         if self.form == Form::Put {
             body["Item"] = self.item.clone();
@@ -92,19 +93,12 @@ pub(super) fn premises_of(writes: &[Write]) -> Premises {
 }
 
 impl Workload {
-    /// Tells the history if a write's item may expire during the run.
-    pub(super) fn note_expiry(
-        &self,
-        history: &mut History,
-        key: Key,
-        access: Access,
-        world: &World,
-    ) {
+    /// Tells the history when a write's item expires.
+    pub(super) fn note_expiry(&self, history: &mut History, key: Key, access: Access) {
         let Access::Write(Some(value)) = access else { return };
         let item = &self.items.borrow()[usize::try_from(value).expect("a value is a position")];
-        if number_in(item, "expires").is_some_and(|at| at < world.unix_seconds() + FAR_SECONDS / 2)
-        {
-            history.may_expire(key, value);
+        if let Some(second) = number_in(item, "expires") {
+            history.expires_at(key, value, second);
         }
     }
 }
@@ -147,9 +141,11 @@ impl Client {
             _ => item["g"] = category(self.random.below(CATEGORIES)),
         }
         if self.percent(self.world.setup.expiring_percent) {
-            let seconds = self.random.pick(&[0, 6, 7, 5 + FAR_SECONDS]);
-            item["expires"] = number(self.world.unix_seconds() + seconds - 5);
+            let seconds = self.random.pick(&LIVES_SECONDS);
+            item["expires"] = number(self.world.unix_seconds().saturating_add_signed(seconds));
         }
+        let now = (self.world.unix_seconds(), self.world.record.now_ms());
+        self.shared.born.borrow_mut().insert(value, now);
         self.shared.items.borrow_mut().push(item.clone());
         item
     }
@@ -166,7 +162,10 @@ impl Client {
             self.doubt(writes);
         }
         if outcome == Outcome::Refused {
-            return;
+            return self.note_refused(writes, (invoked, returned));
+        }
+        if let Some(write) = writes.last().filter(|_| outcome == Outcome::Done) {
+            self.shared.last_written.replace(Some((Rc::clone(&write.table), write.key)));
         }
         let level = if writes.len() > 1 { Level::Transaction } else { Level::Strict };
         let returned = (outcome == Outcome::Done).then_some(returned);
@@ -177,13 +176,14 @@ impl Client {
             writes.iter().flat_map(Write::accesses).collect(),
         );
         for (key, access) in writes.iter().flat_map(Write::accesses) {
-            self.shared.note_expiry(
-                &mut self.shared.history.borrow_mut(),
-                key,
-                access,
-                &self.world,
-            );
+            self.shared.note_expiry(&mut self.shared.history.borrow_mut(), key, access);
         }
+    }
+
+    fn note_refused(&self, writes: &[Write], span: (u64, u64)) {
+        let changes = writes.iter().filter(|it| it.form != Form::Check);
+        let refused = changes.map(|it| (it.key, number_in(&it.item, "v"), span));
+        self.shared.refused.borrow_mut().extend(refused);
     }
 
     fn doubt(&self, writes: &[Write]) {
@@ -303,6 +303,7 @@ impl Client {
             if list(&reply.body["UnprocessedItems"][&write.table.name]).iter().any(is_same) {
                 self.world.record.count("answer: unprocessed write");
                 self.doubt(std::slice::from_ref(write));
+                self.note_refused(std::slice::from_ref(write), (reply.invoked, reply.returned));
             } else {
                 self.record_writes(
                     name,
@@ -346,9 +347,11 @@ impl Client {
         let mut is_reused = false;
         if has_token {
             // A token that has expired may name another transaction. No token expires by a doubted jump.
-            let expired = self.shared.token.borrow_mut().take_if(|it| {
-                self.world.has_jumped_since(it.1) && !consistency::has_doubted(&self.world)
-            });
+            let expired = self
+                .shared
+                .token
+                .borrow_mut()
+                .take_if(|it| self.world.has_jumped_since(it.1) && !self.world.has_doubted());
             is_reused = expired.is_some();
             self.world.record.add("check: a reused token", is_reused.into());
             body["ClientRequestToken"] =
@@ -361,7 +364,7 @@ impl Client {
             // The doubt has begun only after the token was chosen.
             if is_reused
                 && reply.error() == "IdempotentParameterMismatch"
-                && consistency::has_doubted(&self.world)
+                && self.world.record.excuses(Exemption::Doubt, self.world.has_doubted())
             {
                 span.get_or_insert((reply.invoked, 0));
                 break;
@@ -374,6 +377,8 @@ impl Client {
                     (latest == Outcome::Done && attempts > 1).into(),
                 );
                 (outcome, *returned) = (latest, reply.returned);
+            } else if outcome == Outcome::Refused {
+                *returned = reply.returned;
             }
             for (write, reason) in writes.iter().zip(list(&reply.body["CancellationReasons"])) {
                 if name == "TransactWriteItems"
@@ -410,9 +415,11 @@ impl Client {
                 .get_or_insert((token.to_owned(), self.world.next_moment()));
         }
         // The token is kept with the first item, and for ten minutes.
-        let may_be_forgotten =
-            writes[0].table.life.get() != Life::Active || self.world.has_jumped_since(since);
-        if attempts > 1 && may_be_forgotten {
+        let (record, is_deleted) = (&self.world.record, writes[0].table.life.get() != Life::Active);
+        if attempts > 1
+            && (record.excuses(Exemption::TokenOfDeletedTable, is_deleted)
+                || record.excuses(Exemption::ExpiredToken, self.world.has_jumped_since(since)))
+        {
             self.record_writes(name, writes, Outcome::Unknown, span);
             self.shared
                 .repeatable

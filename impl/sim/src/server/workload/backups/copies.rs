@@ -4,6 +4,7 @@
 use super::Values;
 use crate::random::Random;
 use crate::server::connection::Reply;
+use crate::server::exemptions::Exemption;
 use crate::server::workload::schema::POLL_MS;
 use crate::server::workload::table::{GLOBAL_INDEX, LOCAL_INDEX};
 use crate::server::workload::{Client, list};
@@ -27,7 +28,7 @@ impl Client {
         &mut self,
         operation: &str,
         mut body: Value,
-        is_excused: &dyn Fn() -> bool,
+        excuse: &dyn Fn(&Reply) -> Option<Exemption>,
     ) -> Option<(Value, Values)> {
         let name = self.new_copy_name();
         body["TargetTableName"] = name.as_str().into();
@@ -39,7 +40,8 @@ impl Client {
             let reply = client.insist(operation, &body).await;
             // An earlier attempt may have made the table.
             if !matches!(reply.error(), "TableInUse" | "TableAlreadyExists") {
-                client.accepted(operation, reply, is_excused())?;
+                let excuse = excuse(&reply);
+                client.accepted(operation, reply, excuse)?;
             }
             Some(())
         };
@@ -108,7 +110,7 @@ impl Client {
         }
     }
 
-    async fn try_scan(&mut self, mut body: Value) -> Result<Vec<Value>, Reply> {
+    pub(super) async fn try_scan(&mut self, mut body: Value) -> Result<Vec<Value>, Reply> {
         let mut items = Vec::new();
         loop {
             let reply = self.insist("Scan", &body).await;
@@ -123,7 +125,7 @@ impl Client {
 
     pub(in crate::server::workload) async fn scan_copy(&mut self, body: Value) -> Vec<Value> {
         let scanned = self.try_scan(body).await;
-        scanned.map_err(|reply| self.accepted("Scan", reply, false)).unwrap_or_default()
+        scanned.map_err(|reply| self.accepted("Scan", reply, None)).unwrap_or_default()
     }
 
     /// The indexes are complete when the table opens.

@@ -2,6 +2,7 @@
 
 use super::{Source, Values, Window, seconds, unix_ms};
 use crate::server::bucket::EXPORTS;
+use crate::server::exemptions::Exemption;
 use crate::server::workload::Client;
 use crate::server::workload::schema::POLL_MS;
 use crate::server::workload::table::key_in;
@@ -64,10 +65,15 @@ impl Client {
             let since = client.world.next_moment();
             let reply = client.insist("ImportTable", &body).await;
             // A token lasts for eight hours. After that, a retry meets the table of the first attempt.
-            if reply.error() == "ResourceInUse" && client.world.has_jumped_since(since) {
+            if reply.error() == "ResourceInUse"
+                && client
+                    .world
+                    .record
+                    .excuses(Exemption::HistoryExpired, client.world.has_jumped_since(since))
+            {
                 return None;
             }
-            let begun = client.accepted("ImportTable", reply, false)?;
+            let begun = client.accepted("ImportTable", reply, None)?;
             let import = client.await_job(("Import", "ImportTableDescription"), &begun).await?;
             client.check_count(&import["ImportedItemCount"], exported.len());
             Some(())
@@ -97,7 +103,8 @@ impl Client {
         body["ClientToken"] = format!("token-{}", self.world.next_moment()).into();
         let name = "ExportTableToPointInTime";
         let reply = self.insist(name, &body).await;
-        let begun = self.accepted(name, reply, !source.is_recoverable())?;
+        let excuse = source.excuse(&reply);
+        let begun = self.accepted(name, reply, excuse)?;
         let export = self.await_job(("Export", "ExportDescription"), &begun).await?;
         let summary = self.read_lines(&export["ExportManifest"]).remove(0);
         let files = self.read_lines(&summary["manifestFilesS3Key"]);

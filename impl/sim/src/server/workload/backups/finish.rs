@@ -2,7 +2,8 @@
 
 use super::copies::COPY;
 use super::{RETENTION_MS, Source};
-use crate::server::record::GAP;
+use crate::server::exemptions::Exemption;
+use crate::server::plan::AMPLE_BACKLOG_BYTES;
 use crate::server::settle::Pending;
 use crate::server::workload::audit::RETRY_MS;
 use crate::server::workload::{Client, Outgoing, Workload, list};
@@ -37,8 +38,19 @@ impl Workload {
         client.await_pending_change().await;
         client.await_jobs(report).await;
         client.delete_copies().await;
-        if world.record.counts().contains_key(GAP) && !client.may_have_gaps() {
-            world.record.fail("ARCHIVE", "a series has broken off without a cause".to_owned());
+        // A series may also break off before its first window, or after its table's last description.
+        let (record, is_small) =
+            (&world.record, world.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES));
+        for at_ms in record.gaps_ms.take() {
+            let is_misdated = world.had_wrong_time(0, at_ms) && world.was_misdated_since(at_ms);
+            if !record.excuses(Exemption::FullBacklog, is_small)
+                && !record.excuses(Exemption::WrongTimeGap, is_misdated)
+            {
+                record.fail(
+                    "ARCHIVE",
+                    format!("at {at_ms} ms, a series has broken off without a cause"),
+                );
+            }
         }
     }
 }
@@ -61,29 +73,31 @@ impl Client {
 
     /// Checks that no backup exists whose creation was refused.
     async fn check_refused_backups(&mut self) {
-        let listed = self.demand("ListBackups", &json!({})).await;
+        let listed = self.list_jobs("ListBackups", json!({})).await;
         let refused =
             [self.shared.archive.refused.take(), self.shared.archive.withdrawn.take()].concat();
-        if let Some(it) =
-            list(&listed["BackupSummaries"]).iter().find(|it| refused.contains(&it["BackupName"]))
-        {
+        if let Some(it) = listed.iter().find(|it| refused.contains(&it["BackupName"])) {
             self.world.record.fail("EFFECT", format!("a refused CreateBackup has made {it}"));
         }
     }
 
     /// Checks that each deleted table has its system backup, and restores one of those.
     async fn check_system_backups(&mut self) {
-        let listed = self.demand("ListBackups", &json!({ "BackupType": "SYSTEM" })).await;
+        let listed = self.list_jobs("ListBackups", json!({ "BackupType": "SYSTEM" })).await;
         let deleted = self.shared.archive.deleted.take();
         let chosen = self.random.index(deleted.len().max(1));
         for (at, (table, since)) in deleted.into_iter().enumerate() {
             let is_its = |it: &&Value| it["TableId"] == *table.id.borrow();
             let (skipped_ms, skipped_at) = self.world.skipped.get();
-            if skipped_ms > RETENTION_MS && since < skipped_at {
+            if self
+                .world
+                .record
+                .excuses(Exemption::HistoryExpired, skipped_ms > RETENTION_MS && since < skipped_at)
+            {
                 // The deletion may have ended after the jump.
                 continue;
             }
-            let Some(backup) = list(&listed["BackupSummaries"]).iter().find(is_its) else {
+            let Some(backup) = listed.iter().find(is_its) else {
                 let detail = format!("table {} is deleted without a system backup", table.number);
                 return self.world.record.fail("ARCHIVE", detail);
             };

@@ -2,6 +2,7 @@
 
 use super::{CONFLICTS, KEYS, Outcome, POLL_MS, REPLICAS, outcome_of, values_in};
 use crate::server::connection::{NO_ANSWER, Reply};
+use crate::server::exemptions::Exemption;
 use crate::server::workload::audit::RETRY_MS;
 use crate::server::workload::{Client, Outgoing};
 use crate::server::world::sleep_ms;
@@ -28,9 +29,7 @@ impl Client {
         let written = self.fill_kv_table(&source).await;
         if let Some(backup) = self.back_up_kv(&source).await {
             for target in &targets {
-                if self.restore_kv(&backup["id"], target).await.is_some()
-                    && backup["degraded"] == false
-                {
+                if self.restore_kv(&backup["id"], target).await.is_some() {
                     self.check_restored_keys(target, &written).await;
                 }
             }
@@ -100,7 +99,7 @@ impl Client {
         {
             sleep_ms(RETRY_MS).await;
         } else if reply.status != 200 {
-            if !self.world.objects.has_had_fault() {
+            if !self.world.record.excuses(Exemption::ArchiveAway, self.has_archive_failed()) {
                 self.world.record.fail("VALID-1", format!("{path} is refused: {}", reply.body));
             }
             return None;
@@ -120,7 +119,7 @@ impl Client {
                 sleep_ms(POLL_MS).await;
             };
             self.world.record.count("check: a restored key of Dynamo mode");
-            if values != [key].into() && self.world.first_loss.get().is_none() {
+            if values != [key].into() {
                 self.world.record.fail("RESTORE", format!("the restored {path} has {values:?}"));
             }
         }

@@ -1,0 +1,120 @@
+//! What the simulator knows about the clocks of a cluster, and the checks of the times in log entries.
+//!
+//! * `CLOCK` a command carries a time between the beginning of the run and the present;
+//! * `EXPIRY-2` no item expires before its time, whatever the clocks have shown.
+
+use super::exemptions::Exemption;
+use super::machine::FIRST_SECOND;
+use super::plan::CLOCK_SETTLING_MS;
+use super::world::{READING_ERROR_MS, World};
+use ringleader_core::host::GroupId;
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+
+/// A node's time is at most this far beyond the clocks, without their steps. It may go by a reading of a peer's clock,
+/// and drift on from there.
+const ERROR_MS: u64 = 4 * READING_ERROR_MS.unsigned_abs();
+
+/// What a believed step has dated gets the right time within so long after the last fault.
+const REDATING_MS: u64 = 10_000;
+
+/// The beginning of what a node logs when it follows a gap in time with doubt, and the name of that event.
+pub(super) const JUMPED: (&str, &str) = ("the time has jumped", "log: the time has jumped");
+
+/// The event at which enough days pass to end any doubt.
+pub(super) const DOUBT_ENDS: &str = "operator: a wait for the end of a doubt";
+
+/// What has happened to the clocks. All times are virtual.
+#[derive(Default)]
+pub(super) struct Times {
+    /// When a clock was set, and whether most clocks were.
+    steps: RefCell<Vec<(Range<u64>, bool)>>,
+    /// When a process has started, apart from those that began the run.
+    starts: RefCell<Vec<u64>>,
+    /// When days first passed.
+    pub(super) first_skip_ms: Cell<Option<u64>>,
+}
+
+/// The times in a new log entry.
+pub(super) struct Dated {
+    pub(super) group: GroupId,
+    pub(super) unix_ms: u64,
+    /// The latest second among the items that it lets expire.
+    pub(super) expired_second: Option<u64>,
+}
+
+impl World {
+    pub(super) fn note_step(&self, duration_ms: u64, is_of_most: bool) {
+        let now_ms = self.record.now_ms();
+        self.times.steps.borrow_mut().push((now_ms..now_ms + duration_ms, is_of_most));
+    }
+
+    pub(super) fn note_start(&self) {
+        self.times.starts.borrow_mut().extend(Some(self.record.now_ms()).filter(|&it| it > 0));
+    }
+
+    /// Whether any clock was set between two virtual times, or shortly before.
+    pub(super) fn had_step(&self, from_ms: u64, until_ms: u64) -> bool {
+        let steps = self.times.steps.borrow();
+        steps.iter().any(|(it, _)| it.start <= until_ms && from_ms < it.end + CLOCK_SETTLING_MS)
+    }
+
+    /// Returns when the cluster may have gone by a wrong time. A running node follows a step only after two minutes,
+    /// so most clocks must have been set, and a process must have made its first comparison meanwhile.
+    pub(super) fn wrong_time(&self) -> Option<Range<u64>> {
+        let (step, _) = self.times.steps.borrow().iter().find(|it| it.1)?.clone();
+        let is_inside = |&at: &u64| step.start < at + CLOCK_SETTLING_MS && at <= step.end;
+        let has_start = self.times.starts.borrow().iter().any(is_inside);
+        has_start.then(|| step.start..step.end + CLOCK_SETTLING_MS)
+    }
+
+    /// Whether the cluster may have gone by a wrong time at any point between two virtual times.
+    pub(super) fn had_wrong_time(&self, from_ms: u64, until_ms: u64) -> bool {
+        self.wrong_time().is_some_and(|it| it.start <= until_ms && from_ms < it.end)
+    }
+
+    /// Whether something that a wrong time has dated may still have had that date at or after a virtual time.
+    pub(super) fn was_misdated_since(&self, from_ms: u64) -> bool {
+        self.wrong_time().is_some_and(|it| from_ms < it.end.max(self.calm_ms() + REDATING_MS))
+    }
+
+    /// Whether the cluster may doubt a jump, and let nothing expire by it. Only a process that starts sees a jump.
+    pub(super) fn has_doubted(&self) -> bool {
+        let is_started_after =
+            |skip_ms| self.times.starts.borrow().iter().any(|at| at + CLOCK_SETTLING_MS > skip_ms);
+        let has_cause = self.wrong_time().is_some()
+            || self.times.first_skip_ms.get().is_some_and(is_started_after);
+        has_cause && self.record.count_of(JUMPED.1) > 0 && self.record.count_of(DOUBT_ENDS) == 0
+    }
+
+    /// What the slowest and the fastest clock would show if no fault had set them, in milliseconds since 1970.
+    pub(super) fn clock_range_ms(&self) -> (u64, u64) {
+        let all = self.machines().into_iter().chain(self.retired());
+        let times = all.map(|it| it.clock.borrow().unset_time().as_millis());
+        let (least, most) = times.fold((u128::MAX, 0), |(a, b), it| (a.min(it), b.max(it)));
+        (least.try_into().unwrap_or(u64::MAX), most.try_into().unwrap_or(u64::MAX))
+    }
+
+    /// No node that goes by the right time has reached this one, in milliseconds since 1970.
+    pub(super) fn latest_ms(&self) -> u64 {
+        self.clock_range_ms().1 + ERROR_MS
+    }
+
+    /// Checks the times of an entry that a leader sends for the first time.
+    pub(super) fn check_times(&self, Dated { group, unix_ms, expired_second }: Dated) {
+        let (record, latest_ms) = (&self.record, self.latest_ms());
+        if let Some(second) = expired_second.filter(|it| it * 1_000 > latest_ms) {
+            let early = second - latest_ms / 1_000;
+            record.fail("EXPIRY-2", format!("group {group} expires an item {early} s early"));
+        }
+        // An entry may wait in a log for any time before it is sent. Some commands need no time, and carry 0.
+        let is_right = (FIRST_SECOND * 1_000 - ERROR_MS..=latest_ms).contains(&unix_ms);
+        if !is_right
+            && unix_ms > 0
+            && !record.excuses(Exemption::WrongTime, self.was_misdated_since(record.now_ms()))
+        {
+            let detail = format!("group {group} gets a command of {unix_ms} before {latest_ms}");
+            record.fail("CLOCK", detail);
+        }
+    }
+}
