@@ -72,6 +72,8 @@ pub(super) async fn strike(
     };
     let watching = tokio::task::spawn_local(operator::repeat_lost_deletions(Rc::clone(world)));
     settle::settle(world, report).await;
+    world.times.disaster.borrow_mut().iter_mut().for_each(|it| it.end = world.record.now_ms());
+    world.faults_until_ms.update(|it| it.max(world.record.now_ms()));
     consistency::await_rebuilding(world, report).await;
     settle::settle(world, report).await;
     world.raft.replace(Raft::new(Rc::clone(&world.record)));
@@ -108,6 +110,7 @@ impl Disaster<'_> {
         self.workload.interrupt(world);
         world.note_loss();
         world.has_rewound.set(true);
+        world.times.disaster.replace(Some(world.record.now_ms()..u64::MAX));
         // Raft promises nothing while nodes have less than they reported. Its guarantees begin again once all agree.
         world.raft.borrow_mut().is_suspended = true;
         phase.await_faults().await;

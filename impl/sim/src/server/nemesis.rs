@@ -166,7 +166,7 @@ impl Strike {
             }
             Fault::SteadyMishaps => self.keep_up_mishaps().await,
             Fault::Lag => {
-                machine.lags_until.update(|it| it.max(until));
+                world.make_lag(&machine, duration_ms);
                 self.last().await;
             }
             Fault::Overload => {
@@ -337,8 +337,7 @@ impl Strike {
             world.objects.refuse_some(rates.objects, STEADY_STEP_MS);
             world.faults_until_ms.update(|it| it.max(world.record.now_ms() + CUT_OFF_MS));
             for node in world.nodes().iter().filter(|_| is_harsh && self.random.below(5) == 0) {
-                let until = Instant::now() + Duration::from_millis(2 * STEADY_STEP_MS);
-                node.lags_until.update(|it| it.max(until));
+                world.make_lag(node, 2 * STEADY_STEP_MS);
             }
             sleep_ms(STEADY_STEP_MS).await;
         }

@@ -51,6 +51,8 @@ pub(super) struct Network {
     connections: RefCell<Vec<Weak<Connection>>>,
     /// How many faults cut the way from a dialer to an acceptor.
     cuts: RefCell<BTreeMap<(usize, usize), u32>>,
+    /// When a cut last began or ended.
+    last_cut_ms: Cell<u64>,
     /// The pairs of machines between which large packets are lost.
     narrow: RefCell<Vec<[usize; 2]>>,
     /// How many of the next packets between nodes get a bit flipped.
@@ -118,6 +120,7 @@ impl Network {
             ports,
             connections,
             cuts,
+            last_cut_ms: Cell::new(0),
             narrow,
             corruptions,
         })
@@ -138,6 +141,7 @@ impl Network {
 
     /// Cuts the ways from dialers to acceptors, or takes such cuts back.
     pub(super) fn cut(&self, ways: &[(usize, usize)], is_cut: bool) {
+        self.last_cut_ms.set(self.record.now_ms());
         for way in ways {
             let mut cuts = self.cuts.borrow_mut();
             let count = cuts.entry(*way).or_default();
@@ -260,6 +264,11 @@ impl Network {
         backlog.accepted.borrow_mut().push_back(acceptor);
         backlog.arrived.notify_one();
         Ok(Box::new(dialer))
+    }
+
+    /// Whether any way has been cut after a virtual time.
+    pub(super) fn was_cut_after(&self, at_ms: u64) -> bool {
+        self.last_cut_ms.get() > at_ms || self.cuts.borrow().values().any(|&count| count > 0)
     }
 
     pub(super) fn is_cut(&self, [from, to]: [usize; 2]) -> bool {

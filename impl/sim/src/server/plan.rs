@@ -125,6 +125,8 @@ pub(super) struct Setup {
     pub(super) skew_ms: u64,
     /// The bound of a journal, if the cluster has an archive.
     pub(super) backlog_bytes: Option<u64>,
+    /// Whether a client restores all tables as after a disaster. Each table then has point-in-time recovery.
+    pub(super) has_drill: bool,
     pub(super) keys: Keys,
     /// The users that are given a right and lose it again. If there are any, all requests are signed.
     pub(super) users: usize,
@@ -592,6 +594,7 @@ impl Setup {
             disk_ms: random.pick(&[1, 2, 8]),
             skew_ms: 200,
             backlog_bytes: None,
+            has_drill: false,
             keys: Keys::default(),
             users: 0,
             fragile: random.index(FOUNDERS + joiners),

@@ -31,6 +31,8 @@ pub(super) struct Times {
     steps: RefCell<Vec<(Range<u64>, bool)>>,
     /// When a process has started, apart from those that began the run.
     starts: RefCell<Vec<u64>>,
+    /// From a disaster until the cluster has settled.
+    pub(super) disaster: RefCell<Option<Range<u64>>>,
     /// When days first passed.
     pub(super) first_skip_ms: Cell<Option<u64>>,
 }
@@ -53,6 +55,11 @@ impl World {
         self.times.starts.borrow_mut().extend(Some(self.record.now_ms()).filter(|&it| it > 0));
     }
 
+    /// Whether a process has started after a virtual time.
+    pub(super) fn has_started_after(&self, at_ms: u64) -> bool {
+        self.times.starts.borrow().last().is_some_and(|&it| it > at_ms)
+    }
+
     /// Whether any clock was set between two virtual times, or shortly before.
     pub(super) fn had_step(&self, from_ms: u64, until_ms: u64) -> bool {
         let steps = self.times.steps.borrow();
@@ -65,7 +72,15 @@ impl World {
         let (step, _) = self.times.steps.borrow().iter().find(|it| it.1)?.clone();
         let is_inside = |&at: &u64| step.start < at + CLOCK_SETTLING_MS && at <= step.end;
         let has_start = self.times.starts.borrow().iter().any(is_inside);
-        has_start.then(|| step.start..step.end + CLOCK_SETTLING_MS)
+        // The only survivor of a disaster has no peer to compare its clock with.
+        let disaster = self
+            .times
+            .disaster
+            .borrow()
+            .clone()
+            .filter(|it| it.start < step.end + CLOCK_SETTLING_MS);
+        let end_ms = disaster.map_or(step.end, |it| it.end.max(step.end));
+        has_start.then(|| step.start..end_ms.saturating_add(CLOCK_SETTLING_MS))
     }
 
     /// Whether the cluster may have gone by a wrong time at any point between two virtual times.

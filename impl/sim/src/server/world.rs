@@ -16,7 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// The error with which a node reads a peer's clock: half of the longest round trip that it accepts.
 pub(super) const READING_ERROR_MS: i64 = 500;
@@ -63,6 +63,8 @@ pub(super) struct World {
     pub(super) settings: RefCell<BTreeMap<&'static str, u64>>,
     /// Until when a pause or a slow disk may have held a request back.
     pub(super) delayed_until_ms: Cell<u64>,
+    /// Until when a fault has made replicas lag.
+    pub(super) lagged_until_ms: Cell<u64>,
     /// Until when the faults that have struck so far last, apart from a lasting one.
     pub(super) faults_until_ms: Cell<u64>,
     /// The drains that the operator has begun and not seen to the end.
@@ -117,6 +119,7 @@ impl World {
             has_rewound: Cell::new(false),
             cloned: Cell::new(None),
             lasting: RefCell::default(),
+            lagged_until_ms: Cell::new(0),
             faults_until_ms: Cell::new(0),
             setup,
             record,
@@ -254,6 +257,12 @@ impl World {
 
     pub(super) async fn sleep_until_ms(&self, at_ms: u64) {
         sleep_ms(at_ms.saturating_sub(self.record.now_ms())).await;
+    }
+
+    /// Keeps the followers on a machine from learning what is committed, for a while.
+    pub(super) fn make_lag(&self, machine: &Machine, duration_ms: u64) {
+        machine.lags_until.update(|it| it.max(Instant::now() + Duration::from_millis(duration_ms)));
+        self.lagged_until_ms.update(|it| it.max(self.record.now_ms() + duration_ms));
     }
 
     pub(super) fn note_loss(&self) {

@@ -11,6 +11,10 @@ pub(super) const BACKUP_CLIENTS: usize = 2;
 /// No run fills a journal of this size.
 pub(in crate::server) const AMPLE_BACKLOG_BYTES: u64 = 1 << 30;
 
+/// A drill has mostly taken its copy of the archive within this time, which has so many extra transactions.
+const DRILL_MS: u64 = 5_500;
+const DRILL_TRANSACTIONS: usize = 16;
+
 /// What such a client does in one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::server) enum Job {
@@ -73,15 +77,6 @@ impl Plan {
             let at_ms = random.between(FIRST_OPERATION_MS, end_ms.midpoint(FIRST_OPERATION_MS));
             self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
         }
-        if setup.tables == 2 {
-            let (client, kind) = (setup.clients() - 2, Kind::Job(Job::Drill));
-            let at_ms = random.between(end_ms / 3, end_ms).max(FIRST_OPERATION_MS);
-            self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
-            // A small backlog then overflows, and the next copy takes long.
-            let (fault, seed) = (Fault::SlowBucket, random.draw());
-            let slow = PlannedFault { at_ms, trigger: None, fault, duration_ms: 3_000, seed };
-            self.faults.extend((setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES)).then_some(slow));
-        }
         // The coordinator's own replicas lag while it reads the source of a backup.
         for _ in 0..random.pick(&[0, 2]) {
             let (at_ms, trigger) =
@@ -131,6 +126,39 @@ impl Plan {
                 seed: random.draw(),
             });
         }
+        self.add_drill(end_ms);
+    }
+
+    /// Has most runs with two tables restore both as after a disaster, while transactions write to both.
+    fn add_drill(&mut self, end_ms: u64) {
+        let random = &mut Random::fork(self.setup.seed, 86);
+        let is_small = self.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES);
+        if self.setup.tables < 2 || !is_small && random.below(2) == 0 {
+            return;
+        }
+        self.setup.has_drill = true;
+        let (client, at_ms) = (self.setup.clients() - 2, FIRST_OPERATION_MS + random.below(1_000));
+        let until_ms = (at_ms + DRILL_MS).min(end_ms.max(at_ms));
+        // Both tables must keep their histories until then, and the client must be free.
+        for it in &mut self.operations {
+            let ends_history =
+                matches!(it.kind, Kind::Schema(Change::Recreate | Change::ToggleRecovery, _));
+            if ends_history || it.client == client {
+                it.at_ms = it.at_ms.max(until_ms);
+            }
+        }
+        let kind = Kind::Job(Job::Drill);
+        self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
+        self.operations.extend((0..DRILL_TRANSACTIONS).map(|_| PlannedOperation {
+            at_ms: random.between(at_ms, until_ms),
+            client: random.index(CLIENTS),
+            kind: Kind::TransactWrite,
+            seed: random.draw(),
+        }));
+        // A small backlog then overflows, and the next copy takes long.
+        let (at_ms, fault, seed) = (at_ms + 500, Fault::SlowBucket, random.draw());
+        let slow = PlannedFault { at_ms, trigger: None, fault, duration_ms: DRILL_MS, seed };
+        self.faults.extend(is_small.then_some(slow));
     }
 }
 

@@ -90,6 +90,7 @@ impl Archive {
         for drill in self.drills.borrow().iter() {
             if let Err(finding) = check("a disaster restore", &drill.snapshot)
                 && !record.excuses(Exemption::WarnedRestore, drill.has_warned)
+                && !record.excuses(Exemption::IdleByMistake, drill.had_stale_replica)
             {
                 return Err(finding);
             }

@@ -127,7 +127,7 @@ impl Client {
         if expires {
             self.enable_expiry(&table).await;
         }
-        if self.world.setup.has_archive() && self.percent(75) {
+        if self.world.setup.has_archive() && (self.percent(75) || self.world.setup.has_drill) {
             self.toggle_recovery(&table).await;
         }
     }

@@ -12,25 +12,49 @@ use crate::server::plan::AMPLE_BACKLOG_BYTES;
 use crate::server::record::GAP;
 use crate::server::workload::Client;
 use crate::server::workload::schema::POLL_MS;
-use crate::server::world::sleep_ms;
+use crate::server::workload::table::Table;
+use crate::server::world::{World, sleep_ms};
 use serde_json::json;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::timeout;
 
+/// How long a drill waits for two tables with point-in-time recovery.
+const CREATION_MS_MAX: u64 = 5_000;
+
 /// How long a drill waits for a small backlog to overflow.
-const GAP_WAIT: Duration = Duration::from_secs(3);
+const GAP_WAIT: Duration = Duration::from_secs(2);
+
+/// The last rounds before a drill may have asked a replica so long ago.
+const LAST_ROUNDS_MS: u64 = 6_000;
 
 /// What a drill has restored.
 pub(super) struct Drill {
     pub(super) snapshot: Snapshot,
     /// Whether the command has said that transactions may be split.
     pub(super) has_warned: bool,
+    pub(super) had_stale_replica: bool,
+}
+
+/// Whether a fault may have kept a replica behind during the last rounds.
+fn had_stale_replica(world: &World) -> bool {
+    let since_ms = world.record.now_ms().saturating_sub(LAST_ROUNDS_MS);
+    world.lagged_until_ms.get() > since_ms
+        || world.delayed_until_ms.get() > since_ms
+        || world.network.was_cut_after(since_ms)
+        || world.has_started_after(since_ms)
 }
 
 impl Client {
     pub(super) async fn drill(&mut self) -> Option<()> {
         let world = Rc::clone(&self.world);
+        // The tables may still be in the making.
+        let is_on = |it: &Rc<Table>| it.recovery.get().0 == Some(true);
+        let deadline_ms = world.record.now_ms() + CREATION_MS_MAX;
+        while self.shared.tables.borrow().values().filter(|it| is_on(it)).count() < 2 {
+            (world.record.now_ms() < deadline_ms).then_some(())?;
+            sleep_ms(POLL_MS).await;
+        }
         let sources: Vec<_> =
             self.shared.tables.borrow().values().map(|it| Source::of(it, &world)).collect();
         for source in &sources {
@@ -45,7 +69,7 @@ impl Client {
         sleep_ms(self.random.between(200, 2_000)).await;
         (sources.len() > 1 && sources.iter().all(Source::is_recoverable)).then_some(())?;
 
-        let prefix = self.new_copy_name();
+        let (prefix, had_stale_replica) = (self.new_copy_name(), had_stale_replica(&world));
         let mut words = format!("restore --archive s3://{ARCHIVE} --no-settings");
         sources.iter().for_each(|it| words.extend([" --table ", &it.table.name]));
         let Printed { is_done, text, is_in_doubt } =
@@ -64,7 +88,11 @@ impl Client {
         let tables = sources.iter().map(|it| it.table.number).collect();
         let snapshot = Snapshot { tables, values, span: (0, u64::MAX) };
         let has_warned = text.contains("split") || text.contains("behind");
-        self.shared.archive.drills.borrow_mut().push(Drill { snapshot, has_warned });
+        self.shared.archive.drills.borrow_mut().push(Drill {
+            snapshot,
+            has_warned,
+            had_stale_replica,
+        });
         Some(())
     }
 }
