@@ -2,11 +2,14 @@
 
 use super::TABLE;
 use super::client::Client;
+use crate::server::bucket::ARCHIVE;
+use crate::server::operator;
 use crate::server::plan::REGION_NAMES;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const COPY: &str = "restored";
+/// What the name of a restored table begins with.
+const PREFIX: &str = "restored-";
 
 impl Client {
     fn has_archive(&self) -> bool {
@@ -39,6 +42,20 @@ impl Client {
         }
     }
 
+    /// Restores a replica as after the loss of its region. The operator must learn that the table no longer replicates.
+    async fn recover_from_archive(&self, region: usize) {
+        let (run, words) =
+            (&self.run, format!("restore --archive s3://{ARCHIVE} --no-settings --table {TABLE}"));
+        let printed = operator::backup(&run.worlds[region], &words, PREFIX).await;
+        let is_global = run.present().len() > 1;
+        run.record.add("check: a disaster restore of a replica", is_global.into());
+        if !printed.is_done || is_global && !printed.text.contains("global table") {
+            let detail =
+                format!("the restore of {} prints only: {}", REGION_NAMES[region], printed.text);
+            run.record.fail("RESTORE", detail);
+        }
+    }
+
     /// A restore of the present has exactly the items of a settled replica, whichever region has written them.
     pub(super) async fn check_restore(&mut self, region: usize, items: &[Value]) {
         if !self.has_archive() {
@@ -55,15 +72,20 @@ impl Client {
             has_caught_up,
         )
         .await;
-        let restore = json!({ "SourceTableName": TABLE, "TargetTableName": COPY, "UseLatestRestorableTime": true });
-        self.ask(region, "RestoreTableToPointInTime", &restore).await;
-        let copy = json!({ "TableName": COPY });
+        let name = format!("{PREFIX}{TABLE}");
+        if self.random.below(2) == 0 {
+            self.recover_from_archive(region).await;
+        } else {
+            let restore = json!({ "SourceTableName": TABLE, "TargetTableName": name, "UseLatestRestorableTime": true });
+            self.ask(region, "RestoreTableToPointInTime", &restore).await;
+        }
+        let copy = json!({ "TableName": name });
         self.ask_until(region, ("DescribeTable", &copy), |it| {
             it["Table"]["TableStatus"] == "ACTIVE"
         })
         .await;
         let restored =
-            self.scan_with(region, json!({ "TableName": COPY, "ConsistentRead": true })).await;
+            self.scan_with(region, json!({ "TableName": name, "ConsistentRead": true })).await;
         self.run.record.count("check: a restored replica");
         if restored != items {
             let detail = format!(

@@ -9,10 +9,11 @@ use ringleader_table::global::Step;
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
-const REQUIRED: [&str; 28] = [
+const REQUIRED: [&str; 29] = [
     "answer: the replica is leaving",
     "backlog: at a split",
     "backlog: dropped",
+    "check: a disaster restore of a replica",
     "check: a lost region's write is relayed",
     "check: a restored replica",
     "check: equal regions",
