@@ -23,6 +23,9 @@ use std::rc::Rc;
 /// The operator gives up a node that cannot join again within this time.
 const REJOIN_MS_MAX: u64 = 8_000;
 
+/// Some disasters wait so long for the replacement of a table to end.
+const REPLACING_MS_MAX: u64 = 9_000;
+
 /// The event at which the tables from before a disaster are gone, and all checks apply again.
 pub(super) const OVER: &str = "operator: new tables after a disaster";
 
@@ -135,6 +138,12 @@ impl Disaster<'_> {
         self.world.network.cut(&ways, true);
         self.world.faults_until_ms.update(|it| it.max(self.world.record.now_ms() + lag_ms));
         sleep_ms(lag_ms).await;
+        // The survivors hold two tables of one name only if the later one has been created.
+        let latest_ms = self.world.record.now_ms() + self.random.pick(&[0, REPLACING_MS_MAX]);
+        while self.workload.replaces_a_table() && self.world.record.now_ms() < latest_ms {
+            self.world.faults_until_ms.update(|it| it.max(self.world.record.now_ms() + 500));
+            sleep_ms(500).await;
+        }
         self.world.raft.borrow_mut().spared = groups_with_majority(&survivors);
         self.struck.iter().for_each(|it| it.retire());
         self.world.network.cut(&ways, false);

@@ -124,7 +124,7 @@ exemptions! {
         "Once `CreateBackup` has succeeded, a deletion of the table waits until the backup is complete.";
     /// Disaster recovery may split transactions between tables if it says so.
     WarnedRestore "a restore warns of split transactions", "operations/disaster-recovery.md",
-        "It warns of a table that has no state from the common time";
+        "a transaction across tables is whole or absent, unless the command warns of one of its tables";
     /// It may do so without a word if a replica has been down, slow, cut off or lagging in the six seconds before.
     IdleByMistake "a table is taken for idle", "operations/disaster-recovery.md",
         "A table can be taken for idle by mistake, if the replica that was asked is cut off or over two seconds behind.";

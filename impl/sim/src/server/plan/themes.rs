@@ -166,19 +166,22 @@ impl Plan {
             let (duration_ms, seed) = (random.pick(&[3_000, 6_000]), random.draw());
             self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms, seed });
         }
-        self.have_wrong_time_believed(random);
+        let outage_ms = self.have_wrong_time_believed(random);
         self.outlast_wrong_time();
+        if let Some(at_ms) = outage_ms {
+            // The cluster has leaders again by then, and the new table gets the wrong date.
+            self.recreate_at(at_ms + 1_500, random);
+        }
         self.recreate_before_disaster(random);
     }
 
-    /// Has all machines start under some wrong times, so that the cluster believes those. A table is then created.
-    fn have_wrong_time_believed(&mut self, random: &mut Random) {
+    /// Has all machines start under some wrong times, so that the cluster believes those. Returns when they do.
+    fn have_wrong_time_believed(&mut self, random: &mut Random) -> Option<u64> {
         let step = self.faults.iter().find(|it| it.fault == Fault::ClockSteps);
-        if let Some(at_ms) = step.map(|it| it.at_ms).filter(|_| random.below(3) > 0) {
-            let (at_ms, fault, seed) = (at_ms + 20, Fault::Outage, random.draw());
-            self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms: 50, seed });
-            self.recreate_at(at_ms + 900, random);
-        }
+        let at_ms = step.map(|it| it.at_ms + 20).filter(|_| random.below(3) > 0)?;
+        let (fault, seed) = (Fault::Outage, random.draw());
+        self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms: 50, seed });
+        Some(at_ms)
     }
 
     /// Has a table deleted and created again just before some disasters, so that the survivors hold both tables.

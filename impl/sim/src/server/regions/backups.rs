@@ -73,7 +73,8 @@ impl Client {
         )
         .await;
         let name = format!("{PREFIX}{TABLE}");
-        if self.random.below(2) == 0 {
+        // After a wrong time, the operator has to choose among the sources.
+        if self.random.below(2) == 0 && !self.run.had_wrong_time(0) {
             self.recover_from_archive(region).await;
         } else {
             let restore = json!({ "SourceTableName": TABLE, "TargetTableName": name, "UseLatestRestorableTime": true });

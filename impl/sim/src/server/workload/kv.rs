@@ -435,8 +435,20 @@ impl Client {
                     };
                     self.shared.kv.history.borrow_mut().reads.push(read);
                 }
+                if ![STRONG, SIBLINGS].contains(&table.conflicts) {
+                    self.audit_timestamp(table, key).await;
+                }
             }
         }
+    }
+
+    /// A write without a context wins. A write with one would rise above a timestamp from the future, and hide that.
+    async fn audit_timestamp(&mut self, table: &Table, key: Key) {
+        served!(self, self.write_kv(table, key, ALL, None).await);
+        let reply = served!(self, self.get_kv(table, key, ALL, None).await);
+        let (values, promise) = (values_in(&reply), Promise::Latest);
+        let read = Read { key, values, invoked: reply.invoked, returned: reply.returned, promise };
+        self.shared.kv.history.borrow_mut().reads.push(read);
     }
 
     /// A write that needs all replicas succeeds again.

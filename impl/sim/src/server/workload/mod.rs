@@ -224,7 +224,7 @@ impl Workload {
         self.tables.borrow().values().map(count).collect()
     }
 
-    fn replaces_a_table(&self) -> bool {
+    pub(super) fn replaces_a_table(&self) -> bool {
         self.tables.borrow().values().any(|it| it.life.get() != Life::Active)
     }
 
