@@ -70,6 +70,10 @@ exemptions! {
     /// The records and shards from before a jump of days may be gone, or may stay while an index needs them.
     TrimmedStream "old stream records go", "reference/streams.md",
         "A record is removed about a minute after it is 24 hours old, once its partition can write.";
+    /// Once a disk has been full, the command that trims streams may be dated up to a day ahead. The streams of the tables
+    /// that exist must stay complete.
+    EarlyTrim "a deleted table's stream ends early", "reference/streams.md",
+        "Deleting a table disables its stream, which may end early on [a full disk](../operations/storage.md#a-full-disk).";
 
     /// A write with `w=1` may be lost if a node has lost its data between that write and the read.
     OnlyCopyLost "the only copy of a /kv write is lost", "guide/dynamo-mode.md",

@@ -266,7 +266,9 @@ impl System for Process {
     fn observe(&self, to: NodeId, packet: &Packet) {
         self.world.raft.borrow_mut().on_packet(&self.machine, to, packet);
         let dated = std::mem::take(&mut self.world.raft.borrow_mut().dated);
-        dated.into_iter().for_each(|it| self.world.check_times(it));
+        for it in dated {
+            self.world.check_times(it);
+        }
         let begun = self.world.raft.borrow_mut().begun_term.take();
         if let Some(begun) = begun {
             leases::check(&self.world, self.machine.number, begun);

@@ -15,7 +15,7 @@ use ringleader_node::Node;
 use ringleader_replica::Replica;
 use ringleader_state::{NodeState, codec};
 use ringleader_table::request::Operation;
-use ringleader_table::{backup, two_phase};
+use ringleader_table::{backup, changes, two_phase};
 use ringleader_wire::Command;
 use ringleader_wire::packet::{Envelope, Packet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -271,6 +271,7 @@ impl Raft {
             group,
             unix_ms: it.now_unix_ms,
             expired_second: last_expired(&it.operation),
+            is_trim: matches!(it.operation, Operation::Changes(changes::Operation::Trim)),
         }));
         let operation = command.map(|it| it.operation);
         let (kind, is_background) = kind_of(&entry.payload, operation.as_ref());

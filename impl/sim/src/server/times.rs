@@ -5,7 +5,7 @@
 
 use super::exemptions::Exemption;
 use super::machine::FIRST_SECOND;
-use super::plan::CLOCK_SETTLING_MS;
+use super::plan::{CLOCK_SETTLING_MS, Fault};
 use super::world::{READING_ERROR_MS, World};
 use ringleader_core::host::GroupId;
 use std::cell::{Cell, RefCell};
@@ -17,6 +17,8 @@ const ERROR_MS: u64 = 4 * READING_ERROR_MS.unsigned_abs();
 
 /// What a believed step has dated gets the right time within so long after the last fault.
 const REDATING_MS: u64 = 10_000;
+
+const STREAM_RETENTION_MS: u64 = 86_400_000;
 
 /// The beginning of what a node logs when it follows a gap in time with doubt, and the name of that event.
 pub(super) const JUMPED: (&str, &str) = ("the time has jumped", "log: the time has jumped");
@@ -43,6 +45,8 @@ pub(super) struct Dated {
     pub(super) unix_ms: u64,
     /// The latest second among the items that it lets expire.
     pub(super) expired_second: Option<u64>,
+    /// Whether it removes old stream records.
+    pub(super) is_trim: bool,
 }
 
 impl World {
@@ -116,7 +120,7 @@ impl World {
     }
 
     /// Checks the times of an entry that a leader sends for the first time.
-    pub(super) fn check_times(&self, Dated { group, unix_ms, expired_second }: Dated) {
+    pub(super) fn check_times(&self, Dated { group, unix_ms, expired_second, is_trim }: Dated) {
         let (record, latest_ms) = (&self.record, self.latest_ms());
         if let Some(second) = expired_second.filter(|it| it * 1_000 > latest_ms) {
             let early = second - latest_ms / 1_000;
@@ -124,8 +128,13 @@ impl World {
         }
         // An entry may wait in a log for any time before it is sent. Some commands need no time, and carry 0.
         let is_right = (FIRST_SECOND * 1_000 - ERROR_MS..=latest_ms).contains(&unix_ms);
+        let has_filled = |it: &Fault| record.count_of(it.name()) > 0;
+        let ends_streams = is_trim
+            && (latest_ms..latest_ms + STREAM_RETENTION_MS).contains(&unix_ms)
+            && [Fault::FullDisk, Fault::SmallDisk].iter().any(has_filled);
         if !is_right
             && unix_ms > 0
+            && !record.excuses(Exemption::EarlyTrim, ends_streams)
             && !record.excuses(Exemption::WrongTime, self.was_misdated_since(record.now_ms()))
         {
             let detail = format!("group {group} gets a command of {unix_ms} before {latest_ms}");

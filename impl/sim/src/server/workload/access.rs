@@ -310,7 +310,7 @@ impl Client {
                 "TransactWriteItems",
                 json!({ "TransactItems": all.iter().map(part).collect::<Value>() }),
             ),
-            _ => {
+            Form::Put | Form::Update | Form::Delete | Form::Check => {
                 let requests: Value = all.iter().map(request).collect();
                 ("BatchWriteItem", json!({ "RequestItems": { &table.name: requests } }))
             }

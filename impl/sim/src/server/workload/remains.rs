@@ -170,7 +170,7 @@ impl Client {
         match objection(&writes, remains, (key, found)) {
             None => record.excuse(Exemption::RevivedWrite),
             Some(why) => {
-                record.fail("REMAINS-1", format!("item {key:?} is {found:?}, although {why}"))
+                record.fail("REMAINS-1", format!("item {key:?} is {found:?}, although {why}"));
             }
         }
     }

@@ -71,7 +71,7 @@ impl Client {
 
         let (prefix, had_stale_replica) = (self.new_copy_name(), had_stale_replica(&world));
         let mut words = format!("restore --archive s3://{ARCHIVE} --no-settings");
-        sources.iter().for_each(|it| words.extend([" --table ", &it.table.name]));
+        words.extend(sources.iter().flat_map(|it| [" --table ", it.table.name.as_str()]));
         let Printed { is_done, text, is_in_doubt } =
             operator::backup(&world, &words, &prefix).await;
         if is_in_doubt {
