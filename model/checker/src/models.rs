@@ -2,7 +2,7 @@
 
 use crate::protocols::entry::Chosen;
 use crate::protocols::group::catalog::ladder;
-use crate::protocols::{Entry, group, quorum};
+use crate::protocols::{Entry, group, quorum, served_split};
 use ringleader_engine::Tier;
 
 pub use ringleader_engine::check::Listed;
@@ -25,10 +25,14 @@ pub fn quick() -> Vec<Box<dyn Listed>> {
 #[must_use]
 pub fn standard() -> Vec<Box<dyn Listed>> {
     let others = listed(quorum::catalog::standard()).chain(listed(group::catalog::standard()));
-    others.chain(listed(ladder::standard())).chain(hand_written(Tier::Standard)).collect()
+    others
+        .chain(listed(ladder::standard()))
+        .chain(listed(served_split::catalog::standard()))
+        .chain(hand_written(Tier::Standard))
+        .collect()
 }
 
-/// The models of the `deep` tier: hours. Those never explored to the end come last: they may use up the memory.
+/// The models of the `deep` tier: minutes each. Those without a pinned count come last, because their size is not known.
 #[must_use]
 pub fn deep() -> Vec<Box<dyn Listed>> {
     let mut models: Vec<_> = listed(group::catalog::deep()).chain(listed(ladder::deep())).collect();

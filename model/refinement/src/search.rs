@@ -7,6 +7,7 @@ use ringleader_engine::search::random::Random;
 use rustc_hash::FxHashSet;
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::Hash;
+use std::ops::RangeInclusive;
 
 /// How many of the steps before a violation are shown.
 pub(crate) const SHOWN_MAX: usize = 30;
@@ -39,13 +40,22 @@ pub(crate) trait Finite: Subject {
 
 /// Checks every edge of a model that has `expected` states. Each state has the history of a shortest path to it.
 pub(crate) fn explore<S: Finite>(subject: &mut S, expected: usize) -> Finding {
+    explore_within(subject, expected..=expected)
+}
+
+/// Like [`explore`], for a model whose number of states is known only to lie in a range.
+pub(crate) fn explore_within<S: Finite>(
+    subject: &mut S,
+    expected: RangeInclusive<usize>,
+) -> Finding {
     let initial = subject.initial();
     let mut seen = FxHashSet::from_iter([subject.key(&initial)]);
     // For each state but the first: the number of its predecessor, and the step from there.
     let mut origins: Vec<(usize, S::Step)> = Vec::new();
     let (mut open, mut edges) = (VecDeque::from([(0, initial)]), 0);
     // A mutant may have infinitely many states.
-    while let Some((number, state)) = open.pop_front().filter(|_| seen.len() <= 2 * expected) {
+    while let Some((number, state)) = open.pop_front().filter(|_| seen.len() <= 2 * expected.end())
+    {
         for step in subject.steps(&state) {
             match subject.take(&state, &step) {
                 Ok(None) => {}
@@ -67,7 +77,9 @@ pub(crate) fn explore<S: Finite>(subject: &mut S, expected: usize) -> Finding {
             }
         }
     }
-    if seen.len() != expected {
+    if !expected.contains(&seen.len()) {
+        let (least, most) = expected.into_inner();
+        let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
         return Finding::failed(
             Verdict::Void,
             format!("found {} states, but the model has {expected}\n", seen.len()),

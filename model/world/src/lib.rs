@@ -47,6 +47,7 @@ mod world;
 
 pub use cluster::Cluster;
 pub use process::{Context, Hosted, Process, Setup};
+pub use ringleader_engine::check::Reduction;
 pub use ringleader_engine::spec::NO_PANIC;
 pub use ringleader_engine::{self as engine, Adjustable, Tier, main};
 pub use spec::WorldSpec;

@@ -3,12 +3,13 @@
 use super::group::GroupProtocol;
 use crate::check::liveness::Goal;
 use crate::check::safety::{Options, Progress, Report};
+use crate::world::node::Fsync;
 use crate::world::protocol::{Bounded, Protocol, Snapshot};
 use crate::world::{ACTION_KINDS, Bounds, World};
 use ringleader_engine::check::Listed;
 use ringleader_engine::{Adjustable, Parameters};
 use ringleader_specs::pins;
-use ringleader_world::WorldSpec;
+use ringleader_world::{Reduction, WorldSpec};
 
 /// One model of one protocol; [`crate::models`] lists those of all protocols.
 pub struct Entry<P: Protocol = GroupProtocol> {
@@ -27,6 +28,8 @@ pub struct Entry<P: Protocol = GroupProtocol> {
     /// The situation that the model exists for, unless its protocol's own conditions cover that. The model fails
     /// if no state shows the situation.
     pub(crate) purpose: Option<Purpose<P>>,
+    /// The reductions that its check takes.
+    pub(crate) reductions: &'static [Reduction],
     /// The property that must fail, if the model shows what goes wrong without a rule.
     pub expected: Option<&'static str>,
     /// How many states it has.
@@ -59,6 +62,7 @@ impl<P: Bounded> Entry<P> {
             unreachable,
             goal: None,
             purpose: None,
+            reductions: &[],
             expected: None,
             pinned,
         }
@@ -91,7 +95,8 @@ impl<P: Bounded> Entry<P> {
     pub(crate) fn spec(&self) -> WorldSpec<P> {
         let spec = WorldSpec::new(self.name, self.question, self.protocol.clone(), self.bounds);
         let spec = spec.unreachable(self.unreachable).unreachable(self.protocol.ruled_out());
-        let mut spec = spec.states(self.pinned);
+        let mut spec =
+            self.reductions.iter().copied().fold(spec.states(self.pinned), WorldSpec::reduce);
         if let Some((name, is_shown)) = self.purpose {
             spec = spec.sometimes(name, is_shown);
         }
@@ -104,7 +109,25 @@ impl<P: Bounded> Entry<P> {
         }
     }
 
-    /// The world of this model.
+    /// The same model with the reductions that its bounds allow.
+    pub(crate) fn reduced(self) -> Self {
+        let reductions: &[Reduction] = match self.bounds.fsync {
+            _ if self.goal.is_some() || self.protocol.clocks().is_prompt() => &[],
+            Fsync::Immediate => &[Reduction::EagerSends],
+            Fsync::OwnStep { .. } | Fsync::OwnStepUntilLastCrash { .. } => {
+                &[Reduction::DoomedNode, Reduction::EagerSends]
+            }
+        };
+        Self { reductions, ..self }
+    }
+
+    /// Whether its check takes a [`Reduction`]. Its [world](Self::world) then has more states than are pinned.
+    #[must_use]
+    pub fn is_reduced(&self) -> bool {
+        !self.reductions.is_empty()
+    }
+
+    /// The world of this model, without any [`Reduction`].
     #[must_use]
     pub fn world(&self) -> World<P> {
         World::new(self.protocol.clone(), self.bounds)

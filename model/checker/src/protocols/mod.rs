@@ -5,12 +5,15 @@
 //! |---|---|
 //! | [`group`] | Raft: leader election, log replication, membership, snapshots and leases. |
 //! | [`quorum`] | A leaderless quorum register. |
+//! | `served_split` | The split, on an unrestricted network. |
 //!
-//! The models of splits and moves are in [`ringleader_specs`].
+//! The other models of splits and moves are in [`ringleader_specs`].
 
 pub(crate) mod entry;
 pub mod group;
 pub mod quorum;
+#[cfg_attr(test, expect(dead_code, reason = "unit tests leave the list of all models out"))]
+pub(crate) mod served_split;
 pub(crate) mod wording;
 
 pub use entry::Entry;

@@ -11,6 +11,8 @@ use ringleader_checker::node::Node;
 use ringleader_checker::protocol::{Bounded, Protocol};
 use ringleader_checker::world::{Bounds, World};
 use ringleader_checker::{ladder, quorum_catalog};
+use ringleader_engine::check::{Listed, Options, Query, Verdict};
+use ringleader_world::{Reduction, WorldSpec};
 use rustc_hash::FxHashSet;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -136,5 +138,108 @@ fn the_register_with_n_copies() {
     ];
     for name in names {
         compare_whole(name, model(&quorum_catalog::quick(), name));
+    }
+}
+
+/// What properties read of a replica, but for its disk, which is what the doomed node is about.
+fn machine(node: &Node<GroupProtocol>) -> u64 {
+    let it = &node.machine;
+    hash((
+        it.is_leader(),
+        it.is_candidate(),
+        it.term(),
+        it.commit(),
+        node.intended_disk().log,
+        node.violation,
+    ))
+}
+
+fn compare_reduced(
+    name: &str,
+    (protocol, bounds): (GroupProtocol, Bounds),
+    reduction: Reduction,
+    show: fn(&Node<GroupProtocol>) -> u64,
+) {
+    let world = || World::new(protocol.clone(), bounds);
+    let [(whole, many), (reduced, few)] =
+        [world(), world().reduced(reduction)].map(|it| reached(&it, show));
+    let (lost, invented) = (whole.difference(&reduced).count(), reduced.difference(&whole).count());
+    assert_eq!((lost, invented), (0, 0), "{name}: states that are lost, and invented");
+    assert!(few < many, "{name}: nothing is saved");
+}
+
+#[test]
+#[ignore = "slow"]
+fn doomed_nodes_reach_the_same_states_of_the_machines() {
+    let models = [catalog::quick(), ladder::quick()].into_iter().flatten().collect::<Vec<_>>();
+    for name in [
+        "crash",
+        "conflicts",
+        "reads",
+        "change-crash",
+        "cut-r3-t2-c1-x1",
+        "r4-t2-c1-x1",
+        "replication",
+    ] {
+        compare_reduced(name, model(&models, name), Reduction::DoomedNode, machine);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn eager_sends_reach_the_same_replicas() {
+    for name in
+        ["crash", "reads", "pipelining", "shrink", "pull", "wiped", "evidence", "change-read"]
+    {
+        compare_reduced(name, model(&catalog::quick(), name), Reduction::EagerSends, replica);
+    }
+}
+
+/// The replicas that no change, no loss of a disk and no order of leaders names are interchangeable.
+#[test]
+#[ignore = "slow"]
+fn symmetry_among_some_replicas_loses_nothing() {
+    let models = [catalog::quick(), catalog::standard()].into_iter().flatten().collect::<Vec<_>>();
+    for (name, terms) in [
+        ("join", 1),
+        ("cancel", 1),
+        ("wiped", 2),
+        ("repair", 1),
+        ("pull-of-five", 1),
+        ("evidence-of-five", 1),
+    ] {
+        let (protocol, bounds) = model(&models, name);
+        let protocol = GroupProtocol { terms, ..protocol };
+        let [(whole, many), (reduced, few)] = [false, true].map(|symmetry| {
+            reached(&World::new(protocol.clone(), Bounds { symmetry, ..bounds }), replica)
+        });
+        assert_eq!(whole, reduced, "{name}");
+        assert!(few < many, "{name}: nothing is saved");
+    }
+}
+
+/// Such a search is too large to be repeated without its reductions, so its own counterexample is reported.
+#[test]
+#[ignore = "slow"]
+fn a_late_counterexample_replays_in_the_whole_world_and_has_no_needless_step() {
+    let (protocol, bounds) = model(&ladder::quick(), "r3-t3-c2-x1");
+    let spec = WorldSpec::new("late", "", protocol, bounds).always("LATE", |_, it| {
+        let terms: Vec<_> = it.ghost.committed.iter().map(|it| it.in_term.0).collect();
+        terms != [1, 3] || it.nodes.iter().any(|it| it.machine.commit().0 < 2)
+    });
+    let spec = spec.reduce(Reduction::DoomedNode).reduce(Reduction::EagerSends);
+    let query = Query::new(Some("LATE"), Options::default());
+    let answer = spec.answer(&query, &mut |_| ());
+    assert!(
+        answer.notes.iter().any(|it| it.contains("may not be a shortest")),
+        "{:?}",
+        answer.notes
+    );
+    let Verdict::Violated { trace, .. } = answer.report.verdict else { panic!("{answer:?}") };
+    assert_eq!(spec.replay(&trace).unwrap().violated, ["LATE"]);
+    for at in 0..trace.steps.len() {
+        let mut shorter = trace.clone();
+        shorter.steps.remove(at);
+        assert!(!spec.replay(&shorter).is_ok_and(|it| it.violated.contains(&"LATE")), "step {at}");
     }
 }

@@ -4,6 +4,7 @@
 mod adjustable;
 mod listed;
 mod query;
+mod reduction;
 mod report;
 pub mod specs;
 
@@ -12,4 +13,5 @@ pub use adjustable::Adjustable;
 pub use listed::{Listed, ReplayError, Replayed, show};
 #[doc(hidden)]
 pub use query::{Answer, Query};
+pub use reduction::Reduction;
 pub use report::{CENTURY, Engine, Options, Progress, Report, Verdict, cpu_since, cpu_time};

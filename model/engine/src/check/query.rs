@@ -1,6 +1,6 @@
 //! A check with the options that the released [`Options`] and [`Report`] have no room for.
 
-use super::{Options, Report, Verdict};
+use super::{Options, Reduction, Report, Verdict};
 
 /// What a check looks for, and how.
 #[derive(Clone, Debug)]
@@ -18,6 +18,10 @@ pub struct Query<'q> {
     pub is_example: bool,
     /// Whether all states are told apart by their `Debug` forms as well as by their `Hash`.
     pub distrusts_hash: bool,
+    /// The reductions that are taken although the model does not ask for them.
+    pub added_reductions: Vec<Reduction>,
+    /// The reductions that are not taken, even if the model asks for them.
+    pub removed_reductions: Vec<Reduction>,
 }
 
 impl<'q> Query<'q> {
@@ -31,6 +35,8 @@ impl<'q> Query<'q> {
             ignored: Vec::new(),
             is_example: false,
             distrusts_hash: false,
+            added_reductions: Vec::new(),
+            removed_reductions: Vec::new(),
         }
     }
 

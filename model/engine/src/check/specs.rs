@@ -212,6 +212,8 @@ impl Listed for Spec {
             ref ignored,
             is_example,
             distrusts_hash: by_debug,
+            added_reductions: _,
+            removed_reductions: _,
         } = *query;
         let Options { threads, symmetry, width, .. } = *options;
         let settings = Settings {

@@ -7,7 +7,7 @@ use super::output::{Meter, counted, remark, say};
 use super::repin::repin;
 use super::verdicts::{Checked, Shown, describe_sum, document, junit, overall, verdict_name};
 use super::{Catalog, selection};
-use crate::check::{Answer, Engine, Options, Query, Verdict};
+use crate::check::{Answer, Engine, Options, Query, Reduction, Verdict};
 use crate::search::Checkpoint;
 use crate::search::fingerprint::Width;
 use crate::search::panics::message_of;
@@ -45,7 +45,7 @@ pub struct Check {
     #[arg(long, value_name = "DEPTH", value_parser = clap::value_parser!(u32).range(1..))]
     max_depth: Option<u32>,
     /// Rewrite the pinned number of states of each model whose properties hold.
-    #[arg(long, conflicts_with_all = ["property", "max_depth", "distrust_hash"])]
+    #[arg(long, conflicts_with_all = ["property", "max_depth", "distrust_hash", "reduce", "no_reduce"])]
     repin: bool,
     /// Give up after this many seconds per model.
     #[arg(long, value_name = "SECONDS")]
@@ -70,6 +70,12 @@ pub struct Check {
     /// Symmetry reduction: merge states that differ only in replica names. Off gives up to n! times as many.
     #[arg(long, value_enum, default_value_t = Symmetry::On)]
     symmetry: Symmetry,
+    /// Take these reductions in every world, besides those that its model asks for.
+    #[arg(long, value_enum, value_name = "NAMES", value_delimiter = ',')]
+    reduce: Vec<Reduction>,
+    /// Do not take these reductions.
+    #[arg(long, value_enum, value_name = "NAMES", value_delimiter = ',')]
+    no_reduce: Vec<Reduction>,
     /// Threads [default: all cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: Option<u16>,
@@ -156,6 +162,9 @@ impl Check {
                 "model {name} has no property {property:?}; it has {all}"
             );
         }
+        if let Some(both) = self.reduce.iter().find(|it| self.no_reduce.contains(it)) {
+            bail!("--reduce and --no-reduce both name {}", both.name());
+        }
         if self.engine == EngineName::Stateright {
             ensure!(
                 !self.wide && self.max_memory.is_none(),
@@ -210,14 +219,25 @@ impl Check {
         let mut query = Query::new(property, self.options());
         query.depth_max = self.max_depth.map(|it| it as usize);
         query.distrusts_hash = self.distrust_hash;
-        let (Answer { mut report, notes }, has_panicked) = ask(model, &query)?;
+        query.added_reductions.clone_from(&self.reduce);
+        query.removed_reductions.clone_from(&self.no_reduce);
+        let (Answer { mut report, mut notes }, has_panicked) = ask(model, &query)?;
+        // A world has a note on each reduction that it was asked for.
+        for reduction in self.reduce.iter().map(|it| it.name()) {
+            if !notes.iter().any(|it| it.contains(reduction)) {
+                notes.push(format!("{reduction} is off: it applies only to the search of a world"));
+            }
+        }
         let mut trace = None;
         if let Verdict::Violated { trace: steps, .. } = &mut report.verdict {
             steps.model.clone_from(&model.title);
             trace = write_trace(self.traces.as_deref(), &model.title, steps);
         }
-        // A pin is the count of the search for all properties, with symmetry.
+        // A pin is the count of the search for all properties, with symmetry and with the model's own reductions.
         let expected_count = self.symmetry == Symmetry::Off
+            || !self.reduce.is_empty()
+            || !self.no_reduce.is_empty()
+            || self.max_depth.is_some() && notes.iter().any(|it| it.contains(" is off: "))
             || self.distrust_hash
             || property.is_some() && !model.has_one_state_space()
             || !matches!(report.verdict, Verdict::Holds)

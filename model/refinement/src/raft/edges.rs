@@ -3,7 +3,7 @@
 use super::mapping::{Mapping, Run};
 use super::{node, production};
 use crate::report::Finding;
-use crate::search::{Finite, Subject, explore};
+use crate::search::{Finite, Subject, explore_within};
 use anyhow::Result;
 use ringleader_checker::catalog::{self, Entry, ladder};
 use ringleader_checker::group::GroupProtocol;
@@ -21,6 +21,11 @@ pub(crate) enum RaftModel {
 /// The models with the server's options may have so many times the states of the others, because they have few edges.
 pub(crate) const SERVER_OPTIONS_FACTOR: usize = 2;
 
+/// A refinement needs every edge, so it takes no reduction. The pin of a reduced model is then too small by about this factor.
+const REDUCTION_TYPICAL: usize = 4;
+/// A model whose pin is too small by more than this factor is taken to be infinite.
+const REDUCTION_MAX: usize = 50;
+
 /// The safety models with at most so many states, with their names. The proved protocol has no loss of a disk.
 pub(crate) fn models(states_max: usize) -> Vec<(&'static str, RaftModel)> {
     let is_covered = |it: &Entry| {
@@ -29,8 +34,9 @@ pub(crate) fn models(states_max: usize) -> Vec<(&'static str, RaftModel)> {
     };
     let tiers = [catalog::quick(), ladder::quick(), catalog::standard(), ladder::standard()];
     let is_small = |states: usize| (1..=states_max).contains(&states);
-    let of_checker = tiers.into_iter().flatten().filter(|it| is_small(it.pinned) && is_covered(it));
-    let of_checker = of_checker.map(|it| (it.pinned, it.name, RaftModel::OfChecker(it.into())));
+    let size = |it: &Entry| it.pinned * if it.is_reduced() { REDUCTION_TYPICAL } else { 1 };
+    let of_checker = tiers.into_iter().flatten().filter(|it| is_small(size(it)) && is_covered(it));
+    let of_checker = of_checker.map(|it| (size(&it), it.name, RaftModel::OfChecker(it.into())));
     let others = Observed::catalog()
         .into_iter()
         .filter(|it| is_small(it.states.div_ceil(SERVER_OPTIONS_FACTOR)));
@@ -44,9 +50,10 @@ pub(crate) fn check(model: &RaftModel) -> Finding {
     match model {
         RaftModel::OfChecker(entry) => {
             let world = entry.world();
-            explore(
+            let most = entry.pinned * if entry.is_reduced() { REDUCTION_MAX } else { 1 };
+            explore_within(
                 &mut Edges { mapping: node::mapping_for(world.protocol()), world },
-                entry.pinned,
+                entry.pinned..=most,
             )
         }
         RaftModel::WithServerOptions(model) => production::check(model),
@@ -113,6 +120,7 @@ impl Finite for Edges {
 mod tests {
     use super::*;
     use crate::report::Verdict;
+    use crate::search::explore;
 
     #[test]
     fn the_default_bound_includes_every_model_with_the_servers_options() {

@@ -68,7 +68,7 @@ pub(crate) trait Cluster: Send + Sync + Sized + 'static {
 pub(crate) type State<C> = World<<C as Cluster>::Nodes, <C as Cluster>::Packet>;
 
 /// Nodes, their network, and what the run has done so far.
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct World<N, P> {
     pub(crate) nodes: N,
     pub(crate) network: Network<P>,

@@ -10,7 +10,7 @@ pub(crate) struct Letter<P> {
     pub(crate) packet: P,
 }
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Network<P> {
     queue: VecDeque<Letter<P>>,
     late: BTreeSet<Letter<P>>,

@@ -26,7 +26,7 @@ pub(crate) fn config(id: u8) -> Config {
 }
 
 /// A replica and its log on disk. Its clock stands still, except for [`Raft::wait`].
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Raft<C> {
     pub(crate) group: Group<C>,
     pub(crate) disk: Shared<Durable<C>>,

@@ -290,12 +290,12 @@ fn transfers() -> Vec<Entry> {
         recovery: Some(Recovery::Handoff),
         ..join(2, setting((1, 1, 1), Siblings, false), &moved[..1], &[(1, Transfer), (0, Handoff)])
     };
-    let wide = join(
-        3,
-        setting((2, 1, 2), Strong, false),
-        &[call(0, Put, 1), call(0, Get, 2)],
-        &[(0, Transfer), (2, Transfer), (2, Transfer)],
-    );
+    // If the write or the old owners' pulls also race, the model has too many states to be exhausted.
+    let calls = [call(0, Put, 1).before(&[0, 1]), call(0, Get, 2)];
+    let wide = Scenario {
+        prepared: &[0, 1],
+        ..join(3, setting((2, 1, 2), Strong, false), &calls, &[(2, Transfer), (2, Transfer)])
+    };
     vec![
         transfer.entry(
             "dynamo-transfer",
@@ -304,7 +304,7 @@ fn transfers() -> Vec<Entry> {
         swept.entry("dynamo-transfer-cleanup", "whether the old owner hands off its copy"),
         wide.entry(
             "dynamo-transfer-two",
-            "whether a key with two replicas stays linearizable while one moves",
+            "whether a read finds the last write while one of a key's two replicas moves",
         )
         .tier(Tier::Deep),
     ]

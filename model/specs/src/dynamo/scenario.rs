@@ -94,6 +94,8 @@ pub struct Scenario {
     /// How often the grace period of tombstones may pass, ending every message in transit.
     pub(super) waits: u8,
     pub(super) change: Option<Change>,
+    /// These nodes learn of the change in the setup, and pull from each other what they need for it.
+    pub(super) prepared: &'static [u8],
     pub(super) recovery: Option<Recovery>,
     /// Check this guarantee instead of the one that the setting claims.
     pub(super) promise: Option<Guarantee>,
@@ -190,6 +192,7 @@ impl Scenario {
             (self.duplicates.into(), "duplicates"),
             (self.pending_reads.into(), "pending reads"),
             (self.down.len(), "nodes down"),
+            (self.prepared.len(), "nodes that are ready for the next ring"),
             (self.suspicion.iter().count(), "false suspicions"),
             ((self.change == Some(Change::Wipe)).into(), "lost disks"),
             (self.change.iter().count(), "ring changes"),

@@ -471,6 +471,12 @@ impl Scenario {
             None => None,
         };
         world.layout = changed.map_or(layout, Arc::new);
+        for node in self.prepared {
+            world.step(self, *node, &Input::Layout(Arc::clone(&world.layout)));
+        }
+        if !self.prepared.is_empty() {
+            world.fire_everywhere(self, Timer::Transfer, self.prepared);
+        }
         if matches!(self.change, Some(Change::Remove | Change::Return)) {
             // The transfer is checked by the models with a join, so here it is part of the setup.
             let rest: Vec<u8> = (0..self.nodes - 1).collect();

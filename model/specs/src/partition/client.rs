@@ -33,7 +33,7 @@ impl Operation {
     }
 }
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Client {
     pub(super) owners: Owners,
     /// What it has yet to do, the current operation first.

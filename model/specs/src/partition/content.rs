@@ -8,6 +8,7 @@ use ringleader_core::host::{Birth, GroupId};
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::keyspace::{Descriptor, Epoch};
 use std::collections::BTreeMap;
+use std::fmt::{self, Display};
 use std::sync::Arc;
 
 /// The value of an item. No two writes of a run have the same one.
@@ -24,6 +25,16 @@ pub enum Command {
     Snapshot(Arc<Content>),
 }
 
+impl Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Put(token, value) => write!(f, "put({}={value})", token.0),
+            Self::Split(_, last, _) => write!(f, "split({})", last.0),
+            Self::Snapshot(_) => f.write_str("snapshot"),
+        }
+    }
+}
+
 /// The state of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Content {
@@ -36,7 +47,7 @@ pub struct Content {
 }
 
 /// What an entry has done.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Applied {
     /// It has written an item.
     Written(Token, Value),

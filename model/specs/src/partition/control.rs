@@ -5,14 +5,14 @@ use super::content::Command;
 use super::node::Node;
 use super::world::{CONTROL, Packet, Partitions, STORE, leader};
 use crate::cluster::State;
-use ringleader_core::group::{Change, Group};
+use ringleader_core::group::{Change, Group, Membership};
 use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-#[derive(Clone, Copy, Debug, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Step {
     /// Splits a group after a token. Ends when the child has a leader.
     Split(GroupId, u128, GroupId),
@@ -24,7 +24,7 @@ pub(super) enum Step {
     Unlist(GroupId, ReplicaId),
 }
 
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Control {
     pub(super) rosters: BTreeMap<GroupId, PeerList>,
     /// The parent of each forked group.
@@ -105,6 +105,14 @@ pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
     }
 }
 
+/// The birth of a child on the voters of a parent with this peer list and this configuration.
+pub(super) fn birth(child: GroupId, roster: &PeerList, members: Membership) -> Arc<Birth> {
+    let voters = roster.members.iter().filter(|it| members.voters.contains(it.slot));
+    let founders =
+        voters.zip(1..).map(|(it, serial)| Member::new(it.slot, it.node, it.store, serial));
+    Arc::new(Birth::new(child, PeerList::new(1, founders.collect()), members))
+}
+
 /// Sends the orders of a step that is due.
 pub(super) fn order(state: &mut World, step: Step) {
     let group = step.group();
@@ -116,14 +124,10 @@ pub(super) fn order(state: &mut World, step: Step) {
         Step::Split(_, last, child) => {
             let descriptor = state.nodes.all[usize::from(to)].live.views[&group].1.descriptor;
             let epoch = descriptor.expect("a leader has a state").epoch;
-            let voters = before.members.iter().filter(|it| members.voters.contains(it.slot));
-            let founders =
-                voters.zip(1..).map(|(it, serial)| Member::new(it.slot, it.node, it.store, serial));
-            let birth = Birth::new(child, PeerList::new(1, founders.collect()), members);
             // The load, and so the split point, has moved by the second attempt.
             let last =
                 last + u128::from(std::mem::replace(&mut state.nodes.control.is_retry, true));
-            let split = Command::Split(epoch, Token(last), Arc::new(birth));
+            let split = Command::Split(epoch, Token(last), birth(child, &before, members));
             return state.network.send(CONTROL, to, Packet::Propose(group, split));
         }
         Step::Change(_, change) => {

@@ -89,6 +89,14 @@ impl Hash for Journal {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
+impl PartialEq for Journal {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Journal {}
+
 impl Nodes {
     pub(super) fn note(&mut self, id: u8, fact: Fact) {
         let holder = (NodeId(id.into()), STORE + u64::from(self.wiped == Some(id)));

@@ -7,6 +7,9 @@ mod control;
 mod journal;
 mod node;
 mod observed;
+// For the checker's worlds. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod parts;
 mod properties;
 mod triggers;
 mod walk;

@@ -6,7 +6,9 @@
 
 use super::content::{Applied, Command, Content};
 use crate::cluster::{self, Raft, Shared};
-use ringleader_core::group::{Ask, Config, Group, Membership, Message, Payload, Told};
+use ringleader_core::group::{
+    AnnounceCommit, Ask, Config, Group, Membership, Message, Payload, Timing, Told, Trim,
+};
 use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerId, PeerList, Record, Registry};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Input};
@@ -24,6 +26,8 @@ pub(super) enum Options {
     Small,
     /// The server's: [`Config::new`] unchanged, which adds leases and check-quorum.
     Server,
+    /// The fewest that a split needs. Without pre-vote, trimming and pipelining, every order of packets can be explored.
+    Bare,
 }
 
 impl Options {
@@ -31,13 +35,21 @@ impl Options {
         match self {
             Self::Small => cluster::config(0),
             Self::Server => Config::new(ReplicaId(0), ReplicaSet::first(3)),
+            Self::Bare => Config {
+                inflight_entries_max: 1,
+                // Nothing else announces a commit where no heartbeat is sent.
+                announce_commit: AnnounceCommit::AtOnce,
+                timing: Timing::default(),
+                trim: Trim::Never,
+                ..cluster::config(0)
+            },
         }
     }
 
     /// The time after which every pre-vote window, lease and promise has ended.
     pub(super) fn silence(self) -> Tick {
         match self {
-            Self::Small => Tick(1),
+            Self::Small | Self::Bare => Tick(1),
             Self::Server => self.config().election_timeout,
         }
     }
@@ -52,14 +64,14 @@ pub struct Store {
     pub views: BTreeMap<GroupId, View>,
 }
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Replica {
     pub(super) raft: Raft<Command>,
     /// Its durable record.
     pub(super) record: Shared<Record>,
 }
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Node {
     pub(super) live: Shared<Store>,
     pub(super) durable: Shared<Store>,
@@ -77,6 +89,7 @@ pub(super) struct Envelope(
 );
 
 /// What a node does, or what the properties need to know about it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Output {
     Send(NodeId, Envelope, Message<Command>),
     Started(GroupId, PeerId),

@@ -22,7 +22,7 @@ pub(super) type Witness = (&'static str, fn(&Bounded<Partitions>, &World) -> boo
 /// The tokens that are checked. They include both sides of every split point.
 const TOKENS: [u128; 10] = [0, 10, 11, 12, 20, 21, 22, 30, 31, u128::MAX];
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct History {
     /// The state of each group after each entry from 1 on, as the first replica to get there had it.
     states: BTreeMap<GroupId, Vec<Arc<Content>>>,
@@ -54,6 +54,19 @@ impl History {
 
     fn owners(&self, token: u128) -> impl Iterator<Item = &Content> {
         self.latest().map(|it| it.1).filter(move |content| content.owns(Token(token)))
+    }
+
+    /// `OWNER-1`.
+    pub(super) fn no_token_has_two_owners(&self) -> bool {
+        TOKENS.iter().all(|it| self.owners(*it).count() <= 1)
+    }
+
+    /// `OWNER-2`: each token has an owner, and that has the token's latest value.
+    pub(super) fn owners_have_every_value(&self) -> bool {
+        TOKENS.iter().all(|&token| {
+            let value = self.value(Token(token));
+            self.owners(token).any(|it| it.items.get(&Token(token)).copied() == value)
+        })
     }
 }
 
@@ -159,16 +172,8 @@ pub(super) const SKIPS_THE_SPLIT: Witness =
 
 pub(super) fn all(model: &Partitions) -> Vec<Of> {
     let mut properties = vec![
-        Of::always("OWNER-1", |_, state| {
-            TOKENS.iter().all(|it| state.nodes.history.owners(*it).count() <= 1)
-        }),
-        Of::always("OWNER-2", |_, state| {
-            let history = &state.nodes.history;
-            TOKENS.iter().all(|&token| {
-                let value = history.value(Token(token));
-                history.owners(token).any(|it| it.items.get(&Token(token)).copied() == value)
-            })
-        }),
+        Of::always("OWNER-1", |_, state| state.nodes.history.no_token_has_two_owners()),
+        Of::always("OWNER-2", |_, state| state.nodes.history.owners_have_every_value()),
         Of::always("LINEARIZABLE", |_, state| state.upholds("LINEARIZABLE")),
         Of::always("REDIRECT-1", |_, state| state.upholds("REDIRECT-1")),
         Of::always("SPLIT-1", |_, state| state.upholds("SPLIT-1")),

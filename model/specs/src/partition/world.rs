@@ -56,7 +56,7 @@ pub(super) struct Partitions {
     pub(super) witnesses: &'static [Witness],
 }
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Nodes {
     pub(super) all: Vec<Shared<Node>>,
     pub(super) wiped: Option<u8>,
@@ -143,33 +143,7 @@ impl Partitions {
         let only_sends = outputs.iter().all(|it| matches!(it, Output::Send(..)));
         for output in outputs {
             state.nodes.note_output(id, &output);
-            match output {
-                Output::Send(to, envelope, message) => {
-                    state.network.send(id, column(to), Packet::Raft(message, envelope));
-                }
-                Output::Started(group, seat) => properties::on_started(state, group, seat),
-                Output::Removed(group) => Self::fail_requests(state, |it| it == (id, group)),
-                Output::Applied(group, view, _, effect) => {
-                    properties::on_applied(state, group, view, Some(effect));
-                }
-                Output::Installed(group, view) => properties::on_applied(state, group, view, None),
-                Output::Answered(group, request, content, is_written) => {
-                    let Some(client) = Self::asker(state, (id, group), request) else { continue };
-                    let token = client.script[0].token();
-                    let holds = client.on_answer(group, &content, is_written);
-                    state.require(
-                        if content.owns(token) { "LINEARIZABLE" } else { "REDIRECT-1" },
-                        holds,
-                    );
-                }
-                Output::Failed(group, request, is_unknown) => {
-                    if let Some(client) = Self::asker(state, (id, group), request) {
-                        client.on_failure(is_unknown);
-                    }
-                }
-                Output::Halted(_) => state.require("COMMIT-3", false),
-                Output::Created(..) | Output::Flushed | Output::Restarted => {}
-            }
+            Self::carry_out(state, id, output);
         }
         if !only_sends {
             state.nodes.note_store(id);
@@ -177,8 +151,55 @@ impl Partitions {
         control::observe(state);
     }
 
+    /// Carries out an output of node `id`.
+    pub(super) fn carry_out(state: &mut State<Self>, id: u8, output: Output) {
+        match output {
+            Output::Send(to, envelope, message) => {
+                state.network.send(id, column(to), Packet::Raft(message, envelope));
+            }
+            Output::Started(group, seat) => properties::on_started(state, group, seat),
+            Output::Removed(group) => Self::fail_requests(state, |it| it == (id, group)),
+            Output::Applied(group, view, _, effect) => {
+                properties::on_applied(state, group, view, Some(effect));
+            }
+            Output::Installed(group, view) => properties::on_applied(state, group, view, None),
+            Output::Answered(group, request, content, is_written) => {
+                let Some(client) = Self::asker(state, (id, group), request) else { return };
+                let token = client.script[0].token();
+                let holds = client.on_answer(group, &content, is_written);
+                state.require(
+                    if content.owns(token) { "LINEARIZABLE" } else { "REDIRECT-1" },
+                    holds,
+                );
+            }
+            Output::Failed(group, request, is_unknown) => {
+                if let Some(client) = Self::asker(state, (id, group), request) {
+                    client.on_failure(is_unknown);
+                }
+            }
+            Output::Halted(_) => state.require("COMMIT-3", false),
+            Output::Restarted => Self::fail_requests(state, |at| at.0 == id),
+            Output::Created(..) | Output::Flushed => {}
+        }
+    }
+
+    /// Makes a client wait for node `id`. Returns the group that it asks, and the id of its request.
+    pub(super) fn begin_attempt(
+        state: &mut State<Self>,
+        number: usize,
+        id: u8,
+    ) -> (GroupId, RequestId) {
+        let token = state.nodes.clients[number].script[0].token();
+        let value = state.nodes.history.value(token);
+        let client = &mut state.nodes.clients[number];
+        let group = client.owners.at(token).1;
+        client.waits_for = Some((id, group));
+        client.possible.insert(value);
+        (group, Self::request_id(number, client))
+    }
+
     /// The id of a client's current request.
-    fn request_id(number: usize, client: &Client) -> RequestId {
+    pub(super) fn request_id(number: usize, client: &Client) -> RequestId {
         RequestId((100 * number + client.script.len()) as u64)
     }
 
@@ -395,10 +416,7 @@ impl Cluster for Partitions {
                 Self::step(state, id, group, Input::Told(Told::Gone(slot)));
             }
             Event::Fault(Fault::Isolate | Fault::Depose) => state.network.isolated = Some(id),
-            Event::Fault(Fault::Restart) => {
-                Self::on_node(state, id, Node::restart);
-                Self::fail_requests(state, |at| at.0 == id);
-            }
+            Event::Fault(Fault::Restart) => Self::on_node(state, id, Node::restart),
             Event::Fault(Fault::Wipe) => {
                 state.nodes.wiped = Some(id);
                 Self::on_node(state, id, |node, _| *node = Node::new(id, STORE + 1, self.options));
@@ -406,12 +424,7 @@ impl Cluster for Partitions {
             }
             Event::Reconnect => state.network.isolated = None,
             Event::Request(number, operation) => {
-                let value = state.nodes.history.value(operation.token());
-                let client = &mut state.nodes.clients[number];
-                let group = client.owners.at(operation.token()).1;
-                client.waits_for = Some((id, group));
-                client.possible.insert(value);
-                let request = Self::request_id(number, client);
+                let (group, request) = Self::begin_attempt(state, number, id);
                 Self::ask(state, (id, group), request, operation);
             }
             Event::ClientTimeout(number) => {

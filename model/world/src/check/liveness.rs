@@ -21,10 +21,13 @@ use crate::report::counterexample::narrate;
 use crate::world::protocol::Protocol;
 use crate::world::{Action, NO_HALT, State, World};
 use ringleader_engine::check::{Progress, Report, Resource, Verdict, cpu_since, cpu_time};
+use ringleader_engine::search::fingerprint::Width;
+use ringleader_engine::search::{Explore, Found};
 use ringleader_engine::spec::{cut_at, wrong_symmetry};
 use ringleader_trace::Trace;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use stateright::Model;
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// What to look for.
@@ -45,10 +48,11 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 #[derive(Default)]
 struct Graph {
     states: Vec<State>,
-    /// Where each state was first reached from.
-    parents: Vec<Option<(u32, Action)>>,
-    /// `(to, from)`.
+    /// Where each state was first reached from. Only the graph of the states within the bounds has them.
+    parents: Vec<Option<u32>>,
+    /// `(to, from)`. Only the graph of the ways out has them.
     edges: Vec<(u32, u32)>,
+    transitions: usize,
     depth: usize,
     /// Whether the time sufficed.
     complete: bool,
@@ -83,13 +87,7 @@ pub(crate) fn search<P: Protocol>(
     let deadline = time_limit.and_then(|limit| started.checked_add(limit));
     // First what the bounds proper reach, then what follows once every message was lost.
     let within = |state: &State| (goal.judged)(world, state);
-    let bounded = explore(
-        world,
-        world.init_states(),
-        &|_, _, it| within(it),
-        (deadline, depth_max),
-        progress,
-    );
+    let bounded = explore_within(world, &within, (deadline, depth_max), progress);
     let mut cleared: FxHashMap<State, u32> = FxHashMap::default();
     for (number, state) in (0..).zip(&bounded.states) {
         let silent = world.without_messages(state).unwrap_or_else(|| state.clone());
@@ -100,7 +98,9 @@ pub(crate) fn search<P: Protocol>(
     judged.sort_unstable_by_key(|(number, _)| *number);
     let count = judged.len();
     let is_late = || deadline.is_some_and(|it| Instant::now() >= it);
-    judged.retain(|(_, state)| is_late() || !is_saved_by_a_schedule(world, goal, state));
+    let mut saved = FxHashSet::default();
+    judged
+        .retain(|(_, state)| is_late() || !is_saved_by_a_schedule(world, goal, state, &mut saved));
     let starts = judged.iter().map(|(_, state)| state.clone()).collect();
     let future = explore_ways_out(world, goal, starts, deadline, progress);
     let verdict = if bounded.complete && future.complete {
@@ -124,7 +124,7 @@ pub(crate) fn search<P: Protocol>(
     let good = future.states.iter().filter(|state| (goal.reached)(world, state)).count();
     Report {
         states: bounded.states.len() + future.states.len(),
-        transitions: bounded.edges.len() + future.edges.len(),
+        transitions: bounded.transitions + future.edges.len(),
         depth: bounded.depth.max(future.depth),
         elapsed: started.elapsed(),
         cpu: cpu_since(before),
@@ -150,10 +150,10 @@ fn explore_ways_out<P: Protocol>(
     deadline: Option<Instant>,
     progress: &mut dyn FnMut(Progress),
 ) -> Graph {
-    let is_needed = |state: &State, action: &Action, _: &State| {
+    let is_needed = |state: &State, action: &Action| {
         !(goal.reached)(world, state) && is_reliable(world, state, action)
     };
-    explore(world, starts, &is_needed, (deadline, None), progress)
+    explore(world, starts, &is_needed, deadline, progress)
 }
 
 /// The verdict on a trap or a halt, once its trace is replayed without the world's reductions.
@@ -191,7 +191,7 @@ fn confirm<P: Protocol>(name: &str, world: &World<P>, goal: &Goal<P>, bounded: &
     let halts = world.property_names().iter().position(|it| it.0 == NO_HALT);
     let has_halted = |state: &State| halts.is_some_and(|bit| !world.holds(state, bit));
     if let Some((state, _)) = (0..).zip(&bounded.states).find(|it| has_halted(it.1)) {
-        let trace = narrate(world, name, NO_HALT, &path_to(bounded, state));
+        let trace = narrate(world, name, NO_HALT, &path_to(world, bounded, state));
         return Verdict::Violated { property: NO_HALT, trace };
     }
     let is_pending = |state: &State| (goal.judged)(world, state) && !(goal.reached)(world, state);
@@ -217,11 +217,17 @@ const ROUNDS_MAX: usize = 16;
 const DELIVERIES_MAX: usize = 400;
 
 /// Whether one of a few schedules leads from `state` to a good state: deliver all there is, let
-/// clients ask, and let time pass for one chosen node.
-fn is_saved_by_a_schedule<P: Protocol>(world: &World<P>, goal: &Goal<P>, state: &State) -> bool {
+/// clients ask, and let time pass for one chosen node. Schedules from different states soon meet, so `saved` keeps the
+/// states through which one has succeeded.
+fn is_saved_by_a_schedule<P: Protocol>(
+    world: &World<P>,
+    goal: &Goal<P>,
+    state: &State,
+    saved: &mut FxHashSet<State>,
+) -> bool {
     (0..world.protocol().nodes()).any(|chosen| {
-        let mut state = state.clone();
-        (0..ROUNDS_MAX).any(|_| {
+        let (mut state, mut visited) = (state.clone(), Vec::new());
+        let is_saved = (0..ROUNDS_MAX).any(|_| {
             let asks = |action: &Action| matches!(action, Action::Ask(..));
             let passes = |action: &Action| matches!(action, Action::Fire(id, _) if *id == chosen);
             deliver_all(world, &mut state);
@@ -229,8 +235,13 @@ fn is_saved_by_a_schedule<P: Protocol>(world: &World<P>, goal: &Goal<P>, state: 
                 || take_one(world, &mut state, &passes)
                 || take_one(world, &mut state, &|action| matches!(action, Action::Pass(_)));
             deliver_all(world, &mut state);
-            (goal.reached)(world, &state)
-        })
+            visited.push(state.clone());
+            saved.contains(&state) || (goal.reached)(world, &state)
+        });
+        if is_saved {
+            saved.extend(visited);
+        }
+        is_saved
     })
 }
 
@@ -260,16 +271,65 @@ fn take_one<P: Protocol>(
     true
 }
 
+/// Explores the states that are `within` the bounds, breadth first. These are most of the work, so their successors come
+/// from the engine's tables, which do not tell the actions.
+fn explore_within<P: Protocol>(
+    world: &World<P>,
+    within: &dyn Fn(&State) -> bool,
+    (deadline, depth_max): (Option<Instant>, Option<usize>),
+    progress: &mut dyn FnMut(Progress),
+) -> Graph {
+    let (mut worker, mut found) = (world.worker(Width::Narrow), Found::default());
+    world.start(&mut worker, &mut found);
+    let first = found.take_raw().remove(0);
+    let (packed, state) = world.finished(&mut worker, &first);
+    let mut graph = Graph { states: vec![state], parents: vec![None], ..Graph::default() };
+    // For each state that was met: whether it is in the graph.
+    let mut known = FxHashMap::from_iter([(first, true)]);
+    let (mut open, mut reported) = (VecDeque::from([(0, 0, packed)]), Instant::now());
+    while let Some((number, depth, packed)) = open.pop_front() {
+        graph.depth = depth;
+        if reported.elapsed() > REPORT_EVERY {
+            reported = Instant::now();
+            progress(Progress { states: graph.states.len(), depth });
+        }
+        if deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            return graph;
+        }
+        world.expand(&mut worker, &packed, &mut found);
+        for raw in found.take_raw() {
+            let is_kept = known.entry(raw).or_insert_with_key(|raw| {
+                let (packed, state) = world.finished(&mut worker, raw);
+                if !within(&state) {
+                    return false;
+                }
+                if depth_max.is_some_and(|most| depth + 1 >= most) {
+                    graph.is_cut = true;
+                    return false;
+                }
+                let fresh = u32::try_from(graph.states.len()).expect("fewer than 2^32 states");
+                open.push_back((fresh, depth + 1, packed));
+                graph.states.push(state);
+                graph.parents.push(Some(number));
+                true
+            });
+            graph.transitions += usize::from(*is_kept);
+        }
+    }
+    graph.complete = true;
+    graph
+}
+
 /// Explores breadth first, one state of each that differ only in names, along the steps that it `follows`.
 fn explore<P: Protocol>(
     world: &World<P>,
     starts: Vec<State>,
-    follows: &dyn Fn(&State, &Action, &State) -> bool,
-    (deadline, depth_max): (Option<Instant>, Option<usize>),
+    follows: &dyn Fn(&State, &Action) -> bool,
+    deadline: Option<Instant>,
     progress: &mut dyn FnMut(Progress),
 ) -> Graph {
     let mut numbers: FxHashMap<State, u32> = FxHashMap::default();
-    let mut graph = Graph { parents: vec![None; starts.len()], ..Graph::default() };
+    let mut graph = Graph::default();
     numbers.extend(starts.iter().cloned().zip(0..));
     graph.states = starts;
     let mut reported = Instant::now();
@@ -291,19 +351,12 @@ fn explore<P: Protocol>(
         let state = graph.states[from].clone();
         let number = u32::try_from(from).expect("fewer than 2^32 states");
         world.actions(&state, &mut actions);
-        for action in actions.drain(..) {
-            let next = world.next_state(&state, action.clone());
-            let Some(next) = next.filter(|it| follows(&state, &action, it)) else { continue };
-            if depth_max.is_some_and(|most| graph.depth + 1 >= most) && !numbers.contains_key(&next)
-            {
-                graph.is_cut = true;
-                continue;
-            }
+        for action in actions.drain(..).filter(|it| follows(&state, it)) {
+            let Some(next) = world.next_state(&state, action) else { continue };
             let fresh = u32::try_from(graph.states.len()).expect("fewer than 2^32 states");
             let to = *numbers.entry(next.clone()).or_insert(fresh);
             if to == fresh {
                 graph.states.push(next);
-                graph.parents.push(Some((number, action)));
             }
             graph.edges.push((to, number));
         }
@@ -347,7 +400,7 @@ fn judge<P: Protocol>(
     match trap {
         None => Verdict::Holds,
         Some(((before, _), _)) => {
-            let mut actions = path_to(bounded, *before);
+            let mut actions = path_to(world, bounded, *before);
             actions.push(Action::LoseAll);
             let trace = narrate(world, name, goal.name, &actions);
             Verdict::Violated { property: goal.name, trace }
@@ -355,12 +408,18 @@ fn judge<P: Protocol>(
     }
 }
 
-fn path_to(graph: &Graph, mut state: u32) -> Vec<Action> {
-    let mut actions = Vec::new();
-    while let Some((parent, action)) = &graph.parents[state as usize] {
-        actions.push(action.clone());
-        state = *parent;
-    }
-    actions.reverse();
-    actions
+/// The actions that lead to a state of the graph. If a rule depends on names, the world may lack a step that the tables
+/// have. The path then ends before that step, and will not replay.
+fn path_to<P: Protocol>(world: &World<P>, graph: &Graph, state: u32) -> Vec<Action> {
+    let back = std::iter::successors(Some(state), |&it| graph.parents[it as usize]);
+    let mut states: Vec<_> = back.map(|it| &graph.states[it as usize]).collect();
+    states.reverse();
+    let action_between = |pair: &[&State]| {
+        let mut actions = Vec::new();
+        world.actions(pair[0], &mut actions);
+        actions
+            .into_iter()
+            .find(|it| world.next_state(pair[0], it.clone()).as_ref() == Some(pair[1]))
+    };
+    states.windows(2).map_while(action_between).collect()
 }

@@ -8,4 +8,5 @@ mod forgetting;
 pub mod liveness;
 pub(crate) mod panics;
 pub mod safety;
+pub(crate) mod shorten;
 pub mod walk;

@@ -262,16 +262,16 @@ fn shortest<P: Protocol>(
     world: &World<P>,
     actions: &[Action],
 ) -> Trace {
-    let mut trace = narrate(world, name, property, actions);
+    let (mut trace, mut length) = (narrate(world, name, property, actions), actions.len());
     loop {
         let mut world = make();
         world.retain_property(property);
         // A path of n actions ends at depth n + 1, and states at the target depth are not judged.
-        let target = trace.steps.len() + 1;
+        let target = length + 1;
         let options = world.checker().threads(1).target_max_depth(target);
         let checker = options.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
         let Some((_, actions)) = first_failure(&checker) else { return trace };
-        trace = narrate(checker.model(), name, property, &actions);
+        (trace, length) = (narrate(checker.model(), name, property, &actions), actions.len());
     }
 }
 

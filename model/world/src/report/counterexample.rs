@@ -11,13 +11,16 @@ use ringleader_trace::{Step, Trace, VERSION};
 pub use super::replay::replay;
 pub use ringleader_engine::check::{ReplayError, Replayed};
 
+/// The name of the step [`Action::Persist`].
+const PERSISTS: &str = "its oldest write is durable";
 /// Begins the note of a step that names a message and its receivers.
 pub(crate) const SENDS: &str = "sends to ";
 
 /// Tells a path of actions as a trace.
 ///
 /// The explorer visits one representative of states that differ only in the names of replicas, and
-/// so names change from step to step; the trace keeps the names of the first state throughout.
+/// so names change from step to step; the trace keeps the names of the first state throughout. It also
+/// has the steps that a [`Reduction`](crate::Reduction) has joined to others, so it is a run of the world without one.
 pub fn narrate<P: Protocol>(
     world: &World<P>,
     model: &str,
@@ -33,6 +36,13 @@ pub fn narrate<P: Protocol>(
         let asked = world.renamed_ask((&explored, &told), action, names);
         let renamed = asked.unwrap_or_else(|| world.renamed_action(action, names));
         steps.push(tell(world, &told, &renamed));
+        let persist = Step {
+            node: renamed.subject().unwrap_or(0),
+            from: None,
+            what: PERSISTS.to_owned(),
+            notes: Vec::new(),
+        };
+        steps.extend(vec![persist; caught(|| world.spared_steps(&told, &renamed)).unwrap_or(0)]);
         // A step that panics is the last one.
         let Ok(next) = caught(|| world.moved(&explored, action)) else { break };
         let next = next.unwrap_or_else(|| explored.clone());
@@ -152,7 +162,7 @@ pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action
             let from = from.join(", ");
             step(id.0, None, format!("the links from {from} to here are cut"))
         }
-        Stimulus::Persist => step(id.0, None, "its oldest write is durable".to_owned()),
+        Stimulus::Persist => step(id.0, None, PERSISTS.to_owned()),
         Stimulus::Crash => step(id.0, None, "crashes and restarts".to_owned()),
         Stimulus::Chore(chore) => step(id.0, None, protocol.describe_chore(chore)),
         Stimulus::Fire(timer) => step(id.0, None, protocol.describe_timer(timer)),

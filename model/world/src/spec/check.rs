@@ -12,6 +12,9 @@ use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, caught};
 use ringleader_engine::spec::{NO_PROPERTY, repeated_property, unknown_property};
 use ringleader_trace::diagram;
 
+/// Why the second search takes no reduction.
+const OF_RUNS: &str = "the properties of runs need every order of steps, so their search is whole";
+
 impl<P: Bounded> WorldSpec<P> {
     /// Checks the model on one thread and prints its size: for unit tests.
     ///
@@ -135,7 +138,7 @@ impl<P: Bounded> WorldSpec<P> {
     /// Answers a query. A panic is passed on.
     pub(super) fn decide(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
         if query.is_example {
-            return self.check_states(query, progress).into();
+            return self.check_states(query, &|| self.world_for(query), progress).into();
         }
         if let Some(why) = self.refusal(query.property) {
             return Verdict::undecided(&why).into();
@@ -144,10 +147,12 @@ impl<P: Bounded> WorldSpec<P> {
             Some(goal) if query.ignored.contains(&goal.name) => return Verdict::Holds.into(),
             Some(goal) => {
                 let limits = (query.options.time_limit, query.depth_max);
-                liveness::search(self.name, &self.world_for(query), goal, limits, progress).into()
+                let report =
+                    liveness::search(self.name, &self.world_for(query), goal, limits, progress);
+                self.unreduced(report.into(), query, "a way out of a trap needs every step")
             }
             None if query.property.is_some_and(|it| self.is_of_runs(it)) => {
-                self.check_runs_alone(query, progress)
+                self.unreduced(self.check_runs_alone(query, progress), query, OF_RUNS)
             }
             None => self.check_both(query, progress),
         };
@@ -166,29 +171,41 @@ impl<P: Bounded> WorldSpec<P> {
 
     /// Checks the invariants and, if they hold and no single property is wanted, the properties of runs.
     fn check_both(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
-        let report = self.check_states(query, progress);
+        let Answer { report, notes, .. } = self.check_invariants(query, progress);
         let has_passed = matches!(report.verdict, Verdict::Holds | Verdict::Vacuous { .. })
             || report.verdict.is_cut();
-        if query.property.is_some() || !has_passed {
+        let mut answer = if query.property.is_some() || !has_passed {
             report.into()
         } else if !self.of_runs.is_empty() {
-            self.check_runs(query, report, progress)
+            self.unreduced(self.check_runs(query, report, progress), query, OF_RUNS)
         } else if self.of_states().is_empty() {
             Report { verdict: Verdict::undecided(NO_PROPERTY), ..report }.into()
         } else {
             report.into()
-        }
+        };
+        answer.notes.splice(0..0, notes);
+        answer
     }
 
-    fn check_states(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
+    /// Searches the states of the world that `make` returns.
+    pub(super) fn check_states(
+        &self,
+        query: &Query<'_>,
+        make: &dyn Fn() -> World<P>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
         let (property, depth_max, mut options) =
             (query.property, query.depth_max, query.options.clone());
         if let Some(at) = &mut options.checkpoint {
             // What is explored, and for what: a file of another search is refused.
             let names = if options.symmetry { "" } else { "; with names" };
             let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
-            at.identity =
-                format!("{}: {}; {property:?}{names}{depth}", self.name, self.describe_bounds());
+            let reductions: String = make().reductions().flat_map(|it| ["; ", it.name()]).collect();
+            at.identity = format!(
+                "{}: {}; {property:?}{names}{depth}{reductions}",
+                self.name,
+                self.describe_bounds()
+            );
         }
         let search = safety::Search {
             name: self.name,
@@ -196,7 +213,7 @@ impl<P: Bounded> WorldSpec<P> {
             options: &options,
             depth_max,
         };
-        let mut report = search.run(&|| self.world_for(query), progress);
+        let mut report = search.run(make, progress);
         if let Verdict::Vacuous { missing } = &mut report.verdict {
             let mut triggers = self.protocol.triggers();
             triggers.retain(|it| missing.contains(&it.reached.name));
@@ -217,7 +234,7 @@ impl<P: Bounded> WorldSpec<P> {
     fn check_runs_alone(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
         let mut for_halts = query.clone();
         for_halts.property = Some(NO_HALT);
-        let halts = self.check_states(&for_halts, progress);
+        let halts = self.check_states(&for_halts, &|| self.world_for(&for_halts), progress);
         if matches!(halts.verdict, Verdict::Incomplete { .. } | Verdict::Unusable { .. })
             && !halts.verdict.is_cut()
         {

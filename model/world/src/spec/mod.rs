@@ -2,12 +2,14 @@
 
 mod check;
 mod listed;
+mod reduced;
 
 use crate::check::audit::Equality;
 use crate::check::liveness::Goal;
 use crate::runs::{Assumptions, Request, Runs};
 use crate::world::protocol::{Bounded, Kind, Predicate, Property, Snapshot};
 use crate::world::{Bounds, World};
+use ringleader_engine::check::Reduction;
 use ringleader_engine::spec::{Builder, DEADLOCK, liveness_of_refinement};
 use ringleader_engine::{Fairness, Tier};
 use stateright::Model;
@@ -35,6 +37,7 @@ pub struct WorldSpec<P: Bounded> {
     protocol: P,
     bounds: Bounds,
     stops: u8,
+    reductions: Vec<Reduction>,
     equality: Equality,
     unreachable: Vec<&'static str>,
     expected: Option<&'static str>,
@@ -78,6 +81,7 @@ impl<P: Bounded> WorldSpec<P> {
             protocol,
             bounds,
             stops: 0,
+            reductions: Vec::new(),
             equality: Equality::Tested,
             unreachable: Vec::new(),
             expected: None,
@@ -132,6 +136,13 @@ impl<P: Bounded> WorldSpec<P> {
     /// vanish. Properties tell the others from it with [`Snapshot::has_stopped`].
     pub fn stops(self, stops: u8) -> Self {
         Self { stops, ..self }
+    }
+
+    /// Lets the search for invariants take a reduction, which changes its number of states. The report has a line for
+    /// each reduction, which says what it assumes, or why it is off. The properties of runs and the search for traps take none.
+    pub fn reduce(mut self, reduction: Reduction) -> Self {
+        self.reductions.push(reduction);
+        self
     }
 
     /// Declares that the `PartialEq` and `Hash` of nodes or messages leave fields out on purpose, like a `VIEW` in TLC. The

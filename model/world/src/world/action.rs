@@ -159,7 +159,7 @@ pub(super) fn detail(number: u32) -> u32 {
 impl<P: Protocol> World<P> {
     /// What may happen in a state.
     pub(super) fn actions_at(&self, state: &State, actions: &mut Vec<Action>) {
-        let count = self.protocol.nodes();
+        let (count, first) = (self.protocol.nodes(), actions.len());
         actions.extend(self.overdue(state).map(Action::Persist));
         if !actions.is_empty() {
             return;
@@ -184,6 +184,9 @@ impl<P: Protocol> World<P> {
             for from in (0..count).filter(|&from| from != id) {
                 self.implicit_between(state, (from, id), actions);
             }
+        }
+        if self.sends_eagerly {
+            self.prefer_sends(state, actions, first);
         }
     }
 
@@ -215,7 +218,7 @@ impl<P: Protocol> World<P> {
     /// What a node may do or suffer by itself.
     pub(super) fn own_actions(&self, state: &State, id: u8, actions: &mut Vec<Action>) {
         let node = self.node(state.nodes[usize::from(id)]);
-        if state.crashes_left > 0 {
+        if self.may_crash(state, id) {
             actions.push(Action::Crash(id));
         }
         if !node.pending.is_empty() {

@@ -59,6 +59,14 @@ impl<P: Protocol> World<P> {
         found
     }
 
+    /// The state that a worker has reported as `raw`, in packed form and unpacked.
+    pub(crate) fn finished<'w>(&'w self, worker: &mut Worker<'w>, raw: &[u8]) -> (Vec<u8>, State) {
+        let mut packed = Vec::new();
+        let verdict = self.finish(worker, raw, &mut packed);
+        let state = self.unpack(&packed).expect("packed by this world");
+        (packed, State { verdict, ..state })
+    }
+
     /// The state that the engine packed.
     ///
     /// # Panics
@@ -84,6 +92,8 @@ impl<P: Protocol> Explore for World<P> {
             symmetry: &self.symmetry,
             ways: clocks.ways(nodes),
             hurries_writes: self.hurries_writes(),
+            dooms_nodes: self.dooms_nodes,
+            sends_eagerly: self.sends_eagerly,
             keeps_promises: self.keeps_promises,
             parts: [Part::OfOutlines, Part::OfNodes].map(|part| self.has_part(part)),
         };

@@ -45,12 +45,13 @@ use dashmap::DashMap;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::machine::Machine;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_engine::check::Reduction;
 use rustc_hash::FxBuildHasher;
 use stateright::{Model, Property};
 use std::borrow::Borrow;
 use std::hash::Hash;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, RwLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, RwLock};
 
 use memo::facts::NodeFacts;
 use memo::signature::Signatures;
@@ -76,8 +77,6 @@ pub struct Bounds {
 
 /// Most nodes in a world.
 pub const NODES_MAX: usize = 7;
-/// Symmetry renames at most so many nodes, because each state of a node is kept under every permutation.
-const INTERCHANGEABLE_MAX: u8 = 5;
 /// The built-in property that no node halts or breaks the contract with its driver: see [`Node::violation`].
 pub const NO_HALT: &str = "NO-HALT";
 /// The name under which coverage counts the nodes that stop for good.
@@ -180,6 +179,7 @@ impl<P: Protocol> Known<P> {
 }
 
 /// A protocol within bounds. See the module's documentation.
+#[expect(clippy::struct_excessive_bools, reason = "each switches one option or reduction on")]
 pub struct World<P: Protocol> {
     protocol: P,
     bounds: Bounds,
@@ -191,6 +191,12 @@ pub struct World<P: Protocol> {
     forgets_waiting: bool,
     /// [`Protocol::keeps_promises`], where anything is forgotten.
     keeps_promises: bool,
+    /// Whether it takes [`Reduction::DoomedNode`].
+    dooms_nodes: bool,
+    /// Whether it takes [`Reduction::EagerSends`].
+    sends_eagerly: bool,
+    /// With that reduction, this is set once a property has depended on [`Snapshot::silent`].
+    saw_silence: Arc<AtomicBool>,
     symmetry: Symmetry,
     nodes: Interner<Box<Node<P>>>,
     messages: Interner<Message<P>>,
@@ -218,21 +224,24 @@ impl<P: Protocol> World<P> {
     ///
     /// # Panics
     ///
-    /// If the protocol has more than [`NODES_MAX`] nodes.
+    /// If the protocol has more than [`NODES_MAX`] nodes, or if its sets of interchangeable nodes overlap.
     #[must_use]
     pub fn new(protocol: P, bounds: Bounds) -> Self {
         assert!(usize::from(protocol.nodes()) <= NODES_MAX, "at most {NODES_MAX} nodes");
         let properties = protocol.properties();
         let names = properties.iter().map(|it| (it.name, it.kind)).collect();
         let interchangeable =
-            if bounds.symmetry { protocol.interchangeable().min(INTERCHANGEABLE_MAX) } else { 0 };
+            if bounds.symmetry { protocol.interchangeable_sets() } else { Vec::new() };
         let bundles = Interner::new();
         let empty = bundles.number(Box::default());
         assert!(empty == EMPTY, "the first number is {EMPTY}");
         let mut world = Self {
             forgets_waiting: bounds.collect && protocol.forgets_waiting(),
             keeps_promises: bounds.collect && protocol.keeps_promises(),
-            symmetry: Symmetry::new(interchangeable, protocol.nodes()),
+            dooms_nodes: false,
+            sends_eagerly: false,
+            saw_silence: Arc::default(),
+            symmetry: Symmetry::new(&interchangeable, protocol.nodes()),
             protocol,
             bounds,
             stops: 0,
@@ -257,7 +266,50 @@ impl<P: Protocol> World<P> {
         world
     }
 
-    /// A new world like this one with other bounds, in which nothing has happened yet.
+    /// This world with a reduction, unless its bounds rule that out. No state may have been made yet.
+    ///
+    /// [`WorldSpec::reduce`](crate::WorldSpec::reduce) also guards the properties that a reduction could mislead.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reduced(mut self, reduction: Reduction) -> Self {
+        if self.obstacle_to(reduction).is_none() {
+            self.dooms_nodes |= reduction == Reduction::DoomedNode;
+            self.sends_eagerly |= reduction == Reduction::EagerSends;
+        }
+        self
+    }
+
+    /// The reductions that it takes.
+    pub(crate) fn reductions(&self) -> impl Iterator<Item = Reduction> + use<P> {
+        let all = [
+            (self.dooms_nodes, Reduction::DoomedNode),
+            (self.sends_eagerly, Reduction::EagerSends),
+        ];
+        all.into_iter().filter(|it| it.0).map(|it| it.1)
+    }
+
+    /// Says why this world cannot take a reduction, if it cannot.
+    pub(crate) fn obstacle_to(&self, reduction: Reduction) -> Option<&'static str> {
+        let dooms = reduction == Reduction::DoomedNode;
+        if self.protocol.clocks().is_prompt() {
+            Some("with prompt clocks, events have a fixed order")
+        } else if dooms
+            && self.bounds.fsync.with_crashes_left(self.bounds.crashes) == Fsync::Immediate
+        {
+            Some("every write is durable at once")
+        } else if dooms && self.stops > 0 {
+            Some("a node that stops loses its writes without a crash")
+        } else {
+            None
+        }
+    }
+
+    /// Makes the world set this flag if a property depends on [`Snapshot::silent`] while it sends eagerly.
+    pub(crate) fn report_silence_to(&mut self, flag: &Arc<AtomicBool>) {
+        self.saw_silence = Arc::clone(flag);
+    }
+
+    /// A new world like this one with other bounds and without any [`Reduction`], in which nothing has happened yet.
     pub(crate) fn with_bounds(&self, bounds: Bounds) -> Self {
         let mut world = Self::new(self.protocol.clone(), bounds);
         (world.stops, world.skips_panics) = (self.stops, self.skips_panics);

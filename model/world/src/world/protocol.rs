@@ -52,6 +52,11 @@ pub trait Protocol: Explored + Ord {
     fn interchangeable(&self) -> u8 {
         self.nodes()
     }
+    /// The disjoint sets of nodes whose members are interchangeable with each other. By default there is one, which
+    /// [`Protocol::interchangeable`] gives. Messages and histories may mention such a set, but only as a whole.
+    fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
+        vec![(0..self.interchangeable()).map(ReplicaId).collect()]
+    }
     /// The configuration of one node.
     fn config(&self, id: ReplicaId) -> <Self::Machine as Machine>::Config;
     /// The history before anything happened.
@@ -73,6 +78,12 @@ pub trait Protocol: Explored + Ord {
     /// world adds the property [`NO_HALT`](crate::NO_HALT).
     fn reports_halts(&self) -> bool {
         false
+    }
+
+    /// Whether a property of its models may read [`Snapshot::silent`]. If so, a search with
+    /// [`Reduction::EagerSends`](crate::Reduction::EagerSends) evaluates each property twice to find out.
+    fn may_observe_silence(&self) -> bool {
+        true
     }
 
     /// What the host tells its machine after a step without having been asked anything.

@@ -248,8 +248,12 @@ impl<P: Protocol> World<P> {
     /// When writes become durable in the step that an action takes.
     #[must_use]
     pub fn fsync_of(&self, state: &State, action: &Action) -> Fsync {
-        let crash = u8::from(matches!(action, Action::Crash(_)));
-        self.bounds.fsync.with_crashes_left(state.crashes_left - crash)
+        let crashes_left = state.crashes_left - u8::from(matches!(action, Action::Crash(_)));
+        if self.is_spared(state, action, crashes_left) {
+            Fsync::Immediate
+        } else {
+            self.bounds.fsync.with_crashes_left(crashes_left)
+        }
     }
 
     /// The history after some events.

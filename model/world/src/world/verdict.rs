@@ -71,10 +71,15 @@ impl<P: Protocol> World<P> {
             Part::OfNodes => {
                 let (nodes, views) = numbers.map(|it| self.viewed(it)).unzip();
                 let seen = Snapshot { nodes, views, ghost, silent: subject.silent };
-                bits(&|it| match it {
-                    Predicate::Nodes(holds) => Some(holds(&self.protocol, &seen)),
-                    Predicate::Outlines(_) => None,
-                })
+                let judge = |seen: &Snapshot<'_, P>| {
+                    bits(&|it| match it {
+                        Predicate::Nodes(holds) => Some(holds(&self.protocol, seen)),
+                        Predicate::Outlines(_) => None,
+                    })
+                };
+                let verdict = judge(&seen);
+                self.watch_silence(seen, verdict, &judge);
+                verdict
             }
         }
     }

@@ -7,6 +7,7 @@ mod drift;
 mod guards;
 mod interruptions;
 mod naive;
+mod reductions;
 mod runs;
 mod table;
 mod timeouts;

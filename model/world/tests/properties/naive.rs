@@ -10,7 +10,7 @@ use ringleader_engine::search::random::Random;
 use ringleader_world::clock::Clocks;
 use ringleader_world::node::Fsync;
 use ringleader_world::protocol::Snapshot;
-use ringleader_world::{Bounds, WorldSpec};
+use ringleader_world::{Bounds, Reduction, WorldSpec};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
@@ -238,7 +238,7 @@ fn reachable(table: &Table, crashes: u8, stops: u8, pending_max: usize) -> Optio
 }
 
 /// A random table without halts.
-fn calm_table(random: &mut Random, symmetry: bool, is_large: bool) -> Table {
+pub(crate) fn calm_table(random: &mut Random, symmetry: bool, is_large: bool) -> Table {
     let mut table = random_table(random, symmetry);
     let mut rules = (*table.rules).clone();
     for deeds in rules.values_mut() {
@@ -269,7 +269,7 @@ fn calm_table(random: &mut Random, symmetry: bool, is_large: bool) -> Table {
 }
 
 /// The reductions and the options of a world and of its search.
-const SWITCHES: [&str; 9] = [
+const SWITCHES: [&str; 11] = [
     "symmetry",
     "collect",
     "crashes",
@@ -279,6 +279,8 @@ const SWITCHES: [&str; 9] = [
     "clocks",
     "stateright",
     "seven nodes",
+    "doomed node",
+    "eager sends",
 ];
 
 #[test]
@@ -298,6 +300,8 @@ fn each_pair_of_options_and_reductions_reaches_what_the_naive_explorer_does() {
             has_clocks,
             is_reference,
             is_large,
+            dooms,
+            is_eager,
         ] = drawn;
         let table = calm_table(&mut random, symmetry, is_large);
         let clocks = if has_clocks {
@@ -320,7 +324,13 @@ fn each_pair_of_options_and_reductions_reaches_what_the_naive_explorer_does() {
             table.clone(),
             Bounds { crashes, fsync, collect, symmetry },
         );
-        let spec = spec.stops(stops).unreachable(&OPTIONAL);
+        let mut spec = spec.stops(stops).unreachable(&OPTIONAL);
+        if dooms {
+            spec = spec.reduce(Reduction::DoomedNode);
+        }
+        if is_eager {
+            spec = spec.reduce(Reduction::EagerSends);
+        }
         let normal = move |mut shown: Shown| {
             shown[..if symmetry { usize::from(table.nodes) } else { 0 }].sort_unstable();
             shown

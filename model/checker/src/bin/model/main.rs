@@ -11,6 +11,10 @@ use ringleader_engine::cli::{self, Catalog, output};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
+/// The models of whole nodes allocate much, and take about a tenth less time with this allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Model-check Ringleader's protocols within stated bounds. `model list` says which models check
 /// code that the server runs.
 #[derive(Parser)]
@@ -44,7 +48,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Subcommands {
     #[command(flatten)]
-    Shared(cli::Command),
+    Shared(Box<cli::Command>),
     /// Run mutation tests: break one rule at a time, and check that each mutant is killed. Needs a source checkout.
     Mutants(mutants::Mutants),
     /// Print the strongest guarantee of each (N, R, W) quorum: strict and sloppy, with and without read repair.
@@ -58,11 +62,12 @@ enum Subcommands {
 
 fn main() -> ExitCode {
     let command = Arguments::parse().command;
-    if matches!(command, Subcommands::Shared(cli::Command::Check(_) | cli::Command::Random(_))) {
+    if matches!(&command, Subcommands::Shared(it) if matches!(**it, cli::Command::Check(_) | cli::Command::Random(_)))
+    {
         ask_for_huge_pages();
     }
     output::exit_code(match command {
-        Subcommands::Shared(command) => catalog().execute(command),
+        Subcommands::Shared(command) => catalog().execute(*command),
         Subcommands::Mutants(command) => command.run(),
         Subcommands::Quorum(command) => command.run(),
         Subcommands::Completions { shell } => output::completions(shell, Arguments::command()),

@@ -62,6 +62,7 @@ fn entry(
         unreachable,
         goal: None,
         purpose: None,
+        reductions: &[],
         expected: None,
         pinned,
     }

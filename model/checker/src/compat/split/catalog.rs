@@ -49,6 +49,7 @@ fn entry(
         unreachable,
         goal: None,
         purpose: None,
+        reductions: &[],
         expected: None,
         pinned,
     }

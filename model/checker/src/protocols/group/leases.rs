@@ -96,6 +96,12 @@ pub(super) fn may_campaign(protocol: &GroupProtocol, machine: &Group<Value>) -> 
     machine.term().0 < protocol.terms && machine.polls() < polls && (!in_turn || is_its_turn)
 }
 
+/// Whether the bounds on time or on the order of leaders single this replica out.
+pub(super) fn is_named(protocol: &GroupProtocol, id: ReplicaId) -> bool {
+    let Timed { timing, in_turn, cuts, .. } = protocol.time;
+    cuts || in_turn && u64::from(id.0) < protocol.terms || timing.promise.is_some() && id.0 == 0
+}
+
 /// Whether a message of its leader may still end a poll of this replica, although the replica has heard it before.
 pub(super) fn may_end_a_poll(
     protocol: &GroupProtocol,

@@ -31,8 +31,8 @@ use crate::world::protocol::{Concern, Property, Protocol, always, sometimes};
 use describe::{describe_event, describe_message, describe_node};
 use properties::unbroken;
 use ringleader_core::group::{
-    AnnounceCommit, Answer, Ask, AtElection, Config, Group, Log, Message, Payload, Rename, Request,
-    Timer, Told, Trim, invariant,
+    AnnounceCommit, Answer, Ask, AtElection, Change, Config, Group, Log, Message, Payload, Rename,
+    Request, Timer, Told, Trim, invariant,
 };
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::quorum::ReplicaSet;
@@ -217,13 +217,24 @@ impl Protocol for GroupProtocol {
     }
 
     fn interchangeable(&self) -> u8 {
-        // Configurations name replicas, in messages and in the history too.
-        // Log replicas differ from the others, and come last.
-        if self.members.may_change() || self.mortal != 0 {
-            0
-        } else {
-            (0..self.replicas).find(|id| self.log_replicas & 1 << id != 0).unwrap_or(self.replicas)
-        }
+        let storage = self.interchangeable_sets()[0];
+        (0..self.replicas).find(|&id| !storage.contains(ReplicaId(id))).unwrap_or(self.replicas)
+    }
+
+    /// Replicas are interchangeable if the bounds give them the same part. A configuration holds all of such a set or
+    /// none of it, so messages and histories need no renaming.
+    fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
+        let is_named = |id: ReplicaId| {
+            let changes = |it: &Change| matches!(*it, Change::Add(its) | Change::AddLog(its) | Change::Remove(its) if its == id);
+            self.members.plan.iter().any(changes)
+                || !self.first_voters().contains(id)
+                || self.mortal & 1 << id.0 != 0
+                || leases::is_named(self, id)
+        };
+        let alike = || ReplicaSet::first(self.replicas).iter().filter(|&id| !is_named(id));
+        let of_kind =
+            |is_log| alike().filter(|&id| self.log_only().contains(id) == is_log).collect();
+        vec![of_kind(false), of_kind(true)]
     }
 
     fn config(&self, id: ReplicaId) -> Config {
@@ -568,7 +579,7 @@ impl Protocol for GroupProtocol {
     ) -> Request<Value> {
         match request {
             Request::Transfer { to } => Request::Transfer { to: name(*to) },
-            // Where members change, names matter: no replica is renamed.
+            // A replica that a change names is interchangeable with no other.
             Request::Change(_)
             | Request::Write(_)
             | Request::WriteAll(_)
@@ -587,6 +598,10 @@ impl Protocol for GroupProtocol {
     /// The property `MACHINE` covers every violation that no other property names.
     fn reports_halts(&self) -> bool {
         true
+    }
+
+    fn may_observe_silence(&self) -> bool {
+        false
     }
 
     fn has_hearsay(&self) -> bool {

@@ -87,12 +87,15 @@ pub(in crate::world) enum Inputs {
 
 /// The fixed parameters of a world.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "each switches one reduction on")]
 pub(in crate::world) struct Rules<'w> {
     pub(in crate::world) nodes: u8,
     pub(in crate::world) symmetry: &'w Symmetry,
     /// In how many ways time may pass.
     pub(in crate::world) ways: u8,
     pub(in crate::world) hurries_writes: bool,
+    pub(in crate::world) dooms_nodes: bool,
+    pub(in crate::world) sends_eagerly: bool,
     pub(in crate::world) keeps_promises: bool,
     /// By [`Part`]: whether any property belongs to it.
     pub(in crate::world) parts: [bool; 2],
@@ -401,7 +404,7 @@ impl<'w, const N: usize, const L: usize> Tables<'w, N, L> {
     #[cold]
     fn fill_group(&mut self, key: &Key<3>, state: &Compact<N, L>, id: u8) -> Group {
         let (source, start, node) = (self.source, self.moves.len(), state.nodes[usize::from(id)]);
-        // Of the other nodes only the implicit messages matter, and those mention no names.
+        // Of the other nodes only the implicit messages and the number of writers matter, and those mention no names.
         let (names, mut there) = (self.renaming(node).nodes, *state);
         (0..N).for_each(|at| there.nodes[usize::from(names[at])] = state.nodes[at]);
         let id = names[usize::from(id)];

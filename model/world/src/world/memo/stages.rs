@@ -14,6 +14,8 @@ use super::{AnyWorker, GROUP_BITS, Group, MOVES_MAX, Move, TABLED_MAX, Tables, W
 use crate::world::action::{NO_KIND, detail};
 use crate::world::memo::cache::Key;
 use crate::world::network::{EMPTY, ENDS, unbundled};
+use crate::world::reduce::doomed_node::writers_max;
+use crate::world::reduce::eager_sends::keeps_all;
 use crate::world::reduce::obsolete_votes::unasked;
 use crate::world::reduce::symmetry::{Parts, Place, Renaming};
 use crate::world::verdict::{Part, Subject};
@@ -38,6 +40,8 @@ pub(super) struct Batch<const N: usize, const L: usize> {
     subjects: Vec<Key<{ TABLED_MAX + 2 }>>,
     /// By state.
     verdicts: Vec<u32>,
+    /// By state: whether it has a mere send.
+    has_sends: Vec<bool>,
 }
 
 /// A pending lookup of the moves of one node of one state.
@@ -146,9 +150,17 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
                 }
                 continue;
             }
-            let may_crash = u32::from(state.may_crash());
+            // By node: how many others have pending writes, as far as that matters.
+            let is_counted =
+                |at: usize| u32::from(self.rules.dooms_nodes & node_rows[at].is_writing);
+            let writers: u32 = (0..N).map(is_counted).sum();
+            let others = |id: u8| writers - is_counted(id.into());
+            let most = writers_max(self.rules.hurries_writes, state.crashes_left);
+            // A move depends on whether a crash may follow, and on whether its writes are durable at once.
+            let mode = |id: u8| u32::from(state.may_crash()) | u32::from(others(id) < most) << 1;
             for id in ids::<N>() {
-                ask(id, u32::from(NO_KIND) | detail(state.crashes_left), state.ghost);
+                let own = detail(state.crashes_left | others(id) << u8::BITS);
+                ask(id, u32::from(NO_KIND) | own, state.ghost);
             }
             for at in 0..L {
                 for &it in
@@ -157,7 +169,7 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
                     let (from, to, message) = unbundled(it, ENDS[at]);
                     let action =
                         Action::Deliver { from: name(to, from), to: name(to, to), message };
-                    ask(to, action.code(), may_crash);
+                    ask(to, action.code(), mode(to));
                 }
             }
             for from in ids::<N>() {
@@ -168,7 +180,7 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
                         && node_rows[usize::from(to)].ignores.unbounded_shr(implicit) & 1 == 0
                     {
                         let action = Action::Hear { from: name(to, from), to: name(to, to) };
-                        ask(to, action.code() | detail(implicit), may_crash);
+                        ask(to, action.code() | detail(implicit), mode(to));
                     }
                 }
             }
@@ -264,6 +276,32 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         Compact { nodes, links, ..*state }
     }
 
+    /// Whether a successor differs from its state only by further messages.
+    #[inline(always)]
+    fn merely_sends(&self, before: &Compact<N, L>, after: &Compact<N, L>) -> bool {
+        let messages = |bundle: u32| {
+            let row = &self.bundle_rows[bundle as usize];
+            &self.messages[row.start as usize..][..row.count.into()]
+        };
+        !before.differs(&Compact { links: before.links, ..*after })
+            && before.differs(after)
+            && (0..L).all(|at| keeps_all(messages(before.links[at]), messages(after.links[at])))
+    }
+
+    /// Drops the other successors of each state that has a mere send.
+    #[inline(never)]
+    fn prefer_sends(&self, batch: &mut Batch<N, L>) {
+        let Batch { states, successors, has_sends, .. } = batch;
+        let merely_sends =
+            |it: &Successor<N, L>| self.merely_sends(&states[it.of as usize], &it.state);
+        has_sends.clear();
+        has_sends.resize(states.len(), false);
+        for it in successors.iter() {
+            has_sends[it.of as usize] |= merely_sends(it);
+        }
+        successors.retain(|it| !has_sends[it.of as usize] || merely_sends(it));
+    }
+
     /// Reports the representative of each successor that is another state, and counts it.
     #[inline(never)]
     fn report(&mut self, batch: &Batch<N, L>, width: Width, found: &mut Found) {
@@ -327,6 +365,9 @@ impl<const N: usize, const L: usize> Worker<'_, N, L> {
         }
         if tables.rules.ways > 0 {
             tables.pass(batch);
+        }
+        if tables.rules.sends_eagerly {
+            tables.prefer_sends(batch);
         }
         tables.report(batch, *width, found);
     }

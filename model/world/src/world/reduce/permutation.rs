@@ -1,47 +1,65 @@
-//! All permutations of a small set of replica ids.
+//! The permutations of replica ids that move each id only within its set.
 
 use crate::world::NODES_MAX;
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_engine::search::panics::WRONG_SETUP;
 
-/// The permutations of `0..count`, the identity first, each with a number; names above some may
-/// stay as they are.
+/// Each state of a node is kept under every permutation, so further names stay as they are. Five names have so many.
+const PERMUTATIONS_MAX: usize = 120;
+
+/// Some permutations of `0..count`, which form a group. Each has a number, and the identity comes first.
 pub(crate) struct Permutations {
     all: Vec<Box<[u8]>>,
     /// By first number, then by second: the number of doing the first and then the second.
     then: Vec<u16>,
-    /// By pattern of ties: the numbers of those that only exchange neighbours which are tied.
+    /// Each name that changes, with the next higher one of its set.
+    neighbours: Vec<[usize; 2]>,
+    /// By which neighbours are tied: the numbers of those that only exchange names which are tied.
     within_ties: Vec<Box<[u16]>>,
-    /// By the [`pairs`] that are out of order: the number of the permutation that sorts them.
+    /// The [`pairs`] of names that are in one set.
+    changing: usize,
+    /// By those of these pairs that are out of order: the number of the permutation that sorts them.
     sorting: Vec<u16>,
-    /// How many names change.
-    some: usize,
 }
 
 impl Permutations {
-    /// Of the names below `some`; those from there to `count` stay.
-    pub(crate) fn of_some(some: u8, count: u8) -> Self {
-        let mut permutations = Self::of(some);
-        for names in &mut permutations.all {
-            *names = names.iter().copied().chain(some..count).collect();
+    /// Of the names below `count`. A name that is in no set stays as it is.
+    pub(crate) fn within(sets: &[ReplicaSet], count: u8) -> Self {
+        // By name: the lowest name of its set.
+        let (mut lowest, mut size): (Vec<u8>, _) = ((0..count).collect(), 1);
+        let (mut neighbours, mut seen) = (Vec::new(), ReplicaSet::default());
+        for set in sets {
+            assert!(
+                set.iter().all(|id| id.0 < count && !seen.contains(id)),
+                "{WRONG_SETUP}the sets of interchangeable nodes must be disjoint, and name only nodes that exist"
+            );
+            seen = set.iter().fold(seen, ReplicaSet::with);
+            let names: Vec<_> = set.iter().map(|id| usize::from(id.0)).collect();
+            for (members, pair) in (2..).zip(names.windows(2)) {
+                if size * members > PERMUTATIONS_MAX {
+                    break;
+                }
+                size *= members;
+                lowest[pair[1]] = lowest[pair[0]];
+                neighbours.push([pair[0], pair[1]]);
+            }
         }
-        permutations
-    }
-
-    fn of(count: u8) -> Self {
         let mut all: Vec<Vec<u8>> = vec![Vec::new()];
-        for _ in 0..count {
+        for set in &lowest {
             let longer = |names: &Vec<u8>| {
-                let free: Vec<u8> = (0..count).filter(|it| !names.contains(it)).collect();
+                let is_free = |it: &u8| lowest[usize::from(*it)] == *set && !names.contains(it);
                 let with = |name: u8| [names.as_slice(), &[name]].concat();
-                free.into_iter().map(with).collect::<Vec<_>>()
+                (0..count).filter(is_free).map(with).collect::<Vec<_>>()
             };
             all = all.iter().flat_map(longer).collect();
         }
         let mut permutations = Self {
             all: all.into_iter().map(Vec::into_boxed_slice).collect(),
             then: Vec::new(),
+            neighbours,
             within_ties: Vec::new(),
+            changing: pairs(&lowest, |low, high| low == high),
             sorting: Vec::new(),
-            some: usize::from(count),
         };
         permutations.tabulate();
         permutations
@@ -49,10 +67,9 @@ impl Permutations {
 
     fn tabulate(&mut self) {
         let number = |it: usize| u16::try_from(it).expect("at most 120 permutations");
-        let count = self.some;
-        self.sorting = vec![0; 1 << (count * count.saturating_sub(1) / 2)];
+        self.sorting = vec![0; self.changing + 1];
         for (position, names) in self.all.iter().enumerate() {
-            self.sorting[pairs(names, |low, high| low > high)] = number(position);
+            self.sorting[pairs(names, |low, high| low > high) & self.changing] = number(position);
         }
         let compose = |first: &[u8], second: &[u8]| -> u16 {
             let names: Vec<u8> = first.iter().map(|&it| second[usize::from(it)]).collect();
@@ -60,15 +77,21 @@ impl Permutations {
         };
         let pairs = self.all.iter().flat_map(|first| self.all.iter().map(move |it| (first, it)));
         self.then = pairs.map(|(first, second)| compose(first, second)).collect();
-        let stays_tied = |names: &[u8], ties: usize| {
-            let group = |place: usize| (0..place).filter(|it| ties & 1 << it == 0).count();
-            (0..count).all(|place| group(place) == group(usize::from(names[place])))
-        };
         let within = |ties: usize| {
+            // By name: the lowest name that it is tied with.
+            let mut lowest: [usize; NODES_MAX] = std::array::from_fn(|name| name);
+            for (_, &[low, high]) in
+                self.neighbours.iter().enumerate().filter(|it| ties & 1 << it.0 != 0)
+            {
+                lowest[high] = lowest[low];
+            }
+            let stays_tied = |names: &[u8]| {
+                names.iter().enumerate().all(|(old, &new)| lowest[old] == lowest[usize::from(new)])
+            };
             let numbered = self.all.iter().enumerate();
-            numbered.filter(|(_, it)| stays_tied(it, ties)).map(|(it, _)| number(it)).collect()
+            numbered.filter(|(_, it)| stays_tied(it)).map(|(it, _)| number(it)).collect()
         };
-        self.within_ties = (0..1 << count.saturating_sub(1)).map(within).collect();
+        self.within_ties = (0..1 << self.neighbours.len()).map(within).collect();
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -99,27 +122,22 @@ impl Permutations {
         self.iter().position(|it| it == names).expect("permutations are a group")
     }
 
-    /// The number of a permutation that puts `keys`, as far as their names change, in ascending order; and
+    /// The number of a permutation that puts `keys` in ascending order within each set; and
     /// whether it is the only one, for none are equal.
     #[inline]
     pub(crate) fn first_sorting(&self, keys: &[u32]) -> (usize, bool) {
-        // The pairs among the first names are the lowest bits.
-        let changing = self.sorting.len() - 1;
+        let changing = self.changing;
         let first = self.sorting[pairs(keys, |low, high| low > high) & changing];
         (first.into(), pairs(keys, |low, high| low == high) & changing == 0)
     }
 
     /// The numbers of all that do, given the first.
-    ///
-    /// # Panics
-    ///
-    /// If there are fewer keys than names that change.
     pub(crate) fn every_sorting(
         &self,
         keys: &[u32],
         first: usize,
     ) -> impl Iterator<Item = usize> + use<'_> {
-        let ties = self.ties(&keys[..self.some], first);
+        let ties = self.ties(keys, first);
         self.within_ties[ties].iter().map(move |&second| self.in_turn(first, second.into()))
     }
 
@@ -129,8 +147,10 @@ impl Permutations {
         for (&name, &key) in self.get(sorted_by).iter().zip(keys) {
             sorted[usize::from(name)] = key;
         }
-        let is_tied = |at: usize| usize::from(sorted[at] == sorted[at + 1]);
-        (0..keys.len().saturating_sub(1)).fold(0, |ties, at| ties | is_tied(at) << at)
+        let neighbours = self.neighbours.iter().enumerate();
+        neighbours.fold(0, |ties, (at, &[low, high])| {
+            ties | usize::from(sorted[low] == sorted[high]) << at
+        })
     }
 }
 
@@ -149,6 +169,7 @@ fn pairs<K: Copy>(keys: &[K], related: impl Fn(K, K) -> bool) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringleader_core::ids::ReplicaId;
 
     fn sorting(permutations: &Permutations, keys: &[u32]) -> Vec<usize> {
         let (first, is_only) = permutations.first_sorting(keys);
@@ -157,10 +178,15 @@ mod tests {
         all
     }
 
+    fn within(sets: &[&[u8]], count: u8) -> Permutations {
+        let set = |names: &&[u8]| names.iter().copied().map(ReplicaId).collect();
+        Permutations::within(&sets.iter().map(set).collect::<Vec<_>>(), count)
+    }
+
     #[test]
     fn permutations_are_all_and_undo_themselves() {
-        for (count, size) in [(1, 1), (2, 2), (3, 6), (4, 24), (5, 120)] {
-            let all = Permutations::of(count);
+        for (count, size) in [(1, 1), (2, 2), (3, 6), (4, 24), (5, 120), (7, 120)] {
+            let all = Permutations::within(&[ReplicaSet::first(count)], count);
             assert_eq!(all.len(), size);
             assert!(all.get(0).is_sorted(), "the identity comes first");
             for number in 0..all.len() {
@@ -172,29 +198,41 @@ mod tests {
 
     #[test]
     fn sorting_finds_every_permutation_that_sorts() {
-        let all = Permutations::of(4);
-        for keys in (0..256_u32).map(|it| [it & 3, it >> 2 & 3, it >> 4 & 3, it >> 6]) {
-            let mut found = sorting(&all, &keys);
-            found.sort_unstable();
-            let sorts = |number: &usize| {
-                let mut renamed = [0; 4];
-                for (&name, &key) in all.get(*number).iter().zip(&keys) {
-                    renamed[usize::from(name)] = key;
-                }
-                renamed.is_sorted()
-            };
-            let expected: Vec<usize> = (0..all.len()).filter(sorts).collect();
-            assert_eq!(found, expected, "{keys:?}");
+        let cases: [&[&[u8]]; 4] =
+            [&[&[0, 1, 2, 3]], &[&[1, 3]], &[&[0, 2], &[1, 3]], &[&[1, 2, 3]]];
+        for (sets, size) in cases.into_iter().zip([24, 2, 4, 6]) {
+            let all = within(sets, 4);
+            assert_eq!(all.len(), size);
+            for keys in (0..256_u32).map(|it| [it & 3, it >> 2 & 3, it >> 4 & 3, it >> 6]) {
+                let mut found = sorting(&all, &keys);
+                found.sort_unstable();
+                let sorts = |number: &usize| {
+                    let mut renamed = [0; 4];
+                    for (&name, &key) in all.get(*number).iter().zip(&keys) {
+                        renamed[usize::from(name)] = key;
+                    }
+                    sets.iter()
+                        .all(|set| set.iter().map(|&it| renamed[usize::from(it)]).is_sorted())
+                };
+                let expected: Vec<usize> = (0..all.len()).filter(sorts).collect();
+                assert_eq!(found, expected, "{sets:?}, {keys:?}");
+            }
         }
     }
 
     #[test]
     fn names_that_stay_are_not_sorted() {
-        let some = Permutations::of_some(2, 4);
+        let some = within(&[&[0, 1]], 4);
         assert_eq!(some.iter().collect::<Vec<_>>(), [[0, 1, 2, 3], [1, 0, 2, 3]]);
         assert_eq!(sorting(&some, &[7, 5, 3, 1]), [1]);
-        let none = Permutations::of_some(0, 3);
+        let none = within(&[], 3);
         assert_eq!(none.len(), 1);
         assert_eq!(sorting(&none, &[3, 2, 1]), [0]);
+    }
+
+    #[test]
+    #[should_panic(expected = "must be disjoint")]
+    fn sets_that_overlap_are_refused() {
+        within(&[&[0, 1], &[1, 2]], 3);
     }
 }

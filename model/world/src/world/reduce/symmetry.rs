@@ -17,6 +17,7 @@ use crate::world::protocol::Protocol;
 use crate::world::reduce::permutation::Permutations;
 use crate::world::{Action, EMPTY, LINKS_MAX, NOBODY, NODES_MAX, State, World, replicas};
 use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::ReplicaSet;
 use std::collections::BTreeSet;
 
 /// A node's state among those that differ only in names: its *class*.
@@ -99,9 +100,9 @@ impl<I: Fn(usize, usize) -> u32, const N: usize, const L: usize> Parts<I, N, L> 
 }
 
 impl Symmetry {
-    /// Of so many nodes, of which the first are interchangeable.
-    pub(in crate::world) fn new(interchangeable: u8, nodes: u8) -> Self {
-        let permutations = Permutations::of_some(interchangeable, nodes);
+    /// Of so many nodes, which are interchangeable within each of these sets.
+    pub(in crate::world) fn new(sets: &[ReplicaSet], nodes: u8) -> Self {
+        let permutations = Permutations::within(sets, nodes);
         let renamings =
             (0..permutations.len()).map(|it| Renaming::new(&permutations, it)).collect();
         Self { permutations, renamings }

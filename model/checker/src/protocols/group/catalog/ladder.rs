@@ -3,13 +3,14 @@
 //! A model's name says them: `r3-t3-c2-x1` is three replicas, three terms, two commands, one crash.
 //! A `noop` in front: a new leader appends an empty entry, as in production. A `cut`: appends may
 //! arrive cut anywhere. An `explicit` behind: every fsync is a step of its own to the end; elsewhere
-//! only while a crash may follow ([`Fsync::OwnStepUntilLastCrash`]).
+//! only while a crash may follow ([`Fsync::OwnStepUntilLastCrash`]). The explicit rows are the reference for the others, so
+//! they take no [`Reduction`](ringleader_world::Reduction).
 //!
 //! A row without a pin was not counted yet: it runs, and says what it finds.
 
 use crate::protocols::group::GroupProtocol;
 use crate::protocols::group::catalog::{
-    CALM, CALM_ONE_ENTRY, Entry, OWN_STEP, REPLACED, bounds, group,
+    CALM, CALM_ONE_ENTRY, Entry, LATE_LEADER, OWN_STEP, REPLACED, bounds, group,
 };
 use crate::world::node::Fsync;
 use ringleader_core::group::AtElection;
@@ -27,17 +28,25 @@ fn row(name: &'static str, limits: (u8, u64, u8, u8)) -> Entry {
     // Two entries at one index need two commands, or empty entries.
     let unreachable: &[&str] = if commands < 2 { &[REPLACED] } else { &[] };
     Entry::new((name, THE_WHOLE), protocol, bounds(crashes, UNTIL_LAST_CRASH), unreachable)
+        .reduced()
 }
 
 /// Without a crash no write takes time.
 fn calm(row: Entry) -> Entry {
     let bounds = bounds(0, Fsync::Immediate);
     let unreachable: &[&str] = if row.protocol.commands < 2 { &CALM_ONE_ENTRY } else { &CALM };
-    Entry { bounds, unreachable, ..row }
+    Entry { bounds, unreachable, reductions: &[], ..row }
+}
+
+/// A crash loses only what is volatile.
+fn with_fast_disks(row: Entry) -> Entry {
+    let bounds = bounds(row.bounds.crashes, Fsync::Immediate);
+    let question = "elections, conflicts and crashes together";
+    Entry { question, bounds, unreachable: &[LATE_LEADER], ..row }.reduced()
 }
 
 fn explicit(row: Entry) -> Entry {
-    Entry { bounds: bounds(row.bounds.crashes, OWN_STEP), ..row }
+    Entry { bounds: bounds(row.bounds.crashes, OWN_STEP), reductions: &[], ..row }
 }
 
 fn no_op(row: Entry) -> Entry {
@@ -56,12 +65,13 @@ pub fn quick() -> Vec<Entry> {
         row("r3-t3-c2-x1", (3, 3, 2, 1)),
         row("r4-t2-c1-x1", (4, 2, 1, 1)),
         calm(row("r5-t2-c1-x0", (5, 2, 1, 0))),
-        cut(row("cut-r3-t2-c1-x1", (3, 2, 1, 1))),
+        // Small enough to take no reduction, so that the refinement and the mutants of disks meet every order.
+        Entry { reductions: &[], ..cut(row("cut-r3-t2-c1-x1", (3, 2, 1, 1))) },
         no_op(row("noop-r3-t2-c1-x1", (3, 2, 1, 1))),
     ]
 }
 
-/// Minutes each.
+/// Up to a minute each.
 #[must_use]
 pub fn standard() -> Vec<Entry> {
     vec![
@@ -76,7 +86,7 @@ pub fn standard() -> Vec<Entry> {
     ]
 }
 
-/// Up to an hour each.
+/// Up to a few minutes each.
 #[must_use]
 pub fn deep() -> Vec<Entry> {
     vec![
@@ -86,6 +96,6 @@ pub fn deep() -> Vec<Entry> {
         row("r3-t4-c3-x1", (3, 4, 3, 1)),
         row("r3-t3-c3-x2", (3, 3, 3, 2)),
         row("r4-t3-c2-x1", (4, 3, 2, 1)),
-        row("r5-t2-c2-x1", (5, 2, 2, 1)),
+        with_fast_disks(row("r5-t2-c2-x1", (5, 2, 2, 1))),
     ]
 }

@@ -10,7 +10,7 @@ use crate::protocols::group::{
     AfterLoss, Clients, GroupProtocol, Members, Timed, is_changed, is_settled,
 };
 use crate::world::node::Fsync;
-use crate::world::{Bounds, State, World};
+use crate::world::{State, World};
 use ringleader_core::group::{AnnounceCommit, AtElection, Change, Trim};
 use ringleader_core::ids::ReplicaId;
 
@@ -269,12 +269,11 @@ pub(super) fn wider() -> Vec<Entry> {
     let joins_question = "a log replica joins three storage replicas; two crashes";
     let five = GroupProtocol { replicas: 5, log_replicas: 0b1_1000, time, ..group(2, 1) };
     let five_question = "three storage replicas and two log replicas";
-    let in_turn = |it: Entry| Entry { bounds: Bounds { symmetry: false, ..it.bounds }, ..it };
     vec![
         entry("sessions", one, again, 0, &NO_CRASH),
         entry("two-sessions", two_question, two, 0, &CALM),
-        in_turn(entry("log-joins", joins_question, joins, 2, &IN_TURN_CRASH)),
-        in_turn(entry("pull-of-five", five_question, five, 0, &IN_TURN_ONE_ENTRY)),
+        entry("log-joins", joins_question, joins, 2, &IN_TURN_CRASH),
+        entry("pull-of-five", five_question, five, 0, &IN_TURN_ONE_ENTRY),
     ]
 }
 

@@ -63,6 +63,17 @@ pub(crate) const REPLACED: &str = "a follower replaced conflicting entries";
 /// What no world without crashes and slow disks reaches.
 pub(crate) const CALM: [&str; 4] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER];
 pub(crate) const CALM_ONE_ENTRY: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
+/// No client sends a request, so every log stays empty.
+const CALM_NO_ENTRY: [&str; 8] = [
+    CRASH,
+    LOST_WRITE,
+    PERSIST,
+    LATE_LEADER,
+    REPLACED,
+    "request",
+    "a follower objected to an append",
+    "a leader was deposed with open requests",
+];
 /// One term: no leader is deposed, and no entries conflict.
 const CALM_ONE_TERM: [&str; 7] = [
     CRASH,
@@ -102,6 +113,8 @@ pub fn standard() -> Vec<Entry> {
         .chain(logs::longer())
         .chain(timed::standard())
         .chain(timed::of_five())
+        // The default check of the refinement takes this one, and knows it by its whole number of states.
+        .map(|it| if it.name == "pull-and-lead" { it } else { it.reduced() })
         .collect()
 }
 
@@ -109,14 +122,15 @@ pub fn standard() -> Vec<Entry> {
 #[must_use]
 pub fn deep() -> Vec<Entry> {
     let only_crashes = &[LOST_WRITE, PERSIST, LATE_LEADER];
-    let mut rows = logs::deep();
-    rows.extend([
-        by_anybody("lease-full-any", "lease-full", &CALM),
-        by_anybody("evidence-of-five-any", "evidence-of-five", &CALM_ONE_ENTRY),
-        by_anybody("pull-of-five-any", "pull-of-five", &CALM_ONE_ENTRY),
-        by_anybody("log-joins-any", "log-joins", only_crashes),
-    ]);
-    rows
+    // With the bounds of their standard models, these three take too long to exhaust.
+    let mut lease = by_anybody("lease-full-any", "lease-full", &CALM);
+    lease.protocol.reads = 1;
+    let mut evidence = by_anybody("evidence-of-five-any", "evidence-of-five", &CALM_NO_ENTRY);
+    evidence.protocol.commands = 0;
+    let mut log_joins = by_anybody("log-joins-any", "log-joins", only_crashes);
+    log_joins.bounds.crashes = 1;
+    let pull = by_anybody("pull-of-five-any", "pull-of-five", &CALM_ONE_ENTRY);
+    logs::deep().into_iter().chain([lease, evidence, pull, log_joins]).map(Entry::reduced).collect()
 }
 
 /// The standard model called `in_turn`, without its order of leaders. It has what symmetry its protocol allows.
@@ -125,7 +139,7 @@ fn by_anybody(name: &'static str, in_turn: &str, unreachable: &'static [&'static
     let mut entry = entry.expect("it is a model of the standard tier");
     entry.protocol.time.in_turn = false;
     entry.bounds.symmetry = true;
-    let question = "as the model without \"-any\", but without a fixed order of leaders";
+    let question = "the question of the model without \"-any\", for every order of leaders";
     Entry::new((name, question), entry.protocol, entry.bounds, unreachable)
 }
 

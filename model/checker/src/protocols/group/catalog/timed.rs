@@ -251,7 +251,6 @@ pub(super) fn of_five() -> Vec<Entry> {
     let in_turn = Timed { in_turn: true, ..POLLED };
     vec![
         Entry {
-            bounds: NAMED,
             unreachable: &IN_TURN_ONE_ENTRY,
             ..plain(
                 "evidence-of-five",

@@ -1,0 +1,282 @@
+//! The nodes and the history of these models as separate parts, for the checker's worlds.
+//!
+//! A world interns each node by itself and has a network that is a set, so it can explore every order of packets.
+
+use super::client::Operation;
+use super::content::Command;
+use super::node::{Envelope, Node, Options, Output};
+use super::world::{Partitions, UNHEARD, column};
+use super::{PLAIN, control};
+use crate::cluster::{Cluster, State};
+use ringleader_core::group::{Durable, Group, Message, Request, Timer};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::{ReplicaId, RequestId, Term};
+use ringleader_core::keyspace::Owners;
+use ringleader_core::keyspace::range::Token;
+use ringleader_core::machine::Input;
+
+/// The partition that splits.
+pub const PARENT: GroupId = super::ROOT;
+/// Its right half.
+pub const CHILD: GroupId = super::CHILD;
+/// The last token that the parent keeps after the first order to split.
+const LAST_KEPT: u128 = 10;
+
+/// Three nodes, of which node 0 leads the parent, and the history of clients with these scripts.
+#[must_use]
+pub fn start(clients: &'static [&'static [Operation]]) -> (Vec<Host>, Observer) {
+    let model = Partitions { options: Options::Bare, plans: &[], clients, ..PLAIN };
+    let mut state = model.start();
+    let hosts = state.nodes.all.drain(..).map(|node| Host(Node::clone(&node))).collect();
+    (hosts, Observer { state, orders: 0 })
+}
+
+/// A Raft message with its addresses.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Packet {
+    envelope: Envelope,
+    /// What it says.
+    pub message: Message<Command>,
+}
+
+impl Packet {
+    /// The group to which it belongs.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.envelope.0
+    }
+
+    /// Another message with the same addresses.
+    #[must_use]
+    pub fn saying(&self, message: Message<Command>) -> Self {
+        Self { envelope: self.envelope, message }
+    }
+}
+
+/// A request to a leader.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Call {
+    /// The client with this number sends its current operation to a group.
+    Client(usize, GroupId, Operation),
+    /// The control plane orders the parent to split.
+    Split(Command),
+}
+
+/// What happens to a node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Cause {
+    /// A packet of a node arrives.
+    Packet(ReplicaId, Packet),
+    /// The replica of a group learns of another node's term.
+    Term(ReplicaId, GroupId, Term),
+    /// A request arrives.
+    Call(RequestId, Call),
+    /// The election timer of a replica fires.
+    Campaign(GroupId),
+    /// The store becomes durable.
+    Flush,
+}
+
+/// Something that the history must know.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Note(Output);
+
+impl Note {
+    /// A node has started, or has started again.
+    pub const RESTARTED: Self = Self(Output::Restarted);
+
+    /// The note in few words, if a trace should show it.
+    #[must_use]
+    pub fn describe(&self) -> Option<String> {
+        match &self.0 {
+            Output::Started(group, _) => Some(format!("starts its replica of group {group}")),
+            Output::Applied(group, (index, _), command, (effect, _)) => {
+                command.as_ref().map(|_| {
+                    let effect = match effect {
+                        super::Applied::Written(token, value) => {
+                            format!("writes {value} to {}", token.0)
+                        }
+                        super::Applied::Forked(birth, _) => format!("forks group {}", birth.group),
+                        super::Applied::Refused => "is refused".to_owned(),
+                    };
+                    format!("entry {} of group {group} {effect}", index.0)
+                })
+            }
+            Output::Answered(group, id, content, _) if *id != UNHEARD => {
+                let items: Vec<_> =
+                    content.items.iter().map(|(token, value)| (token.0, value)).collect();
+                Some(format!("group {group} answers from the items {items:?}"))
+            }
+            Output::Failed(group, id, _) if *id != UNHEARD => {
+                Some(format!("a request to group {group} fails"))
+            }
+            Output::Halted(group) => Some(format!("its replica of group {group} halts")),
+            Output::Send(..)
+            | Output::Answered(..)
+            | Output::Failed(..)
+            | Output::Removed(_)
+            | Output::Created(..)
+            | Output::Flushed
+            | Output::Restarted
+            | Output::Installed(..) => None,
+        }
+    }
+}
+
+/// A node: its registry, its replicas and their states.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Host(Node);
+
+impl Host {
+    /// The replica of a group and its log on disk, if the replica has started.
+    #[must_use]
+    pub fn replica(&self, group: GroupId) -> Option<(&Group<Command>, &Durable<Command>)> {
+        self.0.replicas.get(&group).map(|it| (&it.raft.group, &*it.raft.disk))
+    }
+
+    /// Whether a forked replica waits for a flush.
+    #[must_use]
+    pub fn has_unstarted(&self) -> bool {
+        self.0.has_unstarted()
+    }
+
+    /// The node after a crash.
+    #[must_use]
+    pub fn restarted(&self) -> Self {
+        let mut node = self.0.clone();
+        node.restart(&mut Vec::new());
+        Self(node)
+    }
+
+    /// Makes its followers forget who leads. With these options nothing depends on that.
+    pub fn forget_leaders(&mut self) {
+        self.0.replicas.values_mut().for_each(|it| it.raft.group.forget_leader());
+    }
+
+    /// Takes a step. Returns the packets with their receivers, and the notes.
+    pub fn step(&mut self, cause: Cause) -> (Vec<(ReplicaId, Packet)>, Vec<Note>) {
+        let (node, mut outputs) = (&mut self.0, Vec::new());
+        let input = match cause {
+            Cause::Packet(
+                from,
+                Packet { envelope: Envelope(group, sender, receiver, version), message },
+            ) => {
+                let admission = node
+                    .replicas
+                    .get(&group)
+                    .map(|it| it.record.admit(NodeId::from(from), sender, receiver, version));
+                admission
+                    .filter(|it| it.delivers)
+                    .map(|_| (group, Input::Receive { from: sender.slot, message }))
+            }
+            Cause::Term(from, group, term) => {
+                Some((group, Input::Receive { from, message: Message::NewerTerm { term } }))
+            }
+            Cause::Call(id, Call::Client(_, group, operation)) => {
+                Some((group, Input::Request { id, request: operation.request() }))
+            }
+            Cause::Call(id, Call::Split(order)) => {
+                Some((PARENT, Input::Request { id, request: Request::Write(order) }))
+            }
+            Cause::Campaign(group) => Some((group, Input::Timer(Timer::Election))),
+            Cause::Flush => {
+                node.flush(&mut outputs);
+                None
+            }
+        };
+        if let Some((group, input)) = input {
+            node.step(group, input, &mut outputs);
+        }
+        let (mut packets, mut notes) = (Vec::new(), Vec::new());
+        for output in outputs {
+            if let Output::Send(to, envelope, message) = output {
+                packets.push((ReplicaId(column(to)), Packet { envelope, message }));
+            } else {
+                notes.push(Note(output));
+            }
+        }
+        (packets, notes)
+    }
+}
+
+/// The clients, the control plane and the history.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Observer {
+    /// A state without nodes.
+    state: State<Partitions>,
+    /// How often the split has been ordered.
+    orders: u8,
+}
+
+impl Observer {
+    /// The requests that a node may get now. Clients run side by side, and the split is ordered at most `orders` times.
+    #[must_use]
+    pub fn calls(&self, host: &Host, orders: u8) -> Vec<(RequestId, Call)> {
+        let leader = |group| host.0.raft(group).filter(|it| it.is_leader());
+        let clients = self.state.nodes.clients.iter().enumerate().filter_map(|(number, client)| {
+            let group = client.target().filter(|&it| leader(it).is_some())?;
+            Some((
+                Partitions::request_id(number, client),
+                Call::Client(number, group, client.script[0]),
+            ))
+        });
+        // The control plane orders what it has seen at the start. The split point has moved by the second order.
+        let order = leader(PARENT).filter(|_| self.orders < orders).map(|raft| {
+            let (roster, epoch) = (
+                &self.state.nodes.control.rosters[&PARENT],
+                ringleader_core::keyspace::Descriptor::WHOLE.epoch,
+            );
+            let birth = control::birth(CHILD, roster, raft.members());
+            (
+                UNHEARD,
+                Call::Split(Command::Split(
+                    epoch,
+                    Token(LAST_KEPT - u128::from(self.orders)),
+                    birth,
+                )),
+            )
+        });
+        clients.chain(order).collect()
+    }
+
+    /// Records that a node has got a request.
+    pub fn on_call(&mut self, node: ReplicaId, call: &Call) {
+        match *call {
+            Call::Client(number, ..) => {
+                Partitions::begin_attempt(&mut self.state, number, node.0);
+            }
+            Call::Split(_) => self.orders += 1,
+        }
+    }
+
+    /// Records what a node has done.
+    pub fn on_note(&mut self, node: ReplicaId, Note(output): &Note) {
+        Partitions::carry_out(&mut self.state, node.0, output.clone());
+    }
+
+    /// Whether a property of the history holds: `OWNER-1`, `OWNER-2`, or one that steps judge.
+    #[must_use]
+    pub fn upholds(&self, property: &str) -> bool {
+        match property {
+            "OWNER-1" => self.state.nodes.history.no_token_has_two_owners(),
+            "OWNER-2" => self.state.nodes.history.owners_have_every_value(),
+            _ => self.state.upholds(property),
+        }
+    }
+
+    /// How many clients have finished, counted from the first.
+    #[must_use]
+    pub fn finished(&self) -> usize {
+        self.state.nodes.clients.iter().take_while(|it| it.script.is_empty()).count()
+    }
+
+    /// Whether every client has finished, each after it has learned of the child.
+    #[must_use]
+    pub fn has_served_all_by_the_child(&self) -> bool {
+        self.state
+            .nodes
+            .clients
+            .iter()
+            .all(|it| it.script.is_empty() && it.owners != Owners::new(PARENT))
+    }
+}

@@ -1,0 +1,175 @@
+//! Checks the invariants of a [`WorldSpec`] with its [`Reduction`]s, and turns off those that could mislead.
+
+use super::WorldSpec;
+use crate::check::{confirm, shorten};
+use crate::world::World;
+use crate::world::protocol::Bounded;
+use ringleader_engine::check::{Answer, Progress, Query, Reduction, Report, Verdict};
+use ringleader_engine::search::{RandomWalk, random_walk};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// If a reduced search meets a violation within so many states, the whole world is searched for a shortest one.
+const SEARCH_AGAIN_MAX: usize = 100_000;
+/// The walks through the whole world that test the assumption of [`Reduction::DoomedNode`].
+const WALKS: RandomWalk = RandomWalk { steps: 4_000, seed: 1, threads: 1 };
+
+/// The report's line for a reduction that is taken.
+fn describe(reduction: Reduction) -> String {
+    let effect = if reduction == Reduction::DoomedNode {
+        "assumes that no violation needs pending writes on more nodes at once than can still crash"
+    } else {
+        "takes the steps that only add messages first"
+    };
+    format!("{}: {effect}", reduction.name())
+}
+
+fn describe_off(reduction: Reduction, why: &str) -> String {
+    format!("{} is off: {why}", reduction.name())
+}
+
+impl<P: Bounded> WorldSpec<P> {
+    /// The reductions that the model or the query asks for.
+    fn wanted(&self, query: &Query<'_>) -> Vec<Reduction> {
+        let mut wanted = [&self.reductions[..], &query.added_reductions].concat();
+        wanted.retain(|it| !query.removed_reductions.contains(it));
+        wanted.sort_unstable();
+        wanted.dedup();
+        wanted
+    }
+
+    /// Adds to the answer of a search that takes no reduction why it does not.
+    pub(super) fn unreduced(&self, mut answer: Answer, query: &Query<'_>, why: &str) -> Answer {
+        answer.notes.extend(self.wanted(query).into_iter().map(|it| describe_off(it, why)));
+        answer
+    }
+
+    /// Checks the invariants with the reductions that respect them.
+    pub(super) fn check_invariants(
+        &self,
+        query: &Query<'_>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Answer {
+        let (mut taken, mut notes) = (self.wanted(query), Vec::new());
+        taken.retain(|&it| {
+            let obstacle = self.obstacle_to(it, query);
+            notes.extend(obstacle.map(|why| describe_off(it, why)));
+            obstacle.is_none()
+        });
+        let (mut query, mut spent) = (query.clone(), Report::empty(Verdict::Holds));
+        let mut report = loop {
+            let saw_silence = Arc::new(AtomicBool::new(false));
+            let make = || {
+                let mut world = taken.iter().copied().fold(self.world_for(&query), World::reduced);
+                world.report_silence_to(&saw_silence);
+                world
+            };
+            let report = self.check_states(&query, &make, progress);
+            let Some((doubted, why)) =
+                doubt(&taken, &report.verdict, saw_silence.load(Ordering::Relaxed))
+            else {
+                break report;
+            };
+            notes.push(describe_off(doubted, why));
+            taken.retain(|&it| it != doubted);
+            begin_again(&mut query, &report);
+            add_time(&mut spent, &report);
+        };
+        if !taken.is_empty() && matches!(report.verdict, Verdict::Violated { .. }) {
+            let is_shortest;
+            (report, is_shortest) = self.shortened(report, (&mut query, &mut spent), progress);
+            let names: Vec<_> = taken.drain(..).map(Reduction::name).collect();
+            notes.push(if is_shortest {
+                format!(
+                    "the counterexample is a shortest one: it was found again without {}",
+                    names.join(" and ")
+                )
+            } else {
+                format!(
+                    "the counterexample may not be a shortest one; `--no-reduce {}` finds one",
+                    names.join(",")
+                )
+            });
+        }
+        add_time(&mut spent, &report);
+        (report.elapsed, report.cpu) = (spent.elapsed, spent.cpu);
+        let mut answer = Answer::from(report);
+        answer.notes = taken.into_iter().map(describe).chain(notes).collect();
+        answer
+    }
+
+    /// Says why the search of a query cannot take a reduction, if that is known beforehand.
+    fn obstacle_to(&self, reduction: Reduction, query: &Query<'_>) -> Option<&'static str> {
+        let whole = self.world_for(query);
+        let is_refuted = || random_walk(&whole, WALKS, &mut |_| ()).violated.is_some();
+        whole
+            .obstacle_to(reduction)
+            .or(query.depth_max.map(|_| "a depth limit counts the steps of the whole world"))
+            .or_else(|| {
+                (reduction == Reduction::DoomedNode && is_refuted())
+                    .then_some("a random run without it violates a property")
+            })
+    }
+
+    /// Makes the counterexample of a reduced search short. Also returns whether it is a shortest one.
+    fn shortened(
+        &self,
+        mut report: Report,
+        (query, spent): (&mut Query<'_>, &mut Report),
+        progress: &mut dyn FnMut(Progress),
+    ) -> (Report, bool) {
+        if report.states <= SEARCH_AGAIN_MAX {
+            begin_again(query, &report);
+            let whole = self.check_states(query, &|| self.world_for(query), progress);
+            if matches!(whole.verdict, Verdict::Violated { .. }) {
+                add_time(spent, &report);
+                return (whole, true);
+            }
+            add_time(spent, &whole);
+        }
+        if let Verdict::Violated { trace, .. } = &mut report.verdict {
+            let world = self.world_for(query);
+            if let Ok(shorter) =
+                confirm::invariant(&world, &shorten::trace(&world.with_names(), trace))
+            {
+                *trace = shorter;
+            }
+        }
+        (report, false)
+    }
+}
+
+/// A reduction that may have caused this verdict, and the reason.
+fn doubt(
+    taken: &[Reduction],
+    verdict: &Verdict,
+    saw_silence: bool,
+) -> Option<(Reduction, &'static str)> {
+    let is_taken = |it: &(Reduction, &str)| taken.contains(&it.0);
+    let silence = (Reduction::EagerSends, "a property depends on whether the network is silent");
+    match verdict {
+        Verdict::Holds | Verdict::Vacuous { .. } if saw_silence => Some(silence),
+        Verdict::Vacuous { .. } => {
+            Some((Reduction::DoomedNode, "something never happened with it"))
+        }
+        Verdict::Unusable { .. } if verdict.why_undecided().is_some() => {
+            taken.first().map(|&it| (it, "the check was undecided with it"))
+        }
+        Verdict::Holds
+        | Verdict::Violated { .. }
+        | Verdict::Incomplete { .. }
+        | Verdict::Unusable { .. } => None,
+    }
+    .filter(is_taken)
+}
+
+/// Prepares a query for a further search, which gets the time that is left. The checkpoint belongs to the first search.
+fn begin_again(query: &mut Query<'_>, last: &Report) {
+    query.options.checkpoint = None;
+    query.options.time_limit = query.options.time_limit.map(|it| it.saturating_sub(last.elapsed));
+}
+
+fn add_time(spent: &mut Report, search: &Report) {
+    spent.elapsed += search.elapsed;
+    spent.cpu = search.cpu.map(|it| it + spent.cpu.unwrap_or_default());
+}

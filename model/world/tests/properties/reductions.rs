@@ -1,0 +1,184 @@
+//! A [`Reduction`] reaches the same nodes as the whole world, and turns itself off where it could mislead.
+
+use crate::naive::calm_table;
+use crate::table::{CALM, Cause, Deed, OPTIONAL, Rules, Table};
+use ringleader_engine::check::{Answer, Engine, Listed, Options, Query, Verdict};
+use ringleader_engine::search::random::Random;
+use ringleader_world::Reduction::{self, DoomedNode, EagerSends};
+use ringleader_world::clock::Clocks;
+use ringleader_world::node::Fsync;
+use ringleader_world::protocol::Snapshot;
+use ringleader_world::{Bounds, WorldSpec};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+/// The state of each node and what its disk holds, without names.
+type Shown = Vec<(u8, u8)>;
+
+const SLOW: Bounds = Bounds { crashes: 1, fsync: Fsync::OwnStep { pending_max: 2 }, ..CALM };
+
+fn ask(spec: &WorldSpec<Table>, reductions: &[Reduction], engine: Engine) -> Answer {
+    let mut query = Query::new(None, Options { threads: 1, engine, ..Options::default() });
+    query.added_reductions = reductions.to_vec();
+    spec.answer(&query, &mut |_| ())
+}
+
+/// The states of the machines. Their disks are shown only if at most `writers_max` of them have pending writes.
+fn show(it: &Snapshot<'_, Table>, writers_max: usize) -> [Shown; 2] {
+    let has_few_writers =
+        it.nodes.iter().filter(|it| !it.pending.is_empty()).count() <= writers_max;
+    [false, has_few_writers].map(|with_disk| {
+        let disk = |disk| if with_disk { disk } else { u8::MAX };
+        let mut shown: Shown =
+            it.nodes.iter().map(|it| (it.machine.state, disk(it.disk))).collect();
+        shown.sort_unstable();
+        shown
+    })
+}
+
+/// How many nodes may have pending writes under [`DoomedNode`] even after the last crash.
+fn writers_max(spec: &WorldSpec<Table>) -> usize {
+    matches!(spec.world().bounds().fsync, Fsync::OwnStep { .. }).into()
+}
+
+/// What a search shows, and its numbers of states and steps.
+fn reached(
+    spec: &WorldSpec<Table>,
+    reductions: &[Reduction],
+    engine: Engine,
+) -> (BTreeSet<Shown>, [usize; 2]) {
+    let seen = Arc::new(Mutex::new(BTreeSet::new()));
+    let (recorder, writers) = (Arc::clone(&seen), writers_max(spec));
+    let recording = spec.clone().always("SEEN", move |_, it| {
+        recorder.lock().unwrap().extend(show(it, writers));
+        true
+    });
+    let report = ask(&recording, reductions, engine).report;
+    assert!(matches!(report.verdict, Verdict::Holds), "{:?}", report.verdict);
+    let seen = seen.lock().unwrap().clone();
+    (seen, [report.states, report.transitions])
+}
+
+#[test]
+#[ignore = "slow"]
+fn random_machines_reach_the_same_nodes_and_have_counterexamples_of_the_same_length() {
+    let (mut random, mut smaller) = (Random::new(5), [0; 3]);
+    for case in 0..120 {
+        let symmetry = case % 2 == 0;
+        let table = calm_table(&mut random, symmetry, false);
+        let pending_max = 1 + random.below(2);
+        let fsync = [Fsync::OwnStep { pending_max }, Fsync::OwnStepUntilLastCrash { pending_max }]
+            [random.below(2)];
+        let bounds = Bounds {
+            crashes: [0, 1, 1, 2][random.below(4)],
+            fsync,
+            collect: case % 3 == 0,
+            symmetry,
+        };
+        let about = format!("case {case}, {bounds:?}: {table:?}");
+        let spec = WorldSpec::new("random", "", table, bounds).unreachable(&OPTIONAL);
+        let mut probe = Query::new(None, Options { threads: 1, ..Options::default() });
+        probe.depth_max = Some(9);
+        if spec.answer(&probe, &mut |_| ()).report.states > 1_500 {
+            continue;
+        }
+        let (whole, [many, _]) = reached(&spec, &[], Engine::Own);
+        let bad = whole.iter().nth(random.below(whole.len())).unwrap().clone();
+        let writers = writers_max(&spec);
+        let failing = spec.clone().always("GOOD", move |_, it| !show(it, writers).contains(&bad));
+        let length = |reductions| {
+            let Verdict::Violated { trace, .. } =
+                ask(&failing, reductions, Engine::Own).report.verdict
+            else {
+                panic!("{reductions:?} finds no violation, {about}")
+            };
+            assert_eq!(failing.replay(&trace).unwrap().violated, ["GOOD"], "{about}");
+            trace.steps.len()
+        };
+        let choices: [&[Reduction]; 3] = [&[DoomedNode], &[EagerSends], &[DoomedNode, EagerSends]];
+        for (reductions, smaller) in choices.into_iter().zip(&mut smaller) {
+            let (seen, counts) = reached(&spec, reductions, Engine::Own);
+            assert_eq!(seen, whole, "{reductions:?}, {about}");
+            assert_eq!(
+                reached(&spec, reductions, Engine::Stateright).1,
+                counts,
+                "{reductions:?}, {about}"
+            );
+            assert_eq!(length(reductions), length(&[]), "{reductions:?}, {about}");
+            assert!(counts[0] <= many, "{reductions:?}, {about}");
+            *smaller += usize::from(counts[0] < many);
+        }
+    }
+    assert!(smaller.iter().all(|&it| it >= 10), "{smaller:?}");
+}
+
+/// Two nodes with these reactions to their timers, in state 0. Each arms its timer when it starts.
+fn timed(deeds: [&[Deed]; 2], bounds: Bounds) -> WorldSpec<Table> {
+    let mut rules = Rules::new();
+    for (id, deeds) in (0..).zip(deeds) {
+        rules.insert((id, 0, Cause::Start), vec![Deed::Arm]);
+        rules.insert((id, 0, Cause::Timer), deeds.to_vec());
+    }
+    let table = Table { nodes: 2, rules: rules.into(), clocks: Clocks::Off, forgets_wrongly: None };
+    WorldSpec::new("timed", "", table, bounds).unreachable(&OPTIONAL)
+}
+
+const WRITES: [&[Deed]; 2] = [&[Deed::Become(1), Deed::Write(1)]; 2];
+
+fn both_write(it: &Snapshot<'_, Table>) -> bool {
+    it.nodes.iter().all(|it| !it.pending.is_empty())
+}
+
+fn has_note(answer: &Answer, beginning: &str) -> bool {
+    answer.notes.iter().any(|it| it.starts_with(beginning))
+}
+
+#[test]
+fn a_property_that_sees_the_network_turns_eager_sends_off() {
+    let spec = timed([&[Deed::Arm, Deed::Send(1, 0, false)], &[Deed::Become(1)]], CALM)
+        .always("HEARD-FIRST", |_, it| !it.silent || it.nodes[1].machine.state == 0);
+    let answer = ask(&spec, &[EagerSends], Engine::Own);
+    assert!(matches!(answer.report.verdict, Verdict::Violated { .. }), "{answer:?}");
+    assert!(has_note(&answer, "eager-sends is off: a property depends on"), "{answer:?}");
+}
+
+#[test]
+fn a_property_that_needs_two_slow_disks_turns_the_doomed_node_off() {
+    let answer = ask(
+        &timed(WRITES, SLOW).always("ONE", |_, it| !both_write(it)),
+        &[DoomedNode],
+        Engine::Own,
+    );
+    assert!(matches!(answer.report.verdict, Verdict::Violated { .. }), "{answer:?}");
+    assert!(has_note(&answer, "doomed-node is off: a random run"), "{answer:?}");
+    let answer = ask(
+        &timed(WRITES, SLOW).sometimes("both", |_, it| both_write(it)),
+        &[DoomedNode],
+        Engine::Own,
+    );
+    assert!(matches!(answer.report.verdict, Verdict::Holds), "{answer:?}");
+    assert!(has_note(&answer, "doomed-node is off: something never happened"), "{answer:?}");
+}
+
+#[test]
+fn the_properties_of_runs_are_searched_in_the_whole_world() {
+    let spec = timed(WRITES, SLOW).always_step("ONE", |_, _, after| !both_write(after));
+    let answer = ask(&spec, &[DoomedNode], Engine::Own);
+    assert!(
+        matches!(answer.report.verdict, Verdict::Violated { property: "ONE", .. }),
+        "{answer:?}"
+    );
+    assert!(has_note(&answer, "doomed-node is off: the properties of runs"), "{answer:?}");
+}
+
+#[test]
+fn a_query_turns_off_what_a_model_asks_for() {
+    let whole = timed(WRITES, SLOW).always("ANY", |_, _| true);
+    let reduced = whole.clone().reduce(DoomedNode);
+    let mut without = Query::new(None, Options::default());
+    without.removed_reductions = vec![DoomedNode];
+    let [many, few] = [&whole, &reduced].map(|it| ask(it, &[], Engine::Own));
+    assert!(few.report.states < many.report.states);
+    assert!(many.notes.is_empty() && has_note(&few, "doomed-node: assumes"), "{many:?}, {few:?}");
+    assert_eq!(reduced.answer(&without, &mut |_| ()).report.states, many.report.states);
+}
