@@ -81,6 +81,8 @@ pub struct Plan {
 #[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(super) struct Setup {
     pub(super) seed: u64,
+    /// Whether a script runs in place of a plan. A script sets the clocks itself, and judges the times.
+    pub(super) is_scripted: bool,
     pub(super) theme: Theme,
     /// A wrong time or days that pass, beside the first theme.
     pub(super) second_theme: Option<Fault>,
@@ -225,6 +227,7 @@ impl Plan {
         let mut kinds = kinds(&mut random, preset, theme);
         kinds.extend(is_crowded.then_some([Kind::TransactWrite; 3]).into_iter().flatten());
         let mut setup = Setup::of_seed(seed, &kinds, preset);
+        setup.is_scripted = is_scripted;
         setup.take_theme(theme);
         if is_crowded {
             setup.crowd();
@@ -559,6 +562,7 @@ impl Setup {
         let has_tables = kinds.iter().any(|&it| it != Kind::Kv);
         Self {
             seed,
+            is_scripted: false,
             theme: Theme::Plain,
             second_theme: None,
             has_clock_step: false,

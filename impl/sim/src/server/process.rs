@@ -266,7 +266,7 @@ impl System for Process {
     fn observe(&self, to: NodeId, packet: &Packet) {
         self.world.raft.borrow_mut().on_packet(&self.machine, to, packet);
         let dated = std::mem::take(&mut self.world.raft.borrow_mut().dated);
-        for it in dated {
+        for it in dated.into_iter().filter(|_| !self.world.setup.is_scripted) {
             self.world.check_times(it);
         }
         let begun = self.world.raft.borrow_mut().begun_term.take();
