@@ -106,7 +106,7 @@ exemptions! {
         "A believed step ends them early.";
     /// A request that was signed before a jump of days, or sent while a clock was set.
     UndatedSignature "a signature has another time", "operations/clocks.md",
-        "The cluster time. A signature may also have the time that most machines show | Requests are refused";
+        "The cluster time. A signature may also have the time that most machines show";
     /// A process has started after a jump of days or under a wrong time, and a node has logged that it doubts the time.
     Doubt "nothing expires during a doubt", "operations/clocks.md",
         "Meanwhile data is dated by the later time and expires by the earlier one.";
