@@ -161,8 +161,8 @@ fn compare_reduced(
     show: fn(&Node<GroupProtocol>) -> u64,
 ) {
     let world = || World::new(protocol.clone(), bounds);
-    let [(whole, many), (reduced, few)] =
-        [world(), world().reduced(reduction)].map(|it| reached(&it, show));
+    let (whole, many) = reached(&world(), show);
+    let (reduced, few) = reached(&world().reduced(reduction), show);
     let (lost, invented) = (whole.difference(&reduced).count(), reduced.difference(&whole).count());
     assert_eq!((lost, invented), (0, 0), "{name}: states that are lost, and invented");
     assert!(few < many, "{name}: nothing is saved");
