@@ -1,6 +1,6 @@
 //! Runs `ringleader check`, and waits for what the cluster does by itself after a rollback or a gap in time.
 //!
-//! * `CHECK-1` a check finds no difference unless a disaster is under way. After one, the cluster mends all.
+//! * `CHECK-1` a check finds no difference unless a disaster is under way. After one, the cluster repairs them all.
 
 use super::connection::Connections;
 use super::exemptions::Exemption;
