@@ -13,7 +13,11 @@ mod history;
 use crate::Spec;
 use groups::{Group, HOME, Items, Part, TOKENS};
 use history::Event;
-use ringleader_core::host::GroupId;
+use ringleader_core::control::child_roster;
+use ringleader_core::group::Membership;
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, Registered, Registry};
+use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_core::recovery::{self, Holdings, PartId, Step};
 use stateright::{Model, Property};
 use std::collections::{BTreeMap, BTreeSet};
@@ -253,7 +257,9 @@ impl State {
             }
             Step::Rescue(part, child, range) => {
                 let rescued = self.part(part).take(range);
-                self.groups.insert(child, started(Group { rescued, ..Group::default() }));
+                if starts_over_a_tombstone(child, self.losses) {
+                    self.groups.insert(child, started(Group { rescued, ..Group::default() }));
+                }
             }
             Step::Fork { part, after, to } => {
                 let child = to.unwrap_or_else(|| self.new_group());
@@ -333,6 +339,20 @@ impl State {
             && self.live_tables().filter(|it| !it.0.is_set_aside).count() <= 1
             && (self.named_table() == latest || recovery.is_unordered || latest.is_none())
     }
+}
+
+/// Asks the served registry whether a rescued partition starts. The model assumes the worst case: the node has held a
+/// replica of the lost partition, which the previous recovery may have started.
+fn starts_over_a_tombstone(child: GroupId, losses: u8) -> bool {
+    let (node, store) = (NodeId(0), 1);
+    let peers_after = |number| {
+        let peers =
+            child_roster(&[Member::new(ReplicaId(0), node, store, 0)], ReplicaSet::default());
+        recovery::Recovery { number, ..recovery::Recovery::default() }.renumber(peers)
+    };
+    let held = Registered::Tombstone(peers_after(u64::from(losses) - 1).members[0].serial);
+    let birth = Birth::new(child, peers_after(losses.into()), Membership::default());
+    Registry::recover(node, store, 0, [(child, held)]).fork(&birth)
 }
 
 impl Model for Bounds {

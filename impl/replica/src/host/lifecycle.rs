@@ -172,16 +172,29 @@ impl<S: ReplicatedState> Host<S> {
         {
             return Ok(());
         }
-        let replaced = self.replicas.get(&group).map(|hosted| hosted.stream);
+        let mut view = store.new_view();
+        // Like a forked state, it stands for the first entry.
+        view.apply(1, &[]).map_err(StateError::new)?;
+        self.replace_replica(now, &store, group, view.id())
+    }
+
+    /// Stores the registry's new record of a group, whose state is in `view`. Deletes the replica that the node has held
+    /// of that group, if there is one.
+    fn replace_replica(
+        &mut self,
+        now: Now,
+        store: &Store,
+        group: GroupId,
+        view: u64,
+    ) -> Result<(), StateError> {
+        let running = self.replicas.get(&group).map(|hosted| hosted.stream);
+        let replaced = running.or(self.lifecycle.unstarted.get(&group).copied());
         if let Some(old) = replaced {
             self.stop(now, group)?;
             store.remove_view(old);
         }
-        let mut view = store.new_view();
-        // Like a forked state, it stands for the first entry.
-        view.apply(1, &[]).map_err(StateError::new)?;
-        self.expect_replica(group, view.id());
-        self.lifecycle.store(&store, group, view.id())?;
+        self.expect_replica(group, view);
+        self.lifecycle.store(store, group, view)?;
         self.lifecycle.due.extend(replaced.map(|old| (store.version(), Due::Release(old))));
         Ok(())
     }
@@ -223,16 +236,16 @@ impl<S: ReplicatedState> Host<S> {
     }
 
     /// A replica has applied a fork. `leads` says whether it leads the parent.
-    pub(super) fn on_fork(&mut self, fork: &Fork, leads: bool) -> Result<(), StateError> {
+    pub(super) fn on_fork(&mut self, now: Now, fork: &Fork, leads: bool) -> Result<(), StateError> {
         let Some(store) = &self.store.clone() else { return Ok(()) };
         if !self.lifecycle.registry.fork(&fork.birth) {
             store.remove_view(fork.view);
             return Ok(());
         }
         let group = fork.birth.group;
-        self.expect_replica(group, fork.view);
+        self.replace_replica(now, store, group, fork.view)?;
         self.lifecycle.favoured.extend(leads.then_some(group));
-        self.lifecycle.store(store, group, fork.view)
+        Ok(())
     }
 
     /// Carries out the changes that are durable by now.

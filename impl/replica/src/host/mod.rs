@@ -407,7 +407,7 @@ impl<S: ReplicatedState> Host<S> {
         }
         let leads = replica.group().is_leader();
         for fork in std::mem::take(&mut replica.applying.forks) {
-            self.on_fork(&fork, leads)?;
+            self.on_fork(now, &fork, leads)?;
         }
         Ok(())
     }

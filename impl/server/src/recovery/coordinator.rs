@@ -49,9 +49,6 @@ const PULL_MAX: Duration = Duration::from_secs(10);
 
 const CONCURRENT_STEPS_MAX: usize = 256;
 
-/// How often a group is asked to rescue the items of a lost partition, before that partition starts empty.
-const RESCUES_MAX: u8 = 3;
-
 /// Why a round has not finished the recovery.
 enum Unfinished {
     Waits(String),
@@ -74,8 +71,6 @@ struct Coordinator<'c> {
     has_passed_barrier: bool,
     /// The node that was asked to start each group again. No other may be.
     recreated: BTreeMap<GroupId, NodeId>,
-    /// How often the items of each lost partition were to be rescued.
-    rescues: BTreeMap<GroupId, u8>,
     next_group: u64,
     /// The groups that may have a replica with forgotten entries, and the latest term of each before this attempt.
     doubted: BTreeMap<GroupId, Term>,
@@ -91,7 +86,6 @@ pub(super) async fn run(node: &Node, order: &Order, progress: &RefCell<Progress>
         advanced: Instant::now(),
         has_passed_barrier: false,
         recreated: BTreeMap::new(),
-        rescues: BTreeMap::new(),
         next_group: 0,
         doubted: BTreeMap::new(),
     };
@@ -279,13 +273,7 @@ impl Coordinator<'_> {
 
     /// The step that starts a group again, on a node that is meant to hold data if there is one.
     fn recreate(&mut self, survey: &Survey, id: GroupId) -> Result<(NodeId, Request), Unfinished> {
-        let mut replicas = survey.groups.get(&id).into_iter().flat_map(|it| &it.0);
-        if let Some(halted) = replicas.find(|it| it.raft.is_halted && !it.raft.is_log) {
-            let node = halted.raft.member.node;
-            return Err(Unfinished::Fails(format!(
-                "the last copy of group {id} has stopped; restart node {node}"
-            )));
-        }
+        check_nothing_has_stopped(survey, id)?;
         self.rewind(survey, id);
         let has_room = |node: &NodeId| {
             let record = survey.nodes[node].cache.nodes.get(node);
@@ -349,13 +337,7 @@ impl Coordinator<'_> {
             }
             Step::Rescue(at, child, range) => {
                 let what = format!("partition {child} of {}", name_of(&part(at).info));
-                // A node that has held the lost partition before does not start it from a fork.
-                let attempts = self.rescues.entry(child).or_default();
-                if *attempts == RESCUES_MAX {
-                    self.give_up(&what, true)?;
-                    return self.recreate(survey, child);
-                }
-                *attempts += 1;
+                check_nothing_has_stopped(survey, child)?;
                 let start = if part(at).info.items > 0 {
                     "continues from an older copy"
                 } else {
@@ -363,7 +345,7 @@ impl Coordinator<'_> {
                 };
                 self.note(format!("{start}: {what}"));
                 let mut birth = self.birth(survey, leaders[&id], child, false);
-                birth.roster.version = self.attempt.recovery.floor();
+                birth.roster = self.attempt.recovery.renumber(birth.roster);
                 Restore::Rescue(source(at), range, birth)
             }
             Step::Define(at) => {
@@ -522,6 +504,18 @@ impl Coordinator<'_> {
             concurrently(asking.collect()).await.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(())
+    }
+}
+
+/// Refuses to replace a group that still has a storage replica which has stopped, because a restart may bring that back.
+fn check_nothing_has_stopped(survey: &Survey, id: GroupId) -> Result<(), Unfinished> {
+    let mut replicas = survey.groups.get(&id).into_iter().flat_map(|it| &it.0);
+    match replicas.find(|it| it.raft.is_halted && !it.raft.is_log) {
+        Some(halted) => Err(Unfinished::Fails(format!(
+            "the last copy of group {id} has stopped; restart node {}",
+            halted.raft.member.node
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -9,7 +9,8 @@ use super::raft::Raft;
 use super::settle::{self, each_replica};
 use super::world::{World, sleep_ms};
 use super::{on_own_thread, supervisor};
-use ringleader_core::host::GroupId;
+use ringleader_core::host::{GroupId, Member, NodeId, PeerList};
+use ringleader_core::ids::ReplicaId;
 use ringleader_storage::engine::Engine as _;
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -526,48 +527,89 @@ fn a_partitioned_table_is_set_aside_if_no_survivor_knows_of_its_deletion() {
     });
 }
 
+/// What the outdated survivor has kept of the lost partitions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Remnant {
+    Nothing,
+    EmptyReplica,
+    Tombstone,
+}
+
+impl Case {
+    /// Has machine 0 keep a remnant of each partition that the survivor leads to but does not hold.
+    async fn leave_behind(&self, remnant: Remnant) {
+        if remnant == Remnant::Nothing {
+            return;
+        }
+        let parts = each_replica(&self.machines[self.at], |_, it| it.state().tables().parts());
+        let children = parts.into_iter().flatten().flat_map(|it| it.info.placement.children);
+        let node = self.machines[0].node().unwrap();
+        let own = Member::new(ReplicaId(3), node.id(), node.store().unwrap().id(), 4);
+        let lost = Member::new(ReplicaId(1), NodeId(1), 1, 2);
+        for group in children.map(|it| it.group).filter(|it| !self.groups(self.at).contains(it)) {
+            node.assign(group, PeerList::new(2, vec![lost, own]), true).await.unwrap();
+            if remnant == Remnant::Tombstone {
+                node.assign(group, PeerList::new(3, vec![lost]), false).await.unwrap();
+            }
+        }
+    }
+}
+
+async fn recover_from_an_outdated_home_group(mut case: Case, remnant: Remnant) {
+    // These items are too few for a partition.
+    case.put("large", 0..4).await;
+    sleep_ms(500).await;
+    assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
+    case.at = 1;
+    case.put("large", 4..OLD.end).await;
+    // Nodes join until one has no replica of the home group, but a partition whose child it lacks.
+    let leads_to_lost = |case: &Case, machine: usize| {
+        let parts = each_replica(&case.machines[machine], |_, it| it.state().tables().parts());
+        let placements = parts.into_iter().flatten().map(|it| it.info.placement);
+        let mut children =
+            placements.filter(|it| it.source.index.is_none()).flat_map(|it| it.children);
+        let groups = case.groups(machine);
+        !groups.contains(&GroupId(0)) && children.any(|it| !groups.contains(&it.group))
+    };
+    case.at = loop {
+        assert!(case.machines.len() < 10, "the partitions never spread");
+        supervisor::start(&case.world, Role::Joiner);
+        case.machines = case.world.machines();
+        sleep_ms(10_000).await;
+        if let Some(found) = (1..case.machines.len()).find(|&it| leads_to_lost(&case, it)) {
+            break found;
+        }
+    };
+    let lost: Vec<_> = (1..case.machines.len()).filter(|&it| it != case.at).collect();
+    case.lose(&lost, Sequel::Retire).await;
+    let mut kept = case.stored_on(&[case.at]);
+    kept.extend(0..4);
+    case.machines[0].stays_away.set(false);
+    sleep_ms(4_000).await;
+    case.leave_behind(remnant).await;
+    assert_eq!(case.recover("").await["no_survivor"], json!([]));
+    assert_says(
+        &case.http("GET", "/ringleader/recover", "").await.body,
+        "continues from an older copy",
+    );
+    assert_eq!(case.scan("large", None).await, kept);
+    case.check_writes(&kept).await;
+    case.regrow().await;
+}
+
 #[test]
 fn an_outdated_home_group_provides_the_items_of_lost_partitions() {
-    run(&[], false, |mut case| async move {
-        // These items are too few for a partition.
-        case.put("large", 0..4).await;
-        sleep_ms(500).await;
-        assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
-        case.at = 1;
-        case.put("large", 4..OLD.end).await;
-        // Nodes join until one has no replica of the home group, but a partition whose child it lacks.
-        let leads_to_lost = |case: &Case, machine: usize| {
-            let parts = each_replica(&case.machines[machine], |_, it| it.state().tables().parts());
-            let placements = parts.into_iter().flatten().map(|it| it.info.placement);
-            let mut children =
-                placements.filter(|it| it.source.index.is_none()).flat_map(|it| it.children);
-            let groups = case.groups(machine);
-            !groups.contains(&GroupId(0)) && children.any(|it| !groups.contains(&it.group))
-        };
-        case.at = loop {
-            assert!(case.machines.len() < 10, "the partitions never spread");
-            supervisor::start(&case.world, Role::Joiner);
-            case.machines = case.world.machines();
-            sleep_ms(10_000).await;
-            if let Some(found) = (1..case.machines.len()).find(|&it| leads_to_lost(&case, it)) {
-                break found;
-            }
-        };
-        let lost: Vec<_> = (1..case.machines.len()).filter(|&it| it != case.at).collect();
-        case.lose(&lost, Sequel::Retire).await;
-        let mut kept = case.stored_on(&[case.at]);
-        kept.extend(0..4);
-        case.machines[0].stays_away.set(false);
-        sleep_ms(4_000).await;
-        assert_eq!(case.recover("").await["no_survivor"], json!([]));
-        assert_says(
-            &case.http("GET", "/ringleader/recover", "").await.body,
-            "continues from an older copy",
-        );
-        assert_eq!(case.scan("large", None).await, kept);
-        case.check_writes(&kept).await;
-        case.regrow().await;
-    });
+    run(&[], false, |case| recover_from_an_outdated_home_group(case, Remnant::Nothing));
+}
+
+#[test]
+fn rescued_items_replace_an_empty_replica_of_their_partition() {
+    run(&[], false, |case| recover_from_an_outdated_home_group(case, Remnant::EmptyReplica));
+}
+
+#[test]
+fn rescued_items_replace_a_tombstone_of_their_partition() {
+    run(&[], false, |case| recover_from_an_outdated_home_group(case, Remnant::Tombstone));
 }
 
 #[test]

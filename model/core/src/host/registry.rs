@@ -17,6 +17,7 @@
 
 use super::peer_list::{Birth, GroupId, Member, NodeId, PeerId, PeerList};
 use crate::group::{Config, Durable, Membership, SnapshotMark};
+use crate::history::Era;
 use crate::ids::{LogEnd, LogIndex, ReplicaId, Term};
 use crate::quorum::ReplicaSet;
 use alloc::collections::BTreeMap;
@@ -216,9 +217,13 @@ impl Registry {
 
     /// A replica of this node has applied a fork. Returns whether the child starts here with the state that
     /// the fork gave it. If not, the driver deletes that state.
+    ///
+    /// A node that has held the group before does not start the child, unless a recovery has given the new replica a
+    /// serial number of a later [`Era`]. That replica replaces the earlier one, which the driver then deletes.
     pub fn fork(&mut self, birth: &Birth) -> bool {
         let Ok(member) = self.own_member(&birth.roster) else { return false };
-        if self.groups.contains_key(&birth.group) || member.is_log_replica() {
+        let is_superseded = |held: &Registered| Era::of(member.serial) <= Era::of(held.serial());
+        if self.groups.get(&birth.group).is_some_and(is_superseded) || member.is_log_replica() {
             return false;
         }
         let origin = Origin::Forked(birth.roster.membership());

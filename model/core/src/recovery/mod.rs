@@ -37,7 +37,7 @@ pub use steps::{Plan, Step, plan};
 pub use survivors::{Force, Survivor, Verdict, decide, force, newest_peers, usable};
 
 use crate::history::Era;
-use crate::host::NodeId;
+use crate::host::{NodeId, PeerList};
 use alloc::collections::BTreeSet;
 
 /// A recovery of a cluster.
@@ -62,5 +62,16 @@ impl Recovery {
     #[must_use]
     pub fn group_floor(&self) -> u64 {
         Era(self.number).group_floor()
+    }
+
+    /// Moves the first peer list of a [rescued](Step::Rescue) partition into this attempt's era. The new replicas then
+    /// replace any tombstone or stateless replica that their nodes have kept of the lost partition.
+    #[must_use]
+    pub fn renumber(&self, mut peers: PeerList) -> PeerList {
+        peers.version = self.floor();
+        for member in &mut peers.members {
+            member.serial += self.floor();
+        }
+        peers
     }
 }
