@@ -101,9 +101,22 @@ pub(super) async fn await_rebuilding(world: &Rc<World>, report: impl Fn(Pending)
     }
 }
 
+/// Returns whether the cluster doubts the time. A node that has just started may not know, so this waits for a report
+/// that includes the control plane.
+async fn is_doubting(world: &Rc<World>, report: &impl Fn(Pending)) -> bool {
+    loop {
+        let text = health(world, report).await;
+        if text.contains(JUMPED.0) || text.contains(r#""control_plane":"up""#) {
+            return text.contains(JUMPED.0);
+        }
+        report(("LIVENESS", format!("the control plane is down: {text}")));
+        sleep_ms(500).await;
+    }
+}
+
 /// Lets two days pass whenever the cluster doubts the days that have passed while it was off. Nothing expires before.
 pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
-    while world.skipped.get().0 > 0 && health(world, &report).await.contains(JUMPED.0) {
+    while world.skipped.get().0 > 0 && is_doubting(world, &report).await {
         report(("CLOCK", "the cluster doubts the time for ever".to_owned()));
         let has_cause = world.has_doubted() || world.record.count_of(DOUBT_ENDS) > 0;
         if !world.record.excuses(Exemption::Doubt, has_cause) {

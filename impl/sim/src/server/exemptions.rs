@@ -58,7 +58,7 @@ exemptions! {
     /// Between two reads, a fault was in force or a table was changed, and that same process has logged a lapse.
     LapsedFloor "an eventual read goes back", "internals/routing.md",
         "Reads may go back after a restart, a recovery or a forgotten map, with replicas of earlier releases, or if no leader answers in time.";
-    /// A transaction that is repeated while the table of its first item is deleted may take effect twice.
+    /// A transaction may take effect twice if one of its attempts runs after the table of its first item was deleted.
     TokenOfDeletedTable "a token goes with its table", "reference/api-support.md",
         "Runs as a new request if that table had partitions, because the token is kept with the first item.";
     /// A transaction that is repeated across a jump of days may take effect twice.

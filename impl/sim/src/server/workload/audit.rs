@@ -4,6 +4,7 @@ use super::Client;
 use super::reads::{Pages, SEGMENTS, segment};
 use super::table::{CATEGORIES, GLOBAL_INDEX, LOCAL_INDEX, Table, extra_index, key_in, number_in};
 use super::validity::Outcome;
+use crate::server::exemptions::Exemption;
 use crate::server::history::Key;
 use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
@@ -142,7 +143,15 @@ impl Client {
             }
             let mut sources =
                 writes.get(key).into_iter().flatten().filter(|it| it.value == number_in(item, "v"));
-            if !sources.any(|it| it.returned > table.since) {
+            let is_straggler = |value| {
+                key.table != table.number && self.shared.straggling.borrow().contains(&value)
+            };
+            if !sources.any(|it| it.returned > table.since)
+                && !record.excuses(
+                    Exemption::TokenOfDeletedTable,
+                    number_in(item, "v").is_some_and(is_straggler),
+                )
+            {
                 record.fail(
                     "STALE",
                     format!(

@@ -109,6 +109,9 @@ pub(super) struct Workload {
     latest: RefCell<BTreeMap<Key, Option<u64>>>,
     /// The values of the transactions whose token may have been deleted with a table before they were repeated.
     repeatable: RefCell<BTreeSet<u64>>,
+    /// The values of the transactions with an attempt whose outcome is unknown. That attempt may run after a later one
+    /// has succeeded, and only its token then keeps it from taking effect.
+    straggling: RefCell<BTreeSet<u64>>,
     /// The writes of each client's present operation.
     open: RefCell<BTreeMap<usize, Vec<OpenWrite>>>,
     /// The token of a transaction, and the moment of its last use.

@@ -371,6 +371,10 @@ impl Client {
             }
             let (latest, (_, returned)) =
                 (self.judge(name, &premises, &reply), span.get_or_insert((reply.invoked, 0)));
+            if latest == Outcome::Unknown {
+                let values = writes.iter().filter_map(|it| number_in(&it.item, "v"));
+                self.shared.straggling.borrow_mut().extend(values);
+            }
             if outcome != Outcome::Done && latest != Outcome::Refused {
                 self.world.record.add(
                     "answer: success after an unknown outcome",
