@@ -369,3 +369,10 @@ fn work_goes_on_when_nobody_listens_to_its_progress() {
     command.args(["quorum", "--only", "1,1,1"]).stdout(Stdio::null()).stderr(writer);
     assert_eq!(command.status().expect("starts").code(), Some(0));
 }
+
+#[test]
+fn a_follower_that_stops_before_its_write_is_durable_has_lost_no_committed_entry() {
+    let document =
+        document(&["crash", "--set", "stops=1", "--terms", "1", "--property", "COMMIT-3"], 0);
+    assert_eq!(document["models"][0]["verdict"], "holds", "{document}");
+}

@@ -40,7 +40,7 @@ fn by_own_engine(
     let mut how = options.settings();
     if let Some(at) = &mut how.checkpoint {
         let Settings { property, symmetry, depth_max, by_debug, .. } = settings;
-        let names = if symmetry { "" } else { "; with names" };
+        let names = if symmetry { "" } else { "; symmetry off" };
         let forms = if by_debug { "; by `Debug`" } else { "" };
         let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
         at.identity = format!("{}: {}; {property:?}{names}{forms}{depth}", spec.name, spec.bounds);

@@ -297,6 +297,14 @@ impl Check {
         query.ignored.push(first);
         let rest = loop {
             let (answer, _) = ask(checked.model, &query)?;
+            // The first search has found a violation, and so has assumed nothing. A search that finds none may have.
+            if !matches!(answer.report.verdict, Verdict::Violated { .. }) {
+                let new: Vec<_> =
+                    answer.notes.iter().filter(|it| !checked.notes.contains(it)).collect();
+                checked.notes.extend(
+                    new.into_iter().map(|it| format!("in the search for other violations, {it}")),
+                );
+            }
             match answer.report.verdict {
                 Verdict::Violated { property, trace } if !query.ignored.contains(&property) => {
                     query.ignored.push(property);

@@ -285,6 +285,9 @@ pub(super) fn junit(checked: &[Checked]) -> String {
             let _ =
                 write!(text, "<{tag} message=\"{}: {}\"/>", verdict_name(it), escape_xml(&detail));
         }
+        if !it.notes.is_empty() {
+            let _ = write!(text, "<system-out>{}</system-out>", escape_xml(&it.notes.join("; ")));
+        }
         text.push_str("</testcase>\n");
     }
     text + "</testsuite>\n"

@@ -72,7 +72,7 @@ impl std::fmt::Display for CheckpointError {
             ),
             Self::Other { path, found, wanted } => write!(
                 f,
-                "checkpoint {}: is of another search: {found:?}, not {wanted:?}",
+                "checkpoint {}: is of another search\n  saved:  {found}\n  wanted: {wanted}",
                 path.display()
             ),
             Self::Program(path) => write!(

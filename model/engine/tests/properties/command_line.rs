@@ -147,3 +147,14 @@ fn a_changed_count_is_no_violation_and_can_be_pinned_anew() {
     assert_eq!(scratch.check(&pinned(4), &["--repin"]), Ok(0.into()));
     assert_eq!(std::fs::read_to_string(&pins).unwrap(), "other 7\nwalk 5\n");
 }
+
+#[test]
+fn the_search_that_finds_no_other_violation_says_what_it_has_assumed() {
+    let scratch = Scratch::new("assumptions");
+    let spec = panicking([None, None]).always("A", |_, it| *it < 2).always("B", |_, _| true);
+    let junit = scratch.0.join("report.xml");
+    let options = ["--all-violations", "--junit", junit.to_str().unwrap()];
+    assert_eq!(scratch.check(&catalog(spec.trust_hash().build()), &options), Ok(1.into()));
+    let report = std::fs::read_to_string(junit).unwrap();
+    assert!(report.contains("in the search for other violations, assumes that states"), "{report}");
+}

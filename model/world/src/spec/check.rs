@@ -13,7 +13,7 @@ use ringleader_engine::spec::{NO_PROPERTY, repeated_property, unknown_property};
 use ringleader_trace::diagram;
 
 /// Why the second search takes no reduction.
-const OF_RUNS: &str = "the properties of runs need every order of steps, so their search is whole";
+const OF_RUNS: &str = "only for the properties of runs, which need every order of steps";
 
 impl<P: Bounded> WorldSpec<P> {
     /// Checks the model on one thread and prints its size: for unit tests.
@@ -198,7 +198,7 @@ impl<P: Bounded> WorldSpec<P> {
             (query.property, query.depth_max, query.options.clone());
         if let Some(at) = &mut options.checkpoint {
             // What is explored, and for what: a file of another search is refused.
-            let names = if options.symmetry { "" } else { "; with names" };
+            let names = if options.symmetry { "" } else { "; symmetry off" };
             let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
             let reductions: String = make().reductions().flat_map(|it| ["; ", it.name()]).collect();
             at.identity = format!(

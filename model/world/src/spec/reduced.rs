@@ -4,8 +4,9 @@ use super::WorldSpec;
 use crate::check::{confirm, shorten};
 use crate::world::World;
 use crate::world::protocol::Bounded;
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::check::{Answer, Progress, Query, Reduction, Report, Verdict};
-use ringleader_engine::search::{RandomWalk, random_walk};
+use ringleader_engine::search::{Checkpoint, RandomWalk, random_walk};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,7 +18,7 @@ const WALKS: RandomWalk = RandomWalk { steps: 4_000, seed: 1, threads: 1 };
 /// The report's line for a reduction that is taken.
 fn describe(reduction: Reduction) -> String {
     let effect = if reduction == Reduction::DoomedNode {
-        "assumes that no violation needs pending writes on more nodes at once than can still crash"
+        "assumes that no violation needs pending writes on several nodes at once, unless that many can still crash"
     } else {
         "takes the steps that only add messages first"
     };
@@ -26,6 +27,34 @@ fn describe(reduction: Reduction) -> String {
 
 fn describe_off(reduction: Reduction, why: &str) -> String {
     format!("{} is off: {why}", reduction.name())
+}
+
+/// Returns the report's line for the symmetry, if any set has several nodes.
+fn describe_symmetry(sets: &[ReplicaSet]) -> Option<String> {
+    let list =
+        |set: &ReplicaSet| set.iter().map(|it| it.0.to_string()).collect::<Vec<_>>().join(", ");
+    let sets: Vec<_> = sets.iter().filter(|it| it.size() > 1).map(list).collect();
+    let sets = sets.join(", or the nodes ");
+    (!sets.is_empty())
+        .then(|| format!("symmetry: assumes that nothing tells apart the nodes {sets}"))
+}
+
+/// Returns the checkpoint of a search that is repeated without some reductions. It has a file of its own, so that a later
+/// run can tell that the reduced search is over.
+fn without(checkpoint: &Checkpoint, dropped: &[Reduction]) -> Checkpoint {
+    let mut checkpoint = checkpoint.clone();
+    for reduction in dropped {
+        checkpoint.path.as_mut_os_string().push(format!(".no-{}", reduction.name()));
+    }
+    checkpoint
+}
+
+/// Returns the reductions that an earlier run has turned off, judging by the file that the run has left.
+fn dropped_earlier(checkpoint: Option<&Checkpoint>, taken: &[Reduction]) -> Vec<Reduction> {
+    let mut candidates = [taken].into_iter().chain(taken.chunks(1));
+    let saved =
+        candidates.find(|dropped| checkpoint.is_some_and(|it| without(it, dropped).path.exists()));
+    saved.unwrap_or_default().to_vec()
 }
 
 impl<P: Bounded> WorldSpec<P> {
@@ -56,8 +85,15 @@ impl<P: Bounded> WorldSpec<P> {
             notes.extend(obstacle.map(|why| describe_off(it, why)));
             obstacle.is_none()
         });
+        let checkpoint = query.options.checkpoint.clone();
         let (mut query, mut spent) = (query.clone(), Report::empty(Verdict::Holds));
+        let mut dropped = dropped_earlier(checkpoint.as_ref(), &taken);
+        taken.retain(|it| !dropped.contains(it));
+        notes.extend(
+            dropped.iter().map(|&it| describe_off(it, "the saved search had turned it off")),
+        );
         let mut report = loop {
+            query.options.checkpoint = checkpoint.as_ref().map(|it| without(it, &dropped));
             let saw_silence = Arc::new(AtomicBool::new(false));
             let make = || {
                 let mut world = taken.iter().copied().fold(self.world_for(&query), World::reduced);
@@ -72,6 +108,8 @@ impl<P: Bounded> WorldSpec<P> {
             };
             notes.push(describe_off(doubted, why));
             taken.retain(|&it| it != doubted);
+            dropped.push(doubted);
+            dropped.sort_unstable();
             begin_again(&mut query, &report);
             add_time(&mut spent, &report);
         };
@@ -93,6 +131,12 @@ impl<P: Bounded> WorldSpec<P> {
         }
         add_time(&mut spent, &report);
         (report.elapsed, report.cpu) = (spent.elapsed, spent.cpu);
+        if matches!(report.verdict, Verdict::Holds)
+            && query.options.symmetry
+            && self.bounds.symmetry
+        {
+            notes.extend(describe_symmetry(&self.protocol.interchangeable_sets()));
+        }
         let mut answer = Answer::from(report);
         answer.notes = taken.into_iter().map(describe).chain(notes).collect();
         answer
@@ -148,9 +192,14 @@ fn doubt(
     let is_taken = |it: &(Reduction, &str)| taken.contains(&it.0);
     let silence = (Reduction::EagerSends, "a property depends on whether the network is silent");
     match verdict {
-        Verdict::Holds | Verdict::Vacuous { .. } if saw_silence => Some(silence),
+        Verdict::Holds | Verdict::Vacuous { .. } if saw_silence && is_taken(&silence) => {
+            Some(silence)
+        }
         Verdict::Vacuous { .. } => {
-            Some((Reduction::DoomedNode, "something never happened with it"))
+            let suspect = [Reduction::DoomedNode, Reduction::EagerSends]
+                .into_iter()
+                .find(|it| taken.contains(it));
+            suspect.map(|it| (it, "something never happened with it"))
         }
         Verdict::Unusable { .. } if verdict.why_undecided().is_some() => {
             taken.first().map(|&it| (it, "the check was undecided with it"))
@@ -163,7 +212,7 @@ fn doubt(
     .filter(is_taken)
 }
 
-/// Prepares a query for a further search, which gets the time that is left. The checkpoint belongs to the first search.
+/// Prepares a query for a further search, which gets the time that is left, but not the checkpoint of the last search.
 fn begin_again(query: &mut Query<'_>, last: &Report) {
     query.options.checkpoint = None;
     query.options.time_limit = query.options.time_limit.map(|it| it.saturating_sub(last.elapsed));

@@ -207,7 +207,7 @@ impl<P: Protocol> World<P> {
         let is_past_last_crash = self.hurries_writes() && state.crashes_left == 0;
         let count = if is_past_last_crash { self.protocol.nodes() } else { 0 };
         let nodes = state.nodes;
-        (0..count).filter(move |&id| !self.node(nodes[usize::from(id)]).pending.is_empty())
+        (0..count).filter(move |&id| self.node(nodes[usize::from(id)]).is_writing())
     }
 
     /// Whether writes cease to be steps of their own after the last crash.
@@ -283,7 +283,7 @@ impl<P: Protocol> World<P> {
         let is_idle = |node: &&Node<P>| {
             let mut due = node.due();
             let is_due = due.any(|timer| self.protocol.may_fire(&node.machine, timer));
-            node.pending.is_empty() && !is_due
+            !node.is_writing() && !is_due
         };
         !self.protocol.clocks().is_prompt() || self.nodes_of(state).iter().all(is_idle)
     }

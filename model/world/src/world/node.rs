@@ -419,6 +419,11 @@ impl<P: Protocol> Node<P> {
         self.deaf_to
     }
 
+    /// Whether it has a pending write that may still become durable.
+    pub(crate) fn is_writing(&self) -> bool {
+        !self.pending.is_empty() && !self.has_stopped()
+    }
+
     /// Whether it has [stopped for good](crate::WorldSpec::stops). Its machine then stays as it was at that moment.
     #[must_use]
     pub fn has_stopped(&self) -> bool {
@@ -481,8 +486,8 @@ impl<P: Protocol> Node<P> {
             }
             Stimulus::Cut(from) => {
                 node.deaf_to = *from;
+                // Its pending writes stay, and never become durable. The machine may rest on them.
                 if node.has_stopped() {
-                    node.pending.clear();
                     node.waiting.clear();
                     node.timers.clear();
                 }

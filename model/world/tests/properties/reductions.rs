@@ -3,6 +3,7 @@
 use crate::naive::calm_table;
 use crate::table::{CALM, Cause, Deed, OPTIONAL, Rules, Table};
 use ringleader_engine::check::{Answer, Engine, Listed, Options, Query, Verdict};
+use ringleader_engine::search::Checkpoint;
 use ringleader_engine::search::random::Random;
 use ringleader_world::Reduction::{self, DoomedNode, EagerSends};
 use ringleader_world::clock::Clocks;
@@ -11,6 +12,7 @@ use ringleader_world::protocol::Snapshot;
 use ringleader_world::{Bounds, WorldSpec};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// The state of each node and what its disk holds, without names.
 type Shown = Vec<(u8, u8)>;
@@ -168,7 +170,7 @@ fn the_properties_of_runs_are_searched_in_the_whole_world() {
         matches!(answer.report.verdict, Verdict::Violated { property: "ONE", .. }),
         "{answer:?}"
     );
-    assert!(has_note(&answer, "doomed-node is off: the properties of runs"), "{answer:?}");
+    assert!(has_note(&answer, "doomed-node is off: only for the properties of runs"), "{answer:?}");
 }
 
 #[test]
@@ -181,4 +183,28 @@ fn a_query_turns_off_what_a_model_asks_for() {
     assert!(few.report.states < many.report.states);
     assert!(many.notes.is_empty() && has_note(&few, "doomed-node: assumes"), "{many:?}, {few:?}");
     assert_eq!(reduced.answer(&without, &mut |_| ()).report.states, many.report.states);
+}
+
+#[test]
+fn a_search_that_is_repeated_without_a_reduction_is_saved_and_resumed() {
+    let spec = timed(WRITES, SLOW).sometimes("both", |_, it| both_write(it));
+    let (whole, directory) = (ask(&spec, &[], Engine::Own), tempfile::tempdir().unwrap());
+    let (path, every) = (directory.path().join("saved"), Duration::from_mins(1));
+    let checkpoint = Some(Checkpoint { path, identity: String::new(), every });
+    let options =
+        Options { threads: 1, time_limit: Some(Duration::ZERO), checkpoint, ..Options::default() };
+    let mut query = Query::new(None, options);
+    query.added_reductions = vec![DoomedNode];
+    let mut runs = (0..100).map(|_| spec.answer(&query, &mut |_| ()));
+    let last = runs.find(|it| !matches!(it.report.verdict, Verdict::Incomplete { .. })).unwrap();
+    assert!(matches!(last.report.verdict, Verdict::Holds), "{last:?}");
+    assert!(has_note(&last, "doomed-node is off: the saved search"), "{last:?}");
+    assert_eq!(last.report.states, whole.report.states);
+}
+
+#[test]
+fn a_pass_names_the_nodes_that_symmetry_has_merged() {
+    let spec = timed(WRITES, Bounds { symmetry: true, ..SLOW }).always("ANY", |_, _| true);
+    let answer = ask(&spec, &[], Engine::Own);
+    assert_eq!(answer.notes, ["symmetry: assumes that nothing tells apart the nodes 0, 1"]);
 }

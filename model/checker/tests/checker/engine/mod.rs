@@ -329,7 +329,7 @@ fn a_file_of_another_search_or_a_damaged_one_is_refused() {
         let error = error.unwrap_or_else(|| panic!("accepted, should say {says}")).to_string();
         assert!(error.contains(says), "{error}");
     };
-    refused(&good, "another", "is of another search: \"pipelining, 64 bits\"");
+    refused(&good, "another", "is of another search\n  saved:  pipelining, 64 bits");
     refused(&[&[good[0] ^ 1], &good[1..]].concat(), "pipelining", "it is not a checkpoint");
     refused(&[&good[..8], &[9], &good[9..]].concat(), "pipelining", "version 9");
     for length in (0..good.len()).step_by(good.len() / 97) {
