@@ -124,6 +124,9 @@ impl Coordinator {
             task.failing_since.update(|since| since.or(Some(begun)).filter(|_| stepped.is_err()));
             // The next step tries again if this fails.
             let _ = self.spare_the_disk(id, &task).await;
+            if stepped.is_err() {
+                let _ = self.give_up_if_set_aside(&table).await;
+            }
             let pause = match stepped {
                 Ok(true) => continue,
                 Ok(false) => INTERVAL.saturating_sub(begun.elapsed()),
@@ -132,6 +135,18 @@ impl Coordinator {
             let _ = timeout(pause, task.wake.notified()).await;
         }
         self.tables.borrow_mut().remove(&id);
+    }
+
+    /// Ends the point-in-time recovery of a table that a recovery has given another name. Its rounds would fail for ever.
+    async fn give_up_if_set_aside(&self, table: &Archived) -> Result<(), Error> {
+        if table.recovery_days.is_none() {
+            return Ok(());
+        }
+        let named = self.backups.table(&table.name).await?;
+        if named.is_some_and(|it| it.description().id == table.id) || self.is_gone(table).await? {
+            return Ok(());
+        }
+        self.give_up(table.id, true).await
     }
 
     /// Ends a series whose backlog would fill the disk while the archive is away.

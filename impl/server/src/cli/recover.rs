@@ -276,7 +276,7 @@ fn describe(plan: &Plan) -> String {
     }
     for (name, old) in &plan.set_aside_tables {
         lines.push(format!(
-            "\nA survivor holds a table {old} that is no longer the live one. It is kept as {name}, until you delete it."
+            "\nA survivor holds a table {old} that is no longer the live one. It is kept as {name}, until you delete it. Its ranges without a survivor start empty."
         ));
     }
     if !plan.no_survivor.is_empty() {
@@ -304,6 +304,10 @@ fn consequences(plan: &Plan) -> Vec<String> {
         "  - the latest changes of users, keys, policies, auditing and settings: review those afterwards".to_owned(),
         "  - stream records that consumers have already read".to_owned(),
     ];
+    lines.extend(plan.has_archive.then(|| {
+        "  - the latest changes of point-in-time recovery: check `ringleader backup status` afterwards, and enable it again for \
+         each table that is missing".to_owned()
+    }));
     let indexed = Some(list(&plan.indexed_tables)).filter(|_| !plan.indexed_tables.is_empty());
     let (lost, rebuilt) = if plan.rebuilds_itself { (None, indexed) } else { (indexed, None) };
     lines.extend(lost.map(|it| {
@@ -315,7 +319,7 @@ fn consequences(plan: &Plan) -> Vec<String> {
     let mut holders: Vec<_> = stores.collect();
     holders.extend(plan.has_archive.then(|| {
         "  - the archive, for tables with point-in-time recovery: `ringleader backup restore --archive LOCATION \
-         --table NAME --as COPY --time TIME` reads it".to_owned()
+         --table NAME --as COPY --time TIME --allow-older` reads it".to_owned()
     }));
     holders.extend(plan.has_regions.then(|| "  - the other regions, for global tables".to_owned()));
     if !holders.is_empty() {

@@ -24,7 +24,7 @@ use ringleader_core::ids::Term;
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_core::recovery;
-use ringleader_core::recovery::{Force, PartId, Rebuild, Step, Verdict};
+use ringleader_core::recovery::{Fate, Force, PartId, Rebuild, Step, Verdict};
 use ringleader_replica::ReplicatedState as _;
 use ringleader_state::{cluster, control, restore};
 use ringleader_table::partition::{Operation, SchemaChange};
@@ -48,6 +48,9 @@ const STALL_MAX: Duration = Duration::from_mins(2);
 const PULL_MAX: Duration = Duration::from_secs(10);
 
 const CONCURRENT_STEPS_MAX: usize = 256;
+
+/// What a round has found: the survey, the leader of each group, and the fate of each table.
+type Found<'f> = (&'f Survey, &'f Leaders<'f>, &'f BTreeMap<u128, Fate>);
 
 /// Why a round has not finished the recovery.
 enum Unfinished {
@@ -171,7 +174,7 @@ impl Coordinator<'_> {
             steps.len(),
             reached.len()
         );
-        self.repair(survey, &leaders, steps).await?;
+        self.repair((survey, &leaders, &recovery::fates(&holdings)), steps).await?;
         Err(detail.into())
     }
 
@@ -288,8 +291,7 @@ impl Coordinator<'_> {
 
     async fn repair(
         &mut self,
-        survey: &Survey,
-        leaders: &Leaders<'_>,
+        found @ (survey, leaders, _): Found<'_>,
         steps: BTreeMap<GroupId, Step>,
     ) -> Result<(), Unfinished> {
         if steps.values().any(|it| matches!(it, Step::SetAside(_) | Step::Rescue(..))) {
@@ -297,7 +299,7 @@ impl Coordinator<'_> {
         }
         let mut requests = Vec::new();
         for (id, step) in steps {
-            requests.push(self.request(survey, leaders, id, step)?);
+            requests.push(self.request(found, id, step)?);
         }
         self.publish(survey).await?;
         Ok(self.take(requests).await?)
@@ -306,14 +308,19 @@ impl Coordinator<'_> {
     /// Returns the request that takes a group's step, and the node that gets it.
     fn request(
         &mut self,
-        survey: &Survey,
-        leaders: &Leaders<'_>,
+        (survey, leaders, fates): Found<'_>,
         id: GroupId,
         step: Step,
     ) -> Result<(NodeId, Request), Unfinished> {
         let part = |(group, position): PartId| &leaders[&group].parts[position];
         let source = |at| part(at).info.placement.source.clone();
         let schema = |at| part(at).schema.clone().expect("the group defines a partitioned table");
+        // The live table of the same name may be whole, so a note must not seem to be about that one.
+        let describe = |group: GroupId, at| {
+            let is_earlier = fates.get(&source(at).table.0) == Some(&Fate::SetAside);
+            let remark = if is_earlier { ", which is set aside" } else { "" };
+            format!("partition {group} of {}{remark}", name_of(&part(at).info))
+        };
         let write = |entry: Result<Command, String>| match entry {
             Ok(entry) => Ok((leaders[&id].raft.member.node, Request::Write(id, entry))),
             Err(error) => Err(Unfinished::Fails(format!("group {id}: {error}"))),
@@ -323,10 +330,7 @@ impl Coordinator<'_> {
         };
         let change = match step {
             Step::Recreate { root, needs_consent } => {
-                self.give_up(
-                    &format!("partition {id} of {}", name_of(&part(root).info)),
-                    needs_consent,
-                )?;
+                self.give_up(&describe(id, root), needs_consent)?;
                 return self.recreate(survey, id);
             }
             Step::Fork { part: at, after, to } => {
@@ -336,14 +340,13 @@ impl Coordinator<'_> {
                 return operate(fork(part(at), after, birth));
             }
             Step::Rescue(at, child, range) => {
-                let what = format!("partition {child} of {}", name_of(&part(at).info));
                 check_nothing_has_stopped(survey, child)?;
                 let start = if part(at).info.items > 0 {
                     "continues from an older copy"
                 } else {
                     "started empty"
                 };
-                self.note(format!("{start}: {what}"));
+                self.note(format!("{start}: {}", describe(child, at)));
                 let mut birth = self.birth(survey, leaders[&id], child, false);
                 birth.roster = self.attempt.recovery.renumber(birth.roster);
                 Restore::Rescue(source(at), range, birth)

@@ -254,6 +254,9 @@ async fn ask_node(
     let Response::Node(facts) = ask(&node, other, &Request::Node(lost)).await? else {
         return Err(not_understood(other));
     };
+    if facts.answering.contains(&other) {
+        return Err(format!("node {other} is named as lost, but still answers"));
+    }
     if let Some(alive) = facts.answering.first() {
         return Err(format!("node {alive} is named as lost, but still answers node {other}"));
     }

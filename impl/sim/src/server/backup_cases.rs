@@ -531,3 +531,28 @@ fn a_backup_keeps_its_date_if_only_the_lost_nodes_knew_that_it_is_finished() {
         assert_eq!(case.call("ListBackups", &json!({})).await, listed);
     });
 }
+
+#[test]
+fn a_table_that_is_set_aside_loses_its_point_in_time_recovery_and_can_get_it_again() {
+    let script = |mut case: Case| async move {
+        case.enable_recovery("large", 35).await;
+        let plan = super::recovery_cases::recover_a_replaced_table(&mut case, 100..102).await;
+        let aside = plan["set_aside_tables"].as_object().unwrap().keys().next().unwrap();
+        let status = async |case: &mut Case| {
+            let body = case.call("DescribeContinuousBackups", &json!({ "TableName": aside })).await;
+            body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"].clone()
+        };
+        sleep_ms(15_000).await;
+        assert_eq!(status(&mut case).await["PointInTimeRecoveryStatus"], "DISABLED");
+        let health = case.http("GET", "/ringleader/health", "").await.body.to_string();
+        assert!(!health.contains("is not archived"), "{health}");
+        case.call("CreateBackup", &json!({ "TableName": aside, "BackupName": "kept" })).await;
+        case.enable_recovery(aside, 1).await;
+        sleep_ms(10_000).await;
+        let latest = status(&mut case).await["LatestRestorableDateTime"].take();
+        let request = json!({ "SourceTableName": aside, "TargetTableName": "copy", "RestoreDateTime": latest });
+        case.call("RestoreTableToPointInTime", &request).await;
+        case.assert_holds("copy", 100..102).await;
+    };
+    run_with(&[], script, |setup| setup.backlog_bytes = Some(AMPLE_BACKLOG_BYTES));
+}

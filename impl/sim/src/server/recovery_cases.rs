@@ -458,7 +458,7 @@ fn a_partition_that_is_about_to_start_does_not_count_as_lost() {
 
 /// Writes some items, creates `large` again while a founder is away, and recovers with that founder as the only copy
 /// of the home group. Returns the plan.
-async fn recover_a_replaced_table(case: &mut Case, items: Range<usize>) -> Value {
+pub(super) async fn recover_a_replaced_table(case: &mut Case, items: Range<usize>) -> Value {
     case.put("large", items).await;
     sleep_ms(2_000).await;
     assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));

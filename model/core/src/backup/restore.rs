@@ -7,7 +7,10 @@
 //! * `RESTORE-1` two tables that are restored without a warning agree on every transaction between them;
 //! * `RESTORE-2` a table gets a time that its source covers, and is set back by at most [`SET_BACK_MAX_MS`];
 //! * `RESTORE-3` while all tables have unbroken series, an idle table costs the others no write and causes no warning;
-//! * `RESTORE-4` if the series of all tables cover one recent time, also across a gap, no table needs a warning.
+//! * `RESTORE-4` if the series of all tables cover one recent time, also across a gap, no table needs a warning. That does
+//!   not apply across a recovery or a rollback of the cluster;
+//! * `RESTORE-5` a table that was archived after such an event is never set back to before it, because the cluster has
+//!   given up that history.
 
 use super::common_time::SET_BACK_MAX_MS;
 use crate::clock::AHEAD_MAX_MS;
@@ -169,6 +172,10 @@ impl<'a, T: Copy + Eq> Source<'a, T> {
         self.writer.map(|it| it.cluster)
     }
 
+    fn era(&self) -> Era {
+        self.writer.map_or(Era(0), |it| it.era)
+    }
+
     fn end_ms(&self) -> u64 {
         self.times.map_or(0, |it| it.1)
     }
@@ -284,6 +291,7 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
             let is_implied = round.named.len() >= self.named_max && !has_gap;
             round.cluster() == source.cluster()
                 && !round.has_other_branch(source)
+                && round.era() == source.era()
                 && round.table_id != source.table_id
                 && named.map_or(is_implied, |it| it.1 <= source.end_ms())
         };
@@ -291,17 +299,20 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
         later.find(|it| vouches(it.1)).map_or(source.end_ms(), |it| it.0)
     }
 
-    /// The sources of the same table and cluster that can be restored from.
+    /// The sources of the same table, cluster and era that can be restored from.
     fn relatives(&self, source: &Source<'a, T>) -> impl Iterator<Item = (usize, &Source<'a, T>)> {
         let usable = self.usable.iter().map(|&at| (at, &self.all[at]));
-        usable.filter(|(_, it)| it.table_id == source.table_id && it.cluster() == source.cluster())
+        let origin = |it: &Source<'a, T>| (it.table_id, it.cluster(), it.era());
+        usable.filter(move |(_, it)| origin(it) == origin(source))
     }
 
     /// The latest time on which the tables of one cluster agree, given the newest source of each.
     ///
-    /// Only the tables with recovery set the others back, and only if they are not too far behind.
+    /// Only the tables with recovery set the others back, and only if they are not too far behind, and were archived in
+    /// the latest era. The cluster may not even know the other tables any more.
     fn common_time(&self, tables: &[&Source<'a, T>]) -> u64 {
-        let series = || tables.iter().filter(|it| it.has_recovery);
+        let era = tables.iter().filter(|it| it.has_recovery).map(|it| it.era()).max();
+        let series = || tables.iter().filter(|it| it.has_recovery && Some(it.era()) == era);
         let Some(latest_ms) = series().map(|it| it.end_ms()).max() else {
             return tables.iter().map(|it| it.end_ms()).max().unwrap_or(0);
         };

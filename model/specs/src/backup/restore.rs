@@ -1,13 +1,14 @@
 //! The model of disaster recovery's choice of a time. Three tables take transactions, and each has rounds at its own pace.
-//! A history breaks off and begins again, recovery is switched off, or a last round is lost. In every state the cluster
-//! may be lost, and [`Plan`] then restores all tables from the archive alone.
+//! A history breaks off and begins again, recovery is switched off, a last round is lost, or the cluster recovers from the
+//! loss of a majority and forgets a series. In every state the cluster may be lost, and [`Plan`] then restores all tables from the archive alone.
 //!
 //! The rounds make their records with [`record`]. Each transaction has one time in both of its tables, as `backup-cut`
 //! checks. A look at an idle table is always right, and there is one cluster, in which no name is used twice.
 
 use crate::Spec;
 use ringleader_core::backup::common_time::{NAMED_MAX, Peer, SET_BACK_MAX_MS, record};
-use ringleader_core::backup::restore::{Kind, Note, Plan, Selection, Source, Time, Wanted};
+use ringleader_core::backup::restore::{self, Kind, Note, Plan, Selection, Source, Time, Wanted};
+use ringleader_core::history::Era;
 use stateright::{Model, Property};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -25,8 +26,8 @@ const FAULTS_MAX: u8 = 1;
 pub(super) fn spec() -> Spec {
     let question = "whether disaster recovery keeps transactions whole, or says that it cannot";
     let bounds = format!(
-        "3 tables, {TICKS_MAX} transactions 400 s apart, {ROUNDS_MAX} rounds, {FAULTS_MAX} gap, lost round or end of \
-         recovery; rounds name all tables or one, or are those of an earlier release"
+        "3 tables, {TICKS_MAX} transactions 400 s apart, {ROUNDS_MAX} rounds, {FAULTS_MAX} gap, lost round, new era or \
+         end of recovery; rounds name all tables or one, or are those of an earlier release"
     );
     let has_verdict = |holds: fn(&Verdict) -> bool| move |_: &Restores, state: &State| matches!(state, State::Restored(it) if holds(it));
     Spec::new("restore-time", question, Restores)
@@ -37,6 +38,7 @@ pub(super) fn spec() -> Spec {
         .trigger("RESTORE-2", has_verdict(|it| it.is_set_back))
         .trigger("RESTORE-3", has_verdict(|it| it.is_caught_up && it.has_idle_table))
         .trigger("RESTORE-4", has_verdict(|it| it.has_fault && it.has_shared_time))
+        .trigger("RESTORE-5", has_verdict(|it| it.has_new_era && it.has_warning))
         .build()
 }
 
@@ -55,6 +57,7 @@ enum Writer {
 /// What the manifest of a round says.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Round {
+    era: Era,
     times: (u64, u64),
     common_ms: u64,
     named: Vec<(usize, u64)>,
@@ -63,6 +66,8 @@ struct Round {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Table {
     has_recovery: bool,
+    /// Whether the cluster has lost all knowledge of the table's series.
+    is_forgotten: bool,
     /// The end of the current series' window, according to the ledger.
     end_ms: Option<u64>,
     /// The last round of that series in the archive.
@@ -76,6 +81,7 @@ struct Table {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Cluster {
     writer: Writer,
+    era: Era,
     tables: [Table; 3],
     /// For each tick, the table that its transaction does not write.
     spared: Vec<usize>,
@@ -99,6 +105,9 @@ struct Verdict {
     lacks_writes: bool,
     /// Whether the series of all tables cover one recent time.
     has_shared_time: bool,
+    has_new_era: bool,
+    /// Whether a table with a series from the new era has got a state from the old one.
+    returns_to_old_era: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -129,10 +138,20 @@ enum Action {
         table: usize,
         has_backup: bool,
     },
+    /// A new era begins, in which every series has a gap, and the cluster has forgotten that of one table.
+    Recover {
+        forgotten: usize,
+    },
     /// The cluster is lost. With a time, the operator accepts older states.
     Restore {
         time: Time,
     },
+}
+
+/// Each era has a branch of its own. No time in the model is late enough for two branches to count as rival copies.
+fn written_in(era: Era) -> restore::Writer<'static> {
+    let since_ms = if era == Era(0) { 0 } else { u64::MAX };
+    restore::Writer { cluster: "lost", era, branch: era.0 + 1, since_ms }
 }
 
 fn tick_ms(tick: u64) -> u64 {
@@ -168,11 +187,12 @@ impl Cluster {
         };
         let mut peers: Vec<_> = (0..NAMES.len()).filter(|&it| it != table).map(peer).collect();
         peers.retain(|it| self.writer != Writer::Earlier || it.end_ms.is_some());
+        peers.retain(|it| !self.tables[it.table].is_forgotten);
         let (common_ms, named) = record(now_ms, &peers, self.named_max());
         let own = &mut self.tables[table];
         let from_ms = own.current.as_ref().map_or(now_ms, |it| it.times.0);
         own.end_ms = Some(now_ms);
-        own.current = Some(Round { times: (from_ms, now_ms), common_ms, named });
+        own.current = Some(Round { era: self.era, times: (from_ms, now_ms), common_ms, named });
     }
 
     fn end_series(&mut self, table: usize) {
@@ -191,7 +211,7 @@ impl Cluster {
                 generation: None,
                 table_created_ms: 0,
                 is_restored: false,
-                writer: None,
+                writer: Some(written_in(Era(0))),
                 times: table.backup_ms.map(|it| (it, it)),
                 is_damaged: false,
                 started_ms: None,
@@ -206,6 +226,7 @@ impl Cluster {
                 has_recovery: true,
                 common_ms: Some(it.common_ms),
                 named: &it.named,
+                writer: Some(written_in(it.era)),
                 ..backup
             }));
         }
@@ -219,7 +240,11 @@ impl Cluster {
         let times = |table: usize| {
             all.iter().filter(move |it| it.table_id == Some(table)).filter_map(|it| it.times)
         };
-        let mut verdict = Verdict { has_fault: self.faults > 0, ..Verdict::default() };
+        let mut verdict = Verdict {
+            has_fault: self.faults > 0,
+            has_new_era: self.era > Era(0),
+            ..Verdict::default()
+        };
         let mut trusted = [None; NAMES.len()];
         for (table, name) in NAMES.into_iter().enumerate() {
             let Selection::From(at, unix_ms, note) = plan.select((false, name), wanted) else {
@@ -230,6 +255,11 @@ impl Cluster {
             verdict.has_impossible_time |= all[at].table_id != Some(table)
                 || all[at].times.is_none_or(|it| !(it.0..=it.1).contains(&unix_ms))
                 || time == Time::Common && unix_ms + SET_BACK_MAX_MS < newest_ms;
+            let has_new_series =
+                self.tables[table].current.as_ref().is_some_and(|it| it.era > Era(0));
+            verdict.returns_to_old_era |= time == Time::Common
+                && has_new_series
+                && all[at].writer == Some(written_in(Era(0)));
             verdict.is_set_back |= matches!(note, Some(Note::SetBack(_)));
             verdict.has_idle_table |= newest_ms + SET_BACK_MAX_MS < now_ms;
             verdict.lacks_writes |= self.writes(table).any(|it| it > unix_ms);
@@ -254,8 +284,9 @@ impl Cluster {
             let is_shared = |at: u64| {
                 (0..NAMES.len()).all(|table| times(table).any(|it| (it.0..=it.1).contains(&at)))
             };
-            verdict.has_shared_time =
-                all.iter().all(|it| it.has_recovery) && ends().filter(is_recent).any(is_shared);
+            verdict.has_shared_time = !verdict.has_new_era
+                && all.iter().all(|it| it.has_recovery)
+                && ends().filter(is_recent).any(is_shared);
         }
         verdict
     }
@@ -270,13 +301,20 @@ impl Model for Restores {
             let end_ms = tick_ms(0) + SEAL_MS;
             let table = Table {
                 has_recovery: true,
+                is_forgotten: false,
                 end_ms: Some(end_ms),
-                current: Some(Round { times: (0, end_ms), common_ms: 0, named: Vec::new() }),
+                current: Some(Round {
+                    era: Era(0),
+                    times: (0, end_ms),
+                    common_ms: 0,
+                    named: Vec::new(),
+                }),
                 ended: None,
                 backup_ms: None,
             };
             let tables = NAMES.map(|_| table.clone());
-            let cluster = Cluster { writer, tables, spared: Vec::new(), rounds: 0, faults: 0 };
+            let cluster =
+                Cluster { writer, era: Era(0), tables, spared: Vec::new(), rounds: 0, faults: 0 };
             State::Running(Box::new(cluster))
         };
         [Writer::Present, Writer::Crowded, Writer::Earlier].map(state).into()
@@ -299,6 +337,10 @@ impl Model for Restores {
             // For the same reason, the third table has no fault.
             if cluster.faults < FAULTS_MAX && table < 2 {
                 actions.push(Action::Gap { table });
+                actions.extend(
+                    (cluster.writer == Writer::Present)
+                        .then_some(Action::Recover { forgotten: table }),
+                );
                 actions.extend(
                     [false, true].map(|has_backup| Action::SwitchOff { table, has_backup }),
                 );
@@ -328,6 +370,11 @@ impl Model for Restores {
                     (own.ended, own.backup_ms) = (None, Some(cluster.now_ms()));
                 }
             }
+            Action::Recover { forgotten } => {
+                (0..NAMES.len()).for_each(|table| next.end_series(table));
+                let own = &mut next.tables[forgotten];
+                (own.has_recovery, own.is_forgotten, next.era) = (false, true, Era(1));
+            }
             Action::Restore { .. } => {}
         }
         next.rounds += u8::from(matches!(action, Action::Round { .. }));
@@ -350,6 +397,7 @@ impl Model for Restores {
                 let it = verdict(state);
                 !it.has_shared_time || !it.has_warning
             }),
+            Property::always("RESTORE-5", |_, state| !verdict(state).returns_to_old_era),
         ]
     }
 }

@@ -30,8 +30,13 @@ impl Coordinator {
         let id = job.table.description.id;
         let added = self.ledger.update(|documents, changes| {
             documents.add(changes, &job)?;
-            if !documents.tables.contains_key(&id) {
-                changes.table(&Archived::new(id, job.table_name().clone()));
+            let (name, known) = (job.table_name(), documents.tables.get(&id));
+            // A recovery may have given the table another name.
+            if known.is_none_or(|it| it.name != *name) {
+                changes
+                    .table(known.unwrap_or(&Archived::new(id, name.clone())))
+                    .name
+                    .clone_from(name);
             }
             Ok::<_, ApiError>(())
         });

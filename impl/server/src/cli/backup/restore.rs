@@ -21,6 +21,9 @@ use std::collections::BTreeSet;
 /// As many as the coordinator copies at once.
 const TABLES_AT_ONCE: usize = 3;
 
+/// Why a table is skipped that did not exist at the wanted time.
+const CREATED_LATER: &str = "it was created later";
+
 /// What becomes of a replica of a global table.
 const SEPARATE: &str = "is now a separate table that does not replicate. If another region still has the table, delete \
                         this one before clients write to it, and remove and add the replica from there";
@@ -127,8 +130,15 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
         count("skipped"),
         count("failed")
     ));
+    let is_too_early = !rows.is_empty() && rows.iter().all(|it| it["note"] == CREATED_LATER);
+    if is_too_early {
+        warn("no table existed at that time, so nothing was restored");
+    }
+    if !damage.is_empty() {
+        warn("the exit code is 1 because the archive is damaged, as the warnings above say");
+    }
     output.document(&json!({ "version": 1, "tables": rows, "problems": damage }));
-    Ok(count("failed") == 0 && damage.is_empty())
+    Ok(count("failed") == 0 && damage.is_empty() && !is_too_early)
 }
 
 impl Restore<'_> {
@@ -155,7 +165,7 @@ impl Restore<'_> {
                 let job = self.load(&self.planned[at], unix_ms, target).await?;
                 self.annotate(job, &self.planned[at], unix_ms, note)
             }
-            Selection::CreatedLater => skipped("it was created later"),
+            Selection::CreatedLater => skipped(CREATED_LATER),
             Selection::Deleted(unix_ms) => {
                 skipped(&format!("it was deleted at {}; --deleted restores it", time_text(unix_ms)))
             }
