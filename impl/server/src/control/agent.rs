@@ -4,7 +4,7 @@
 use super::counting::Counting;
 use super::messages::{Request, Response, decode};
 use super::{LoadAdvisor, Node, Registry, Thresholds};
-use crate::clock::unix_ms;
+use crate::clock::{is_checked, unix_ms};
 use crate::peer_service::PeerService;
 use crate::system::Random;
 use crate::system::task::spawn;
@@ -184,8 +184,7 @@ impl Shared {
         }
         for step in orders.steps {
             let (group, revision) = (step.group(), orders.revision);
-            let is_premature =
-                matches!(&step, Step::Fork { birth, .. } if !self.reaches_most_copies(birth));
+            let is_premature = matches!(&step, Step::Fork { birth, .. } if !self.may_fork(birth));
             let call = self.node.with_host(|host| {
                 control::call_for(&mut self.agent.borrow_mut(), host, revision, step, unix_ms())
             });
@@ -198,6 +197,11 @@ impl Shared {
                 shared.note_change(group);
             });
         }
+    }
+
+    /// Whether a split may create its child now. A fork dates the shards of streams, so it needs the cluster's time.
+    fn may_fork(&self, child: &Birth) -> bool {
+        is_checked() && self.reaches_most_copies(child)
     }
 
     /// The planner notices a stopped node only after seconds. Beside a log replica, a child that forks in that time

@@ -1,7 +1,7 @@
 //! Has the counts of large, busy tables sampled, and later made exact again.
 
 use super::Node;
-use crate::clock::unix_ms;
+use crate::clock::{is_checked, unix_ms};
 use crate::config::Config;
 use crate::config::admission::AdmissionMode;
 use crate::system::task::spawn;
@@ -34,6 +34,7 @@ impl Counting {
         let (table, now, level) =
             (TableId(holding.extent.table), unix_ms(), self.node.cluster().identity().level);
         if holding.extent.index.is_none()
+            && is_checked()
             && let Some(operation) =
                 state.tables().counting_advice(table, self.exact_items_max, holding.writes, now)
             && let Ok(entry) = codec::encode_command(Command::new(operation, now), level)

@@ -6,11 +6,13 @@ use super::{Failure, Routing};
 use ringleader_core::host::GroupId;
 use ringleader_core::transaction::{TransactionId, Validation};
 use ringleader_item::limits::TRANSACTION_SIZE_MAX;
-use ringleader_item::{CancellationReason, Consumed, PackedItem, Refusal, TransactGet};
+use ringleader_item::{
+    CancellationReason, Consumed, PackedItem, Refusal, TableName, TableStatus, TransactGet,
+};
 use ringleader_table::partition::token_of;
 use ringleader_table::request::{self, Read};
 use ringleader_table::two_phase::{Found, ItemState, Location};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Attempts that writes may spoil before the transaction is cancelled. With the router's pauses they outlast the
 /// recovery of a transaction whose coordinator has died.
@@ -118,7 +120,10 @@ async fn validate<R: Routing>(
         }
         validation = validation.checked(!written.is_empty(), !locked.is_empty());
         if validation == Validation::AskPrimaries {
-            validation = validation.asked(may_any_be_committed(router, writers).await);
+            let tables = locked.iter().map(|&at| &gets.gets[at].table).collect();
+            let is_in_doubt = may_any_be_committed(router, writers).await
+                || may_any_be_deleted(router, tables).await;
+            validation = validation.asked(is_in_doubt);
         }
         if validation == Validation::Valid {
             return Ok(Some(Vec::new()));
@@ -178,6 +183,18 @@ async fn may_any_be_committed<R: Routing>(
     });
     let found = round(router, reads).await.ok().flatten();
     found.is_none_or(|all| all.iter().any(|it| *it != Found::MayBeCommitted(false)))
+}
+
+/// False only if the home group of every table says that its deletion has not begun.
+///
+/// A commit skips its parts in a table that is being deleted, and then deletes its record. A partition that has yet to learn
+/// of the deletion still has the lock and the old item, so there a missing record does not prove that nothing was committed.
+async fn may_any_be_deleted<R: Routing>(router: &R, tables: BTreeSet<&TableName>) -> bool {
+    let reads = tables.into_iter().map(|name| async move {
+        let found = router.read(router.home(name), &Read::Table(name.clone())).await;
+        matches!(found, Ok(Some(request::Found::Table(it))) if it.report.extent.status != TableStatus::Deleting)
+    });
+    join_all(reads).await.contains(&false)
 }
 
 /// Asks all groups at once. `None` if the map was stale.

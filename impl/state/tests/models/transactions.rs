@@ -546,7 +546,7 @@ fn a_strong_read_passes_only_later_locks() {
 fn a_read_transaction_sees_all_of_a_commit_or_nothing() {
     let clients = [Client::TwoPhase(FORWARD), Client::ReadBoth(2)];
     let scenario = Scenario::one_table([separate()]);
-    scenario.check("txn-read-both", &clients, Situation::ReadPassesLock, 56_586);
+    scenario.check("txn-read-both", &clients, Situation::ReadPassesLock, 61_634);
     let restart = Client::Script(vec![Program::Send(GroupId(128), Request::Restart)]);
     let clients = [Client::TwoPhase(FORWARD), Client::ReadBoth(1), restart];
     let scenario = Scenario::one_table([separate()]);
@@ -562,6 +562,18 @@ fn a_commit_outlasts_the_table_of_its_primary() {
     scenario.doomed = Some(1);
     let clients = [Client::TwoPhase(BACKWARD), Client::Script(script)];
     scenario.check("txn-deleted-table", &clients, Situation::PrimaryTableGone, 16_555);
+}
+
+/// A recovery without a map skips the part in the deleted table, while that table's partition still answers the reader.
+#[test]
+#[ignore = "slow"]
+fn a_read_transaction_passes_no_lock_in_a_table_that_is_being_deleted() {
+    let mut scenario = Scenario::two_tables();
+    let script = vec![delete(&scenario.tables[1])];
+    scenario.cluster.leader_maps = vec![Map::default()];
+    scenario.doomed = Some(1);
+    let clients = [Client::TwoPhase(FORWARD), Client::ReadBoth(2), Client::Script(script)];
+    scenario.check("txn-read-deleted-table", &clients, Situation::ReadPassesLock, 3_022_638);
 }
 
 #[test]
