@@ -174,6 +174,10 @@ class Cluster(ABC):
     def cpu_seconds(self) -> list[float]:
         return [cpu_ticks(str(it.pid)) / os.sysconf("SC_CLK_TCK") for it in self.processes]
 
+    def written_shares(self) -> dict[str, float]:
+        """Divides the bytes that the nodes have written since they started by their purpose, if the server says."""
+        return {}
+
     def disk_bytes(self, node: int) -> int:
         """The size of a node's files, with its log."""
         done = subprocess.run(
@@ -245,6 +249,19 @@ class Ringleader(Cluster):
     def metric(self, name: str, node: int = 0) -> float:
         lines = fetch(self.clients[node], "/metrics").splitlines()
         return next(float(it.split()[1]) for it in lines if it.startswith(f"{name} "))
+
+    def written_shares(self) -> dict[str, float]:
+        by_kind: dict[str, float] = {}
+        total = 0
+        for client, process in zip(self.clients, self.processes, strict=False):
+            series = r'^ringleader_disk_written_bytes_total\{kind="(\w+)"\} (\d+)'
+            for kind, count in re.findall(series, fetch(client, "/metrics"), re.MULTILINE):
+                by_kind[kind] = by_kind.get(kind, 0) + int(count)
+            total += int(Path(f"/proc/{process.pid}/io").read_text().split("\nwrite_bytes:")[1].split()[0])
+        if by_kind:
+            # The kernel also charges the file system's own blocks, and pages that were written twice.
+            by_kind["unaccounted"] = total - sum(by_kind.values())
+        return {kind: count / total for kind, count in by_kind.items()}
 
     def partitions(self) -> int:
         def count() -> int:
@@ -347,12 +364,15 @@ class Etcd(Cluster):
 
 
 class Stub(Cluster):
-    """nginx, which answers every request with `{}` and stores nothing. It shows what the client and the kernel allow."""
+    """nginx, which stores nothing and has one answer for every request. It shows what the client and the kernel allow."""
 
     protocol = "http"
 
+    # The generator counts a read as failed unless the answer has an item.
+    ANSWER = '{"Item":{}}'
+
     def __init__(self, tools: Tools) -> None:
-        super().__init__("stub", tools)
+        super().__init__("nginx", tools)
 
     def start_node(self, node: int) -> None:
         kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
@@ -361,14 +381,14 @@ class Stub(Cluster):
             "events { worker_connections 4096; }",
             "http { access_log off; keepalive_requests 1000000000;",
             *(f"{kind}_temp_path {kind};" for kind in kinds),
-            f"server {{ listen {self.clients[node]}; return 200 '{{}}'; }} }}",
+            f"server {{ listen {self.clients[node]}; return 200 '{self.ANSWER}'; }} }}",
         ]
         config = self.directory / f"{node}.conf"
         config.write_text("\n".join(lines))
         self.spawn(["nginx", "-e", "stderr", "-p", self.directory, "-c", config])
 
     def leads(self, address: str) -> bool:
-        return fetch(address, "/") == "{}"
+        return fetch(address, "/") == self.ANSWER
 
     def elections(self) -> int:
         return 0

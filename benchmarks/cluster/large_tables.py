@@ -1,14 +1,16 @@
 #!/usr/bin/env python3
 """Measures Ringleader on large tables and with many groups, beside etcd on equal data.
 
+    apt-get install etcd-server nginx-light
     cargo build --profile dist --bin ringleader --example load
     benchmarks/cluster/large_tables.py --baseline OLD/ringleader
     benchmarks/cluster/large_tables.py puts --engine lsm --engine btree
 
 Measurements:
   small     puts and strong reads on 10,000 keys, in turns with an earlier build
-  puts      uniform puts on 3 million keys, after a restart
-  memory    the same on 10 million keys, with the peak of resident memory
+  puts      uniform puts on 3 million keys after a restart, with the bytes written; then the latency of puts
+            and strong reads at fractions of capacity, in turns with nginx, which stores nothing
+  memory    uniform puts on 10 million keys, with the peak of resident memory
   catch-up  a new replica of a 3 GB table, under steady writes; it needs 25 GB of disk
   idle      the processor time of 5,000 idle groups
 
@@ -28,9 +30,11 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 
-from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Ringleader, Tools
+import tails
+from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Ringleader, Stub, Tools
 
 ROOT = Path(__file__).resolve().parents[2]
 DIST = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "dist"
@@ -38,6 +42,9 @@ MIB = 1 << 20
 
 # What a node may use beside its memory budget.
 MEMORY_OVERHEAD = 256 * MIB
+
+# What a put of 100 bytes may write on all nodes together.
+PUT_BYTES_MAX = 3_000
 
 # The table of `catch-up`, and the writes during the copy.
 COPIED_BYTES = 3_000_000_000
@@ -113,57 +120,91 @@ def fill(cluster: Cluster, keys: int, *options: object) -> Json:
     return report
 
 
-def overwrite(run: Run, keys: int, at_half_load: bool) -> dict[str, Json]:
-    """Stores every key in each system, restarts it, and then overwrites keys uniformly."""
-    rows = {}
-    for cluster in run.everybody():
-        with cluster:
-            filled = fill(cluster, keys)
-            earlier_elections, earlier_peak = cluster.elections(), cluster.peak_resident_bytes()
-            cluster.restart()
-            puts = ["--put", "--keys", keys, "--seconds"]
-            full = cluster.load(*puts, run.arguments.seconds)
-            reports = [filled, full]
-            row = {
-                "puts per second": full["per_second"],
-                "p50, ms": full["p50_us"] / 1e3,
-                "p99, ms": full["p99_us"] / 1e3,
-                "p99.9, ms": full["p999_us"] / 1e3,
-                "server CPU per put, µs": full["server_cpu_us"],
-                "bytes written per put": full["server_disk_bytes"],
-            }
-            if at_half_load:
-                rate = ["--rate", full["per_second"] / 2]
-                reports.append(cluster.load(*puts, run.arguments.seconds, *rate))
-                row["p99 at half load, ms"] = reports[-1]["p99_us"] / 1e3
-                row["p99.9 at half load, ms"] = reports[-1]["p999_us"] / 1e3
-            row["files of a node, MiB"] = cluster.disk_bytes(0) / MIB
-            row["peak resident memory, MiB"] = max(earlier_peak, cluster.peak_resident_bytes()) / MIB
-            if isinstance(cluster, Ringleader):
-                budget = cluster.metric("ringleader_store_memory_budget_bytes")
-                row["memory budget, MiB"] = budget / MIB
-                row["store, MiB"] = cluster.metric("ringleader_store_disk_bytes") / MIB
-            rows[cluster.name] = row | failures(cluster, reports)
-            rows[cluster.name]["elections"] += earlier_elections
-    show(f"Uniform puts on {keys:,} keys", rows)
-    return rows
+def overwrite(cluster: Cluster, keys: int, seconds: float) -> tuple[Json, list[Json]]:
+    """Stores every key, restarts the cluster, and overwrites keys uniformly. Returns a row and the generator's reports."""
+    filled = fill(cluster, keys)
+    elections, earlier_peak = cluster.elections(), cluster.peak_resident_bytes()
+    cluster.restart()
+    full = cluster.load("--put", "--keys", keys, "--seconds", seconds)
+    row = {
+        "puts per second": full["per_second"],
+        "server CPU per put, µs": full["server_cpu_us"],
+        "bytes written per put": full["server_disk_bytes"],
+        **{f"of those, {kind}": share * full["server_disk_bytes"] for kind, share in cluster.written_shares().items()},
+        "files of a node, MiB": cluster.disk_bytes(0) / MIB,
+        "peak resident memory, MiB": max(earlier_peak, cluster.peak_resident_bytes()) / MIB,
+        "elections": elections,
+    }
+    if isinstance(cluster, Ringleader):
+        row["memory budget, MiB"] = cluster.metric("ringleader_store_memory_budget_bytes") / MIB
+        row["store, MiB"] = cluster.metric("ringleader_store_disk_bytes") / MIB
+    return row, [filled, full]
+
+
+def add_failures(row: Json, cluster: Cluster, reports: Sequence[Json]) -> Json:
+    """Completes a row of `overwrite`, which has counted the elections before the restart."""
+    found = failures(cluster, reports)
+    return row | found | {"elections": row["elections"] + found["elections"]}
+
+
+def measure_tails(run: Run, cluster: Cluster, keys: int, row: Json) -> list[tails.Series]:
+    """Measures latency at fractions of the capacities in `row`. nginx gets the same rates as Ringleader."""
+    with ExitStack() as stack:
+        stubs = [stack.enter_context(Stub(run.tools))] if isinstance(cluster, Ringleader) else []
+        found = []
+        for workload, capacity, seconds in [
+            ("put", row["puts per second"], run.arguments.seconds / 3),
+            ("get", row["strong reads per second"], run.arguments.seconds / 6),
+        ]:
+            note(f"{cluster.name}: the latency of {workload}s")
+            options = ["--keys", keys, "--seconds", seconds]
+            found += tails.measure([cluster, *stubs], workload, capacity, run.arguments.rounds, options)
+        return found
 
 
 def puts(run: Run) -> None:
-    rows = overwrite(run, run.scaled(3_000_000), at_half_load=True)
-    etcd = rows.pop("etcd", None)
+    keys, rows = run.scaled(3_000_000), {}
+    all_series: list[tails.Series] = []
+    baselines = [Ringleader("baseline", run.tools, it) for it in filter(None, [run.arguments.baseline])]
+    for cluster in chain(baselines, run.everybody()):
+        with cluster:
+            # This is long enough for several rounds of compaction, so that none of their bytes are left for later.
+            row, reports = overwrite(cluster, keys, 3 * run.arguments.seconds)
+            reports.append(cluster.load("--workload", "get", "--keys", keys, "--seconds", run.arguments.seconds / 3))
+            row["strong reads per second"] = reports[-1]["per_second"]
+            if cluster not in baselines and run.arguments.rounds:
+                all_series += measure_tails(run, cluster, keys, row)
+            reports += [report for it in all_series if it.cluster is cluster for report in it.reports]
+            rows[cluster.name] = add_failures(row, cluster, reports)
+    show(f"Uniform keys among {keys:,}", rows)
+    tails.show(all_series)
+    at_half_load = (it for it in all_series if (it.workload, it.load) == ("put", "1/2"))
+    check_puts(run, rows, {it.cluster.name: it.median_ms("p99.9") for it in at_half_load})
+
+
+def check_puts(run: Run, rows: dict[str, Json], tails_ms: dict[str, float]) -> None:
+    etcd, baseline = rows.pop("etcd", None), rows.pop("baseline", None)
     for name, row in rows.items():
-        if etcd:
-            ratio = row["puts per second"] / etcd["puts per second"]
-            run.check(ratio >= 2.5, f"{name}: {ratio:.2f} times etcd, at least 2.5")
-            ours, theirs = row["p99.9 at half load, ms"], etcd["p99.9 at half load, ms"]
-            run.check(ours <= theirs, f"{name}: p99.9 at half load {ours:.0f} ms, at most etcd's {theirs:.0f}")
+        written = row["bytes written per put"]
+        run.check(written <= PUT_BYTES_MAX, f"{name}: {written:,.0f} bytes for a put, at most {PUT_BYTES_MAX:,}")
+        for peer, title, least in [(etcd, "etcd", 2.5), (baseline, "the baseline", 0.95)]:
+            if peer:
+                ratio = row["puts per second"] / peer["puts per second"]
+                run.check(ratio >= least, f"{name}: {ratio:.2f} times {title}, at least {least}")
+        if "etcd" in tails_ms:
+            ours, theirs = tails_ms[name], tails_ms["etcd"]
+            run.check(ours <= theirs, f"{name}: p99.9 at half load {ours:.1f} ms, at most etcd's {theirs:.1f}")
         run.check(row["elections"] == 0, f"{name}: no election")
         run.check(row["unknown outcomes"] == 0, f"{name}: no unknown outcome")
 
 
 def memory(run: Run) -> None:
-    rows = overwrite(run, run.scaled(10_000_000), at_half_load=False)
+    keys, rows = run.scaled(10_000_000), {}
+    for cluster in run.everybody():
+        with cluster:
+            row, reports = overwrite(cluster, keys, run.arguments.seconds)
+            rows[cluster.name] = add_failures(row, cluster, reports)
+    show(f"Uniform puts on {keys:,} keys", rows)
     rows.pop("etcd", None)
     for name, row in rows.items():
         over = row["peak resident memory, MiB"] - row["memory budget, MiB"]
@@ -315,11 +356,11 @@ def parse() -> argparse.Namespace:
     parser = common_parser(__doc__)
     add = parser.add_argument
     add("measurements", nargs="*", metavar="MEASUREMENT", help="default: all")
-    add("--baseline", type=Path, help="the earlier build that `small` compares with")
+    add("--baseline", type=Path, help="the earlier build that `small` and `puts` compare with")
     add("--engine", action="append", choices=["lsm", "btree"], help="may be repeated")
     add("--no-etcd", action="store_true", help="measure only Ringleader")
-    add("--seconds", type=float, default=30, help="of load; a tenth in `small`")
-    add("--rounds", type=int, default=5, help="turns of each system in `small`")
+    add("--seconds", type=float, default=30, help="of load; `small` and `puts` use multiples and fractions")
+    add("--rounds", type=int, default=5, help="of each measurement in `small`, and of each latency in `puts`")
     add("--patience", type=float, default=900, help="seconds for a copy or all splits")
     add("--scale", type=float, default=1, help="multiplies all sizes, for a quick try")
     arguments = parser.parse_args()

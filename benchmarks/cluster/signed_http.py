@@ -8,7 +8,7 @@ Measurements:
   puts      puts on 10,000 keys, at the leader and through all nodes, unsplit and split, and on a server
             that stores nothing
   features  the same on split tables with a stream, an index, transactions and admission, and on /kv
-  latency   one client's puts, on the disk and in /dev/shm; the disk alone; reads and puts at half load
+  latency   one client's puts, on the disk and in /dev/shm, and the disk alone
 
 The clusters of a measurement take turns. A ratio is the median of those of the rounds. The exit code is 1
 if a check fails.
@@ -164,11 +164,6 @@ def latency(run: Run, stack: ExitStack) -> None:
     with ThreadPoolExecutor(FOUNDERS) as pool:
         cuts = quantiles(chain.from_iterable(pool.map(durable_writes, [run] * FOUNDERS)), n=100)
     show("The disk alone", {"three writers": {"p50, ms": cuts[49], "p99, ms": cuts[98]}})
-    rows = []
-    for kind in ("put", "get"):
-        full = ours.load("--workload", kind, "--seconds", run.arguments.seconds)
-        rows.append(Row(kind, ours, ("--workload", kind, "--rate", full["per_second"] / 2)))
-    compare(run, "Half load", rows)
 
 
 MEASUREMENTS: dict[str, Callable[[Run, ExitStack], None]] = {"puts": puts, "features": features, "latency": latency}

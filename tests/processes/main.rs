@@ -41,3 +41,4 @@ mod settings;
 mod slow_network;
 mod space;
 mod validation;
+mod waits;

@@ -3,8 +3,9 @@
 use crate::outcome::{ChangeOutcome, Outcome};
 use ringleader_core::group::Change;
 use ringleader_core::host::{GroupId, NodeId, PeerId, PeerList};
-use ringleader_core::ids::ReplicaId;
+use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_core::recovery::Force;
+use ringleader_replica::Event;
 use ringleader_replica::host::AssignRefusal;
 use ringleader_storage::wal::WriteError;
 use ringleader_wire::Command;
@@ -15,6 +16,7 @@ use ringleader_wire::peer::PeerFrame;
 use std::cell::RefCell;
 use std::rc::Rc;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
 /// An input of the driver, beside completions and timers.
 #[derive(Debug)]
@@ -25,6 +27,8 @@ pub(crate) enum Input {
     Frames { from: NodeId, incarnation: Incarnation, frames: Vec<Arrived> },
     /// The link to a peer broke.
     LinkDown(NodeId),
+    /// A peer has replaced its connection to this node, so the answers that were in the old one are lost.
+    PeerRedialed(NodeId),
     /// The cluster's feature level has risen.
     Level(FeatureLevel),
     /// The log could not be trimmed.
@@ -71,6 +75,8 @@ pub(crate) struct Request {
     pub(crate) command: Command,
     /// Nodes that may hold a replica of the group.
     pub(crate) hints: Option<Rc<[NodeId]>>,
+    /// When the client began to send it to the driver.
+    pub(crate) sent: Instant,
 }
 
 /// What a request wants.
@@ -86,6 +92,15 @@ pub(crate) enum Asked {
 impl Asked {
     pub(crate) fn is_write(self) -> bool {
         matches!(self, Self::Write | Self::WriteHere)
+    }
+
+    /// Returns the event that hands such a request to a replica.
+    pub(crate) fn event(self, id: RequestId, command: Command) -> Event {
+        match self {
+            Self::Write | Self::WriteHere => Event::Write { id, command },
+            Self::Read => Event::Read { id, query: command },
+            Self::ReadEventual => Event::ReadEventual { id, query: command },
+        }
     }
 }
 

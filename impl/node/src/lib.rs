@@ -65,6 +65,7 @@
 // |---|---|
 // | `limits`, `clock`, `error`, `outcome`, `input`, `tasks` | bounds and shared types |
 // | `system` | clocks, random numbers, sockets, files and threads, which a simulator replaces |
+// | `waits`, `stopwatch` | where requests wait |
 // | `local` | the host, as the driver shares it with readers |
 // | `peer` | addresses, the handshake, links and detours, the listener and discovery |
 // | `founding` | how one of several empty nodes comes to found a cluster |
@@ -104,9 +105,12 @@ pub mod repair;
 mod services;
 mod space;
 mod start;
+mod stopwatch;
 #[doc(hidden)]
 pub mod system;
 mod tasks;
+#[doc(hidden)]
+pub mod waits;
 mod wal;
 
 pub use client::{Handle, Hosted, Pipe, Reader};

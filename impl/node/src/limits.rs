@@ -207,6 +207,17 @@ pub(crate) const FULL_ANNOUNCED_FOR: Duration = Duration::from_secs(3);
 /// How long a node that starts waits for the greeting of a peer that it has not found unreachable.
 pub(crate) const GREETING_TIMEOUT: Duration = HANDSHAKE_TIMEOUT;
 
+/// A request that takes this long is reported in the log. That is many times the latency of a healthy write in one region.
+#[doc(hidden)]
+pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
+
+/// A node logs at most one line about slow requests in this time.
+#[doc(hidden)]
+pub const SLOW_REQUEST_LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A node asks the kernel at most this often how long the protocol thread has waited for a core. Each time costs a system call.
+pub(crate) const SCHEDULER_SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
+
 /// How often a node grades its disk and its links, and checks its ways to its peers.
 pub(crate) const WATCH_TICK: Duration = Duration::from_millis(250);
 

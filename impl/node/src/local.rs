@@ -5,6 +5,7 @@
 
 use crate::driver::OpenCommit;
 use crate::space::{Room, Space};
+use crate::stopwatch::Stopwatch;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_replica::host::Host;
@@ -38,6 +39,7 @@ pub(crate) struct Local<S: ReplicatedState> {
     turn: (Notify, Cell<bool>),
     pub(crate) space: Space,
     pub(crate) open_commit: OpenCommit,
+    pub(crate) stopwatch: Rc<Stopwatch>,
     /// What the driver has found at its last tick.
     pub(crate) impairments: RefCell<crate::Impairments>,
 }
@@ -69,6 +71,7 @@ impl<S: ReplicatedState> Local<S> {
             turn: Default::default(),
             space,
             open_commit: OpenCommit::default(),
+            stopwatch: Rc::default(),
             impairments: RefCell::default(),
         }
     }

@@ -10,6 +10,7 @@ use crate::peer::{Cluster, Network};
 use crate::services::Services;
 use crate::system;
 use crate::tasks::LocalBoxFuture;
+use crate::waits::Waits;
 use crate::wal::{Journal, Journals};
 use bytes::Bytes;
 use ringleader_core::group::Change;
@@ -19,9 +20,11 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_replica::host::{AssignRefusal, Host};
 use ringleader_replica::{ReplicatedState, Role, Status};
 use ringleader_storage::store::Store;
+use ringleader_storage::wal::{Traffic, TrafficCounters};
 use ringleader_wire::Command;
 use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -37,6 +40,7 @@ pub(crate) struct Parts<S: ReplicatedState> {
     pub(crate) services: Rc<Services>,
     pub(crate) journals: Option<Rc<Journals>>,
     pub(crate) store: Option<Store>,
+    pub(crate) log_traffic: Option<Arc<TrafficCounters>>,
     pub(crate) clock: Clock,
 }
 
@@ -382,6 +386,20 @@ impl<S: ReplicatedState + 'static> Node<S> {
         let mut found = self.0.local.impairments.borrow().clone();
         found.disk_wait = found.disk_wait.max(self.0.local.open_commit.age(Instant::now()));
         found
+    }
+
+    /// Where the requests that have ended on this node have waited.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waits(&self) -> Waits {
+        self.0.local.stopwatch.waits()
+    }
+
+    /// How many bytes the log has written since this node started. A client has no log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn log_traffic(&self) -> Option<Traffic> {
+        self.0.log_traffic.as_deref().map(TrafficCounters::read)
     }
 
     /// Whether a node answers, directly or through another node. A paused process stays reachable, and does not answer.

@@ -184,6 +184,7 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
     }
 
     let (reader, trimmer, end) = (wal.reader(), wal.trimmer(), wal.durable());
+    let log_traffic = Some(wal.traffic());
     let log = LogWriter::start(wal).map_err(NodeError::Thread)?;
     let journals = Rc::new(Journals::new(log.queue().clone(), journal_records, end));
     let (tasks, (inputs, receiver)) = (Tasks::default(), mpsc::channel(INPUTS_MAX));
@@ -198,7 +199,8 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
     let local = Local::new(Some(host), home_groups);
     spawner.spawn(release_spares(Rc::clone(&local.space.found_full), trimmer, inputs.clone()));
     let parts = parts(peers, local, inputs, &tasks, &clocks);
-    let node = Node(Rc::new(Parts { journals: Some(Rc::clone(&journals)), store, ..parts }));
+    let node =
+        Node(Rc::new(Parts { journals: Some(Rc::clone(&journals)), store, log_traffic, ..parts }));
     let (askers, asked) = mpsc::channel(REPAIRS_MAX);
     let homes = (0..home_groups).map(|group| node.group(GroupId(group.into()), &[])).collect();
     spawner.spawn(repair::serve(asked, founders, homes));
@@ -226,7 +228,16 @@ fn parts<S: ReplicatedState>(
     let network = Network::start(peers, inputs.clone(), tasks.spawner());
     let services = Rc::new(Services::new(Rc::clone(&network), inputs.clone(), tasks.spawner()));
     let (local, clock) = (Rc::new(local), clocks.leases.clone());
-    Parts { local, inputs, network, services, journals: None, store: None, clock }
+    Parts {
+        local,
+        inputs,
+        network,
+        services,
+        journals: None,
+        store: None,
+        log_traffic: None,
+        clock,
+    }
 }
 
 /// Spawns the driver. The result ends when it has, and when sockets and log are free again.

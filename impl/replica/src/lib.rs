@@ -35,6 +35,7 @@
 //! | [`host`] | all replicas of a node, over one log, one store and one timer queue |
 //! | `apply` | applies entries and answers reads, without waiting for a disk |
 //! | `relocation` | copies an idle log to the end of the shared one |
+//! | `checkpoint_interval` | when a checkpoint is due |
 //! | `snapshots` | checkpoints, snapshot transfers and stalled receivers |
 //! | `write_pause` | lets a membership change begin under steady writes |
 //! | `layout`, `base`, `stored` | where entries are in the log, which records may be deleted, reading entries back |
@@ -51,6 +52,7 @@ pub mod action;
 mod apply;
 mod barrier;
 mod base;
+mod checkpoint_interval;
 pub mod conformance;
 pub mod embed;
 #[doc(hidden)]

@@ -74,6 +74,10 @@ pub const LATE_GRACE: Tick = Tick(50_000);
 /// interval. Small writes take a block each, and other groups write to the same log.
 pub const LOG_PER_CHECKPOINT: u64 = 4;
 
+/// A replica marks its progress this often within the interval of a checkpoint. After a flush that the store has begun,
+/// the replica's next checkpoint comes early by at most this fraction of the interval.
+pub(crate) const CHECKPOINT_MARKS: u64 = 64;
+
 /// After an apply was pending, so many further entries are prefetched. Prefetching decodes a command a second
 /// time, which a table that fits in memory need not pay for.
 pub(crate) const PREFETCH_ENTRIES: u64 = 1 << 14;

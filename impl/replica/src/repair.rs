@@ -56,7 +56,7 @@ impl<S: ReplicatedState> Replica<S> {
         }
         let is_fresh = self.group.repair_mark(fence, self.state.applied()).is_some();
         if is_fresh && !std::mem::replace(&mut transfer.checkpoint_is_begun, true) {
-            self.snapshots.begin();
+            self.snapshots.interval.begin();
             self.state.begin_checkpoint()?;
         }
         Ok(match self.group.repair_mark(fence, self.state.checkpointed()?) {

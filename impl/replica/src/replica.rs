@@ -394,7 +394,7 @@ impl<S: ReplicatedState> Replica<S> {
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
     pub fn checkpoint(&mut self) -> Result<(), StateError> {
-        self.snapshots.begin();
+        self.snapshots.interval.begin();
         self.state.checkpoint()
     }
 
@@ -678,7 +678,7 @@ impl<S: ReplicatedState> Replica<S> {
             }
         }
         if let Some(&end) = positions.last() {
-            self.snapshots.log_ends(end);
+            self.snapshots.interval.log_ends(end);
             self.layout
                 .bases
                 .log_ends(end, LOG_PER_CHECKPOINT * self.tuning.base_interval_bytes as u64);

@@ -19,6 +19,7 @@
 //! Source: Ongaro & Ousterhout 2014, section 7. The rules are in the core's `group/snapshot.rs` and
 //! `group/snapshot_sender.rs`.
 
+use crate::checkpoint_interval::CheckpointInterval;
 use crate::limits::{LOG_PER_CHECKPOINT, SNAPSHOT_PARTS_PER_STEP, STALLED_LOG_BYTES_MIN};
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, Staging, StateError, StateSnapshot, unless_pending};
@@ -136,12 +137,7 @@ pub(crate) struct Snapshots<N> {
     last_progress: BTreeMap<ReplicaId, LastProgress>,
     /// Bytes of commands applied since the replica started.
     applied_bytes: u64,
-    /// Bytes of commands applied since a checkpoint was begun.
-    pub(crate) unbegun_bytes: usize,
-    /// Where the log ends, and where it ended when a checkpoint was begun, or the replica started.
-    log: Option<(Lsn, Lsn)>,
-    /// Whether this replica has begun a checkpoint since it started.
-    has_begun: bool,
+    pub(crate) interval: CheckpointInterval,
 }
 
 impl<N> Snapshots<N> {
@@ -152,24 +148,8 @@ impl<N> Snapshots<N> {
             told: checkpointed,
             last_progress: BTreeMap::new(),
             applied_bytes: 0,
-            unbegun_bytes,
-            log: None,
-            has_begun: false,
+            interval: CheckpointInterval::new(unbegun_bytes),
         }
-    }
-
-    /// Records the end of the log, which also grows by overhead and by the writes of other groups.
-    pub(crate) fn log_ends(&mut self, end: Lsn) {
-        let begun = self.log.map_or(end, |(_, begun)| begun);
-        self.log = Some((end, begun));
-    }
-
-    /// Whether a checkpoint is due: after `bytes` of commands, or after a few times as many bytes
-    /// of log if the state, which is at `applied`, has anything to store.
-    fn is_due(&self, bytes: usize, applied: LogIndex) -> bool {
-        let log = self.log.map_or(0, |(end, begun)| end.0 - begun.0);
-        let log_is_long = log > LOG_PER_CHECKPOINT * bytes as u64;
-        self.unbegun_bytes >= bytes || (log_is_long && applied > self.told)
     }
 
     /// Whether some snapshot has yet to be read up to its requested part.
@@ -197,27 +177,16 @@ impl<N> Snapshots<N> {
         self.told
     }
 
-    /// Makes a checkpoint due.
-    pub(crate) fn request(&mut self, checkpoint_bytes: usize) {
-        self.unbegun_bytes = self.unbegun_bytes.max(checkpoint_bytes);
-    }
-
-    /// A checkpoint is begun.
-    pub(crate) fn begin(&mut self) {
-        (self.unbegun_bytes, self.has_begun) = (0, true);
-        self.log = self.log.map(|(end, _)| (end, end));
-    }
-
     /// A command of so many bytes was applied.
     pub(crate) fn applied(&mut self, bytes: usize) {
-        self.unbegun_bytes += bytes;
+        self.interval.applied(bytes);
         self.applied_bytes += bytes as u64;
     }
 
     /// Records a peer's position. Returns whether more than `bytes_max` of commands were applied since
     /// it last made progress, or the log, which other groups write to as well, grew by a few times that.
     fn is_stalled(&mut self, peer: ReplicaId, position: Position, bytes_max: u64) -> bool {
-        let log_end = self.log.map(|(end, _)| end);
+        let log_end = self.interval.log_end();
         let now = LastProgress { position, applied_bytes: self.applied_bytes, log_end };
         let last = self.last_progress.entry(peer).or_insert(now);
         if position.is_beyond(last.position) {
@@ -241,16 +210,22 @@ impl<S: ReplicatedState> Replica<S> {
         if self.snapshots.is_swapping() {
             return Ok(());
         }
-        if self.snapshots.is_due(self.tuning.checkpoint_bytes, self.state.applied()) {
-            self.snapshots.begin();
+        let (bytes, applied) = (self.tuning.checkpoint_bytes, self.state.applied());
+        let has_changed = applied > self.snapshots.told;
+        if self.snapshots.interval.is_due(bytes, has_changed) {
+            self.snapshots.interval.begin();
             self.state.begin_checkpoint()?;
+        } else if has_changed {
+            self.snapshots.interval.mark(bytes, applied);
         }
         let index = self.state.checkpointed()?;
         // A shared store is also flushed for other groups. That must not trim a log that is still whole,
         // because a lost store can be rebuilt from it.
-        let may_trim = self.snapshots.has_begun || self.group.log().start().index > LogIndex::ZERO;
+        let may_trim =
+            self.snapshots.interval.has_begun || self.group.log().start().index > LogIndex::ZERO;
         if index > self.snapshots.told && may_trim {
             self.snapshots.told = index;
+            self.snapshots.interval.checkpointed(index);
             self.feed(now, Input::Told(Told::Checkpointed(index)))?;
         }
         let group = &self.group;
@@ -420,31 +395,12 @@ mod tests {
     fn a_peer_stalls_while_other_groups_fill_the_log() {
         let mut snapshots = Snapshots::<()>::new(LogIndex(7), 0);
         let mut is_stalled_at = |log_end: u64, parts| {
-            snapshots.log_ends(Lsn(log_end << 20));
+            snapshots.interval.log_ends(Lsn(log_end << 20));
             let position = Position::Copying { end: LogIndex(7), parts };
             snapshots.is_stalled(ReplicaId(3), position, 10 << 20)
         };
         assert!(!is_stalled_at(0, 1) && !is_stalled_at(40, 1));
         assert!(!is_stalled_at(80, 2), "it has made progress");
         assert!(is_stalled_at(121, 2));
-    }
-
-    /// Of a replica that hardly writes, in a log that others fill.
-    #[test]
-    fn a_checkpoint_is_due_once_the_log_is_long_and_there_is_something_to_store() {
-        let mut snapshots = Snapshots::<()>::new(LogIndex(7), 0);
-        snapshots.log_ends(Lsn(1_000));
-        snapshots.log_ends(Lsn(1_400));
-        assert!(!snapshots.is_due(100, LogIndex(8)));
-        snapshots.log_ends(Lsn(1_401));
-        assert!(
-            !snapshots.is_due(100, LogIndex(7)),
-            "the write that fills the log is not applied yet"
-        );
-        assert!(snapshots.is_due(100, LogIndex(8)));
-        snapshots.begin();
-        assert!(!snapshots.is_due(100, LogIndex(9)), "it counts from there");
-        snapshots.applied(100);
-        assert!(snapshots.is_due(100, LogIndex(9)));
     }
 }

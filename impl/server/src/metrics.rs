@@ -4,7 +4,10 @@
 //! a client asks.
 
 mod by_table;
+mod slow_calls;
 mod usage;
+pub(crate) mod waits;
+pub(crate) mod written;
 
 use hyper::StatusCode;
 use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Recorder, Unit};
@@ -58,6 +61,7 @@ pub(crate) struct Requests {
     recorder: Arc<PrometheusRecorder>,
     operations: RefCell<BTreeMap<&'static str, Operation>>,
     tables: Arc<by_table::ByTable>,
+    slow_calls: Arc<slow_calls::SlowCalls>,
 }
 
 impl Requests {
@@ -72,6 +76,7 @@ impl Requests {
         };
         ended.increment(1);
         counted.seconds.record(took);
+        self.slow_calls.note(operation, took);
     }
 
     /// Counts a request that ended for each of its tables.
@@ -135,6 +140,7 @@ impl Metrics {
             recorder: Arc::new(recorder),
             operations: RefCell::default(),
             tables: Arc::default(),
+            slow_calls: Arc::default(),
         };
         Self { requests, readings, usage: RefCell::default() }
     }

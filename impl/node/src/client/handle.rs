@@ -16,6 +16,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 /// A way to ask one group through a node. Clones are the same; they stay on the node's thread.
 #[derive(Clone)]
@@ -117,7 +118,13 @@ impl fmt::Debug for Handle {
 
 impl Route {
     pub(super) fn request(&self, asked: Asked, command: Command) -> Request {
-        Request { group: self.group, asked, command, hints: self.hints.clone() }
+        Request {
+            group: self.group,
+            asked,
+            command,
+            hints: self.hints.clone(),
+            sent: Instant::now(),
+        }
     }
 
     pub(crate) async fn ask(&self, asked: Asked, command: Command) -> Outcome {

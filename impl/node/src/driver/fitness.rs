@@ -65,6 +65,7 @@ impl<S: ReplicatedState> Driver<S> {
         }
         self.watch.next_tick = Some(self.instant + WATCH_TICK);
         self.watch.ticks = self.watch.ticks.wrapping_add(1);
+        self.local.stopwatch.log_slow_requests(self.instant);
         for peer in self.network.tick_paths() {
             self.lose_way(peer);
         }

@@ -6,8 +6,8 @@
 //! **A write is never repeated once a leader may have seen it.** It is sent again only if it was not sent,
 //! or if the node that got it has said that it had no effect.
 
-use super::Driver;
 use super::requests::{Number, Obstacle, Stage};
+use super::{Driver, timing};
 use crate::error::NodeError;
 use crate::input::{Asked, Request};
 use crate::limits::{HOPS_MAX, LEADERS_CACHED_MAX, ROUTE_RETRY_INTERVAL};
@@ -15,11 +15,12 @@ use crate::local::Local;
 use crate::outcome::{Outcome, RefusedBecause};
 use crate::space::Notice;
 use crate::system;
+use crate::waits::Wait;
 use ringleader_core::host::fitness::Grade;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::RequestId;
 use ringleader_replica::host::Host;
-use ringleader_replica::{Event, Outcome as ReplicaOutcome, ReplicatedState};
+use ringleader_replica::{Outcome as ReplicaOutcome, ReplicatedState};
 use ringleader_wire::frame::{Answered, Forward, ForwardOutcome, ForwardRequest, Frame};
 use ringleader_wire::peer::{Access, PeerFrame, Response, Ticket};
 use std::collections::BTreeMap;
@@ -101,6 +102,13 @@ impl<S: ReplicatedState> Driver<S> {
             (Way::Here, asked) => {
                 client.stage = Stage::Here;
                 let (group, command) = (client.request.group, client.request.command.clone());
+                timing::hand_to_replica(
+                    &self.local,
+                    &self.clocks,
+                    &mut client.timeline,
+                    group,
+                    asked,
+                );
                 if asked.is_write()
                     && let Some(node) =
                         self.local.lacks_room(self.network.id(), group, &command, |it| {
@@ -110,12 +118,7 @@ impl<S: ReplicatedState> Driver<S> {
                     self.requests.end(number, Outcome::Refused(RefusedBecause::DiskFull(node)));
                     return Ok(());
                 }
-                let id = RequestId(number);
-                let event = match asked {
-                    Asked::Write | Asked::WriteHere => Event::Write { id, command },
-                    Asked::Read => Event::Read { id, query: command },
-                    Asked::ReadEventual => Event::ReadEventual { id, query: command },
-                };
+                let event = asked.event(RequestId(number), command);
                 if !self.step(|host, now| host.request(now, group, event))? {
                     self.requests.postpone(number, Obstacle::NoReplica);
                 }
@@ -203,6 +206,7 @@ impl<S: ReplicatedState> Driver<S> {
         };
         if is_sent {
             client.stage = Stage::Sent(to);
+            self.local.stopwatch.enter(&mut client.timeline, Wait::Forwarded);
         }
         is_sent
     }

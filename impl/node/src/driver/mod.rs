@@ -21,6 +21,7 @@ mod mishaps;
 mod notes;
 mod requests;
 mod serving;
+mod timing;
 mod workers;
 
 pub use crash_dump::CRASH_DUMP_LABEL;
@@ -167,7 +168,8 @@ impl<S: ReplicatedState> Driver<S> {
         clocks: Clocks,
     ) -> Self {
         let instant = clocks.started;
-        let (requests, routing, changes, answered, reported, actions) = Default::default();
+        let requests = Requests::new(Rc::clone(&local.stopwatch));
+        let (routing, changes, answered, reported, actions) = Default::default();
         Self {
             local,
             network,
@@ -257,7 +259,7 @@ impl<S: ReplicatedState> Driver<S> {
             {
                 batch.push(input);
             }
-            self.instant = Instant::now();
+            self.read_clock();
             self.take_completions(done)?;
             let is_stalled = is_stalled && self.is_backlogged();
             for input in batch.drain(..) {
@@ -272,6 +274,7 @@ impl<S: ReplicatedState> Driver<S> {
             }
             // Records and packets leave before entries are applied.
             self.carry_out()?;
+            self.follow_logs();
         }
     }
 
@@ -301,7 +304,7 @@ impl<S: ReplicatedState> Driver<S> {
         let start = Instant::now();
         self.instant = start;
         let has_work = self.step(|host, now| host.work(now, || start.elapsed() < APPLY_SLICE))?;
-        self.instant = Instant::now();
+        self.read_clock();
         let took = self.instant - start;
         if took > SLOW_APPLY {
             tracing::warn!(ms = took.as_millis(), "applying entries held the protocol thread");
@@ -311,7 +314,7 @@ impl<S: ReplicatedState> Driver<S> {
 
     fn take_completions(&mut self, mut done: Option<Done>) -> Result<(), NodeError> {
         let Some(disk) = &mut self.disk else { return Ok(()) };
-        let durable = disk.log.take_durable()?;
+        let durable = disk.log.take_timed(|took| self.local.stopwatch.record_log_sync(took))?;
         if !durable.is_empty() {
             disk.stalls_at = None;
             self.local.open_commit.end(self.instant);
@@ -375,6 +378,7 @@ impl<S: ReplicatedState> Driver<S> {
                     self.lose_way(peer);
                 }
             }
+            Input::PeerRedialed(peer) => self.lose_answers(peer),
             Input::Level(level) => drop(self.local.change_host(|host| host.set_level(level))),
             Input::Untrimmed(error) => return Err(error.into()),
             Input::Assign { group, roster, create, reply } => {

@@ -80,6 +80,16 @@ impl<S: ReplicatedState> Driver<S> {
         self.local.change_host(|host| host.set_round_trips(slow));
     }
 
+    /// Ends or repeats the requests whose answers may have been in a peer's old connection, which would otherwise wait
+    /// for their timeout. Any peer may relay the answers of a node that has a detour.
+    pub(super) fn lose_answers(&mut self, peer: NodeId) {
+        for node in self.network.peers() {
+            if node == peer || self.network.paths.has_detour(node) {
+                self.requests.link_broke(node);
+            }
+        }
+    }
+
     /// Ends what waits for a node to which there is no way any more.
     pub(super) fn lose_way(&mut self, peer: NodeId) {
         self.requests.link_broke(peer);

@@ -6,10 +6,13 @@ use crate::limits::{
     REQUEST_TIMEOUT,
 };
 use crate::outcome::{Outcome, RefusedBecause};
+use crate::stopwatch::{Stopwatch, Timeline};
+use crate::waits::Wait;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_wire::peer::Ticket;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -51,6 +54,7 @@ pub(super) struct ClientRequest {
     /// Whether the request has hints, and a node that it was sent to has no replica.
     has_stale_hints: bool,
     since: Instant,
+    pub(super) timeline: Timeline,
     reply: Reply,
 }
 
@@ -108,20 +112,27 @@ pub(super) struct PeerRequest {
 }
 
 /// The open requests of a node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Requests {
     last: Number,
     clients: BTreeMap<Number, Box<ClientRequest>>,
     /// How many of them each group has, if any.
     counts: BTreeMap<GroupId, usize>,
-    peers: BTreeMap<Number, PeerRequest>,
+    /// Each with its timeline, and with whether it is a write.
+    peers: BTreeMap<Number, (PeerRequest, Timeline, bool)>,
     /// Requests to be sent as soon as a leader is known. Some may have ended.
     unsent: Vec<Number>,
     /// Client requests by age, oldest first. Some may have ended.
     by_age: VecDeque<(Instant, Number)>,
+    stopwatch: Rc<Stopwatch>,
 }
 
 impl Requests {
+    pub(super) fn new(stopwatch: Rc<Stopwatch>) -> Self {
+        let (last, clients, counts, peers, unsent, by_age) = Default::default();
+        Self { last, clients, counts, peers, unsent, by_age, stopwatch }
+    }
+
     /// Opens a client's request, or refuses it.
     pub(super) fn open(&mut self, request: Request, reply: Reply, now: Instant) -> Option<Number> {
         let count = self.counts.get(&request.group).copied().unwrap_or_default();
@@ -132,6 +143,7 @@ impl Requests {
         self.counts.insert(request.group, count + 1);
         let (number, stage, obstacle) = (self.next(), Stage::Unsent, Obstacle::NoReplica);
         let client = ClientRequest {
+            timeline: self.stopwatch.begin(request.sent),
             request,
             stage,
             hops: 0,
@@ -146,9 +158,14 @@ impl Requests {
     }
 
     /// Opens a peer's request. The replica bounds how many there are.
-    pub(super) fn open_for(&mut self, peer: PeerRequest) -> Number {
+    pub(super) fn open_for(
+        &mut self,
+        peer: PeerRequest,
+        timeline: Timeline,
+        is_write: bool,
+    ) -> Number {
         let number = self.next();
-        self.peers.insert(number, peer);
+        self.peers.insert(number, (peer, timeline, is_write));
         number
     }
 
@@ -164,12 +181,19 @@ impl Requests {
 
     /// Ends a peer's request.
     pub(super) fn take_peer(&mut self, number: Number) -> Option<PeerRequest> {
-        self.peers.remove(&number)
+        let (peer, mut timeline, is_write) = self.peers.remove(&number)?;
+        self.stopwatch.end(&mut timeline, peer.group, is_write);
+        Some(peer)
     }
 
     /// Ends a client's request. One that has ended already, by a timeout, stays so.
     pub(super) fn end(&mut self, number: Number, outcome: Outcome) {
-        let Some(client) = self.clients.remove(&number) else { return };
+        let Some(mut client) = self.clients.remove(&number) else { return };
+        self.stopwatch.end(
+            &mut client.timeline,
+            client.request.group,
+            client.request.asked.is_write(),
+        );
         let Entry::Occupied(mut count) = self.counts.entry(client.request.group) else {
             unreachable!("every open request is counted");
         };
@@ -185,6 +209,8 @@ impl Requests {
         if let Some(client) = self.clients.get_mut(&number) {
             client.stage = Stage::Unsent;
             client.meets(obstacle);
+            let wait = if obstacle == Obstacle::Behind { Wait::Queue } else { Wait::NoLeader };
+            self.stopwatch.enter(&mut client.timeline, wait);
             self.unsent.push(number);
         }
     }
@@ -283,7 +309,13 @@ mod tests {
     const LEADER: NodeId = NodeId(1);
 
     fn request(group: u64, asked: Asked) -> Request {
-        Request { group: GroupId(group), asked, command: Command::default(), hints: None }
+        Request {
+            group: GroupId(group),
+            asked,
+            command: Command::default(),
+            hints: None,
+            sent: Instant::now(),
+        }
     }
 
     /// A node with one write and one read in a stage.
@@ -295,7 +327,7 @@ mod tests {
     }
 
     fn case(stage: Stage) -> Case {
-        let mut requests = Requests::default();
+        let mut requests = Requests::new(Rc::default());
         let start = Instant::now();
         let (reply, write) = oneshot::channel();
         let first = requests.open(request(0, Asked::Write), reply.into(), start).unwrap();
@@ -343,7 +375,7 @@ mod tests {
             (true, &[NoReplica, NoLeader, Unreachable], false),
             (false, &[NoReplica, Unreachable], false),
         ] {
-            let (mut requests, start) = (Requests::default(), Instant::now());
+            let (mut requests, start) = (Requests::new(Rc::default()), Instant::now());
             let (reply, mut answer) = oneshot::channel();
             let hints = has_hints.then(|| [LEADER, NodeId(2)].into());
             let read = Request { hints, ..request(0, Asked::Read) };
@@ -375,7 +407,7 @@ mod tests {
 
     #[test]
     fn there_is_room_for_a_bounded_number_of_requests_in_each_group() {
-        let mut requests = Requests::default();
+        let mut requests = Requests::new(Rc::default());
         let open = |requests: &mut Requests| {
             let (reply, answer) = oneshot::channel();
             let read = request(0, Asked::Read);

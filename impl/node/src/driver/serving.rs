@@ -1,14 +1,15 @@
 //! Serves the requests that peers and clients forward to this node. A request is never forwarded twice: a
 //! node that cannot take it says so, and the node that asked tries elsewhere.
 
-use super::Driver;
 use super::requests::PeerRequest;
+use super::{Driver, timing};
 use crate::error::NodeError;
+use crate::input::Asked;
 use crate::limits::SPACE_SERVICE;
 use crate::space::Notice;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::RequestId;
-use ringleader_replica::{Event, Outcome as ReplicaOutcome, ReplicatedState};
+use ringleader_replica::{Outcome as ReplicaOutcome, ReplicatedState};
 use ringleader_wire::Command;
 use ringleader_wire::frame::{Answered, Forward, ForwardOutcome, ForwardRequest, Frame};
 use ringleader_wire::limits::ANSWER_LENGTH_MAX;
@@ -77,14 +78,15 @@ impl<S: ReplicatedState> Driver<S> {
                 Response::Refused
             }
             Some((_, is_readable)) => {
-                let id = RequestId(self.requests.open_for(peer));
-                let event = match access {
-                    Access::Write => Event::Write { id, command },
-                    Access::ReadEventual if is_readable => {
-                        Event::ReadEventual { id, query: command }
-                    }
-                    Access::Read | Access::ReadEventual | _ => Event::Read { id, query: command },
+                let asked = match access {
+                    Access::Write => Asked::Write,
+                    Access::ReadEventual if is_readable => Asked::ReadEventual,
+                    Access::Read | Access::ReadEventual | _ => Asked::Read,
                 };
+                let mut timeline = self.local.stopwatch.begin(self.instant);
+                timing::hand_to_replica(&self.local, &self.clocks, &mut timeline, group, asked);
+                let number = self.requests.open_for(peer, timeline, asked.is_write());
+                let event = asked.event(RequestId(number), command);
                 let is_taken = self.step(|host, now| host.request(now, group, event))?;
                 assert!(is_taken, "the replica was there a moment ago");
                 return Ok(());

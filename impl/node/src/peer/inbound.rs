@@ -6,6 +6,7 @@ use super::network::Network;
 use super::receive::{Closed, Receiver, Sender};
 use super::transport::Connection;
 use crate::founding::INITIATOR;
+use crate::input::Input;
 use crate::limits::{ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, WARNINGS_MAX};
 use crate::system::{Listener, Stream};
 use ringleader_core::host::NodeId;
@@ -137,6 +138,10 @@ impl Inbound {
             if purpose == Purpose::Client {
                 self.network.serve_client((hello.from, hello.incarnation), connection).await
             } else {
+                if purpose == Purpose::Link && self.network.paths.note_dial(hello.from) {
+                    // A closed channel means that the node is stopping.
+                    let _ = self.network.inputs.send(Input::PeerRedialed(hello.from)).await;
+                }
                 self.receive(connection, hello, Sender::Peer).await
             }
         };

@@ -58,6 +58,8 @@ struct Path {
     unstaged: Option<u32>,
     /// The ticks for which snapshots use the main connection, because the second one seemed stuck.
     shared: u32,
+    /// Whether the node has ever opened its link to this one.
+    has_dialed: bool,
 }
 
 impl Path {
@@ -88,6 +90,13 @@ impl Paths {
     /// Whether a node's last announcement has arrived, or any later bytes.
     pub(super) fn is_heard(&self, node: NodeId) -> bool {
         self.get(node).quiet <= ANNOUNCEMENT_TICKS + 1
+    }
+
+    /// Notes that a node has opened its link to this one. Returns whether it had done so before.
+    pub(super) fn note_dial(&self, node: NodeId) -> bool {
+        let had_dialed = self.get(node).has_dialed;
+        self.change(node, |it| it.has_dialed = true);
+        had_dialed
     }
 
     /// Notes that a node hears nothing from this one.

@@ -11,6 +11,7 @@ mod mishap;
 mod names;
 mod net;
 mod pace;
+mod scheduler;
 
 pub use files::{Files, files};
 pub(crate) use mishap::stalest_replica;
@@ -20,6 +21,7 @@ pub(crate) use names::{is_unresolved, resolve};
 pub use net::{Listener, SimulatedListener, SimulatedStream, Stream};
 pub(crate) use pace::{connection_time, note_step, set_round_trip};
 pub use pace::{paced, paced_timeout, while_connecting};
+pub(crate) use scheduler::RunQueueDelay;
 
 use crate::tasks::LocalBoxFuture;
 use ring::rand::{SecureRandom as _, SystemRandom};

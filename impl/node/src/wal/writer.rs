@@ -15,8 +15,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 /// What one commit has made durable, by stream. After an error nothing more is written.
 type Completion = Result<BTreeMap<u64, Written>, WriteError>;
@@ -32,7 +34,8 @@ pub(crate) struct LogWriter {
     thread: Option<JoinHandle<()>>,
     /// A simulation has a task in place of the thread.
     _task: JoinSet<()>,
-    completions: Mailbox<Completion>,
+    /// Each with the time that its commit has taken.
+    completions: Mailbox<(Completion, Duration)>,
     woken: Arc<Notify>,
     /// Until the node stops, a full disk delays a commit and does not fail it.
     waits_for_room: Arc<AtomicBool>,
@@ -87,9 +90,18 @@ impl LogWriter {
 
     /// Takes what has become durable: whole commits, oldest first.
     pub(crate) fn take_durable(&self) -> Result<Vec<(u64, Written)>, NodeError> {
+        self.take_timed(drop)
+    }
+
+    /// Does the same, and tells `note` how long each commit has taken.
+    pub(crate) fn take_timed(
+        &self,
+        mut note: impl FnMut(Duration),
+    ) -> Result<Vec<(u64, Written)>, NodeError> {
         let (mut completions, mut durable) = (Vec::new(), Vec::new());
         let is_alive = self.completions.drain(&mut completions);
-        for completion in completions {
+        for (completion, took) in completions {
+            note(took);
             durable.extend(completion?);
         }
         for (_, written) in &durable {
@@ -147,13 +159,14 @@ impl LogQueue {
     }
 }
 
-fn write_all(mut wal: Wal, work: &BatchQueue<Records>, poster: &Poster<Completion>) {
+fn write_all(mut wal: Wal, work: &BatchQueue<Records>, poster: &Poster<(Completion, Duration)>) {
     // Else the commit that fills a segment writes the whole next one first, and that on all nodes
     // at about the same time.
     wal.prepare_ahead();
     let mut batch = Vec::new();
     while work.take(&mut batch) {
-        if !post(poster, commit(&mut wal, &mut batch)) {
+        let begun = Instant::now();
+        if !post(poster, commit(&mut wal, &mut batch), begun) {
             return;
         }
     }
@@ -164,7 +177,7 @@ async fn write_simulated(
     system: Rc<dyn System>,
     mut wal: Wal,
     (work, pushed): (BatchQueue<Records>, Rc<Notify>),
-    poster: Poster<Completion>,
+    poster: Poster<(Completion, Duration)>,
 ) {
     let mut batch = Vec::new();
     loop {
@@ -173,11 +186,12 @@ async fn write_simulated(
         if batch.is_empty() {
             continue;
         }
+        let begun = Instant::now();
         while !wal.prepare_for(batch.iter().flatten().map(|(_, record)| record.bytes.len())) {
             tokio::time::sleep(FULL_INTERVAL).await;
         }
         let committing = system::delayed(&*system, Work::Commit, || commit(&mut wal, &mut batch));
-        if !post(&poster, committing.await) {
+        if !post(&poster, committing.await, begun) {
             return;
         }
     }
@@ -191,9 +205,9 @@ fn commit(wal: &mut Wal, batch: &mut Vec<Records>) -> Completion {
     completion
 }
 
-/// Returns whether the log may be written again.
-fn post(poster: &Poster<Completion>, completion: Completion) -> bool {
+/// Reports a commit that began at `begun`. Returns whether the log may be written again.
+fn post(poster: &Poster<(Completion, Duration)>, completion: Completion, begun: Instant) -> bool {
     let has_succeeded = completion.is_ok();
-    poster.post(completion);
+    poster.post((completion, begun.elapsed()));
     has_succeeded
 }

@@ -28,7 +28,7 @@ impl<S: ReplicatedState> Host<S> {
     /// Has a replica begin a checkpoint in its next turn.
     pub fn request_checkpoint(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
         if let Some(hosted) = self.touch(group) {
-            hosted.replica.snapshots.request(hosted.replica.tuning.checkpoint_bytes);
+            hosted.replica.snapshots.interval.request();
         }
         self.consult(now, group, Sleep::on_request).map(drop)
     }

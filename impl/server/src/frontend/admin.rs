@@ -86,6 +86,9 @@ impl Server {
                 text.extend(self.cache.as_ref().map(|it| it.metrics()));
                 text += &table_metrics::text(&service.node);
                 text += &self.metrics.usage(&service.node);
+                text +=
+                    &crate::metrics::waits::text(&service.node.waits(), !service.node.is_client());
+                text += &crate::metrics::written::text(&service.node);
                 text.extend(self.service.node.store().map(|it| {
                     crate::store::metrics::text(&it.stats(), service.node.disk_report())
                 }));

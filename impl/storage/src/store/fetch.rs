@@ -161,7 +161,7 @@ impl Misses {
         } else {
             (keys, is_repeated) = self.keys.take(BATCH_KEYS_MAX);
         }
-        let (checkpoint, values, chunks) = (Some(Arc::clone(checkpoint)), Vec::new(), Vec::new());
+        let (checkpoint, values, chunks) = (Arc::clone(checkpoint), Vec::new(), Vec::new());
         Some(Batch { checkpoint, flushes, is_repeated, keys, ranges, values, chunks })
     }
 
@@ -202,8 +202,9 @@ impl Misses {
 /// Keys or ranges that one job reads, with the results for the first ones.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// Released by the job, since releasing a checkpoint may delete files.
-    checkpoint: Option<Arc<dyn Checkpoint>>,
+    /// The job does not release it. Releasing the last reference deletes the files that a compaction has replaced, which
+    /// takes tens of milliseconds, and requests wait for this batch.
+    pub(super) checkpoint: Arc<dyn Checkpoint>,
     flushes: u64,
     is_repeated: bool,
     keys: Vec<WantedKey>,
@@ -214,7 +215,7 @@ pub(super) struct Batch {
 
 impl Batch {
     pub(super) fn read(mut self) -> Result<Self> {
-        let checkpoint = self.checkpoint.take().expect("a batch is read once");
+        let checkpoint = &self.checkpoint;
         let mut bytes = 0;
         for wanted in &self.keys {
             let value = checkpoint.get(wanted.space, &wanted.key)?;

@@ -356,6 +356,8 @@ impl Store {
             prefetches: queues.prefetches,
             fetches: state.schedule.fetches,
             flushes: state.schedule.flushes,
+            flush_written_bytes: state.shape.flush_written_bytes,
+            compaction_written_bytes: state.shape.compaction_written_bytes,
             level_0_runs: state.shape.level_0_runs,
             level_0_bytes: state.shape.level_0_bytes,
             compactions: state.shape.compactions,

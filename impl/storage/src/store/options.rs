@@ -92,6 +92,10 @@ pub struct StoreStats {
     pub fetches: u64,
     /// Finished flushes.
     pub flushes: u64,
+    /// The bytes that flushes have written to files.
+    pub flush_written_bytes: u64,
+    /// The bytes of the files that finished compactions have written.
+    pub compaction_written_bytes: u64,
     /// Sorted runs that await their first compaction.
     pub level_0_runs: usize,
     /// Their size. Their compaction needs at least as much free space.

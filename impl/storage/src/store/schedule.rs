@@ -255,6 +255,9 @@ impl State {
         match outcome {
             Outcome::Fetched(batch) => {
                 self.schedule.fetches += 1;
+                if !Arc::ptr_eq(&batch.checkpoint, &self.checkpoint) {
+                    queues.retired.push(Box::new(Arc::clone(&batch.checkpoint)));
+                }
                 queues.misses.complete(batch, self.schedule.flushes, &mut self.layers);
             }
             Outcome::Part(id, part) => queues.parts.complete(id, part),

@@ -60,6 +60,7 @@ mod preparation;
 mod reader;
 mod record;
 mod recovery;
+mod traffic;
 mod trimmer;
 mod writer;
 
@@ -70,6 +71,8 @@ pub use conversion::encrypt_log;
 pub use error::{Damage, OpenError, ReadError, WriteError};
 pub use reader::{Record, Records, WalReader};
 pub use recovery::{Cut, Recovered};
+#[doc(hidden)]
+pub use traffic::{Traffic, TrafficCounters};
 pub use trimmer::WalTrimmer;
 pub use writer::Wal;
 

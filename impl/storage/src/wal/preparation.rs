@@ -48,10 +48,15 @@ pub(super) fn prepare(shared: &Shared, number: u64, is_awaited: &dyn Fn() -> boo
     }
     let spare = shared.spares.lock().expect("nothing panics under this lock").take();
     if let Some(old) = spare {
+        shared.traffic.count_preparation(files::SEGMENT_HEADER_LENGTH);
         return files::recycle_segment(&shared.disk, options, old, number)
             .map_err(|(action, source)| failed(action, source));
     }
-    files::prepare_segment(&shared.disk, options, number, is_awaited).map_err(|(action, source)| {
+    let prepared = files::prepare_segment(&shared.disk, options, number, is_awaited);
+    if prepared.is_ok() {
+        shared.traffic.count_preparation(options.segment_length + files::SEGMENT_HEADER_LENGTH);
+    }
+    prepared.map_err(|(action, source)| {
         if is_out_of_space(&source) {
             // The next attempt needs the name, and others need the room. Opening the log removes it too.
             let _ = shared.disk.remove(&files::unfinished_name(number));

@@ -12,6 +12,7 @@ use loom::sync::{Mutex, MutexGuard};
 use super::encrypted::Decoder;
 use super::error::{Damage, ReadError};
 use super::record::{self, Kind, View};
+use super::traffic::TrafficCounters;
 use super::trimmer::Spares;
 use super::{BLOCK_LENGTH, Lsn, Options, files};
 use crate::disk::{Disk, DiskFile};
@@ -61,6 +62,7 @@ pub(super) struct Shared {
     segments: Mutex<OpenSegments>,
     /// Locked for the whole of a trim.
     pub(super) spares: Mutex<Spares>,
+    pub(super) traffic: Arc<TrafficCounters>,
 }
 
 /// Where the log begins and ends.
@@ -81,6 +83,7 @@ impl Shared {
             extent: Mutex::new(Extent { first, end }),
             segments: Mutex::default(),
             spares: Mutex::default(),
+            traffic: Arc::default(),
         }
     }
 

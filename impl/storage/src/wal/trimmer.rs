@@ -16,16 +16,20 @@ use super::error::WriteError;
 use super::reader::Shared;
 use super::{Lsn, files};
 
-/// Segments that are kept beyond those that the trim before has freed: one for the segment that is
+/// Segments that are kept beyond those that an earlier trim has freed: one for the segment that is
 /// prepared ahead, one more for the next.
 const SPARES_EXTRA: usize = 2;
+
+/// How many earlier trims decide the number of spares. Groups checkpoint at different times, so a large trim is
+/// often followed by small ones.
+const TRIMS_REMEMBERED: usize = 4;
 
 /// Segments below the first that are still there, to be used again.
 #[derive(Debug, Default)]
 pub(super) struct Spares {
     numbers: Vec<u64>,
-    /// How many the last trim freed.
-    freed: usize,
+    /// How many segments each of the last trims freed, oldest first.
+    freed: [usize; TRIMS_REMEMBERED],
 }
 
 impl Spares {
@@ -36,7 +40,9 @@ impl Spares {
     /// Adds segments, and returns those that are too many. A steady log soon needs as many as each trim
     /// frees, and a new one is written twice; a log that was long once gives its room back.
     fn add(&mut self, freed: Range<u64>) -> impl Iterator<Item = u64> {
-        let kept = std::mem::replace(&mut self.freed, freed.clone().count()) + SPARES_EXTRA;
+        let kept = self.freed.into_iter().fold(0, usize::max) + SPARES_EXTRA;
+        self.freed[0] = freed.clone().count();
+        self.freed.rotate_left(1);
         self.numbers.extend(freed);
         self.numbers.drain(..self.numbers.len().saturating_sub(kept))
     }
@@ -89,5 +95,29 @@ impl WalTrimmer {
         let file = files::segment_name(number);
         let removed = self.shared.disk.remove(&file);
         removed.map_err(|source| WriteError::Io { action: "remove", file, source })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how many segments each trim removes, if the log uses up its spares between two trims.
+    fn removed<const N: usize>(trims: [u64; N]) -> [usize; N] {
+        let mut spares = Spares::default();
+        trims.map(|freed| {
+            spares.numbers.clear();
+            spares.add(0..freed).count()
+        })
+    }
+
+    #[test]
+    fn trims_of_uneven_size_keep_their_segments() {
+        assert_eq!(removed([8, 1, 8, 1, 1, 8]), [6, 0, 0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_log_that_is_seldom_long_gives_its_room_back() {
+        assert_eq!(removed([8, 1, 1, 1, 1, 8]), [6, 0, 0, 0, 0, 5]);
     }
 }

@@ -11,6 +11,7 @@ use super::preparation::{Preparation, Prepared, prepare};
 use super::reader::{Shared, WalReader, in_memory};
 use super::record::{self, Kind, View};
 use super::recovery::{self, Recovered};
+use super::traffic::TrafficCounters;
 use super::trimmer::WalTrimmer;
 use super::{BLOCK_LENGTH, Lsn, Options, PAYLOAD_LENGTH_MAX, files};
 use crate::disk::{Disk, DiskFile};
@@ -231,6 +232,13 @@ impl Wal {
         WalReader { shared: Arc::clone(&self.shared) }
     }
 
+    /// The counters of the bytes that this log writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn traffic(&self) -> Arc<TrafficCounters> {
+        Arc::clone(&self.shared.traffic)
+    }
+
     /// A handle that removes what is no longer needed from the front, on any thread.
     #[must_use]
     pub fn trimmer(&self) -> WalTrimmer {
@@ -301,6 +309,7 @@ impl Wal {
             group.start >= self.shared.end(),
             "WAL-1: acknowledged records are never overwritten"
         );
+        let record_bytes = group.blocks.length();
         // The next segment is complete before the seal that says it exists is written.
         let next = if group.sealed { Some(self.next_segment(number + 1)?) } else { None };
         record::mark_last(&mut group.blocks.bytes_mut()[group.last_at..]);
@@ -312,6 +321,7 @@ impl Wal {
                 .map_err(|it| failed("encrypt", it))?;
         }
         self.file.write_durable(offset, group.blocks.bytes()).map_err(|it| failed("write", it))?;
+        self.shared.traffic.count_commit(record_bytes, group.blocks.length());
         let end = offset + group.blocks.bytes().len() as u64;
         assert!(end <= self.shared.options.segment_length, "WAL-2: a group lies in one segment");
         if let Some(next) = next {

@@ -88,6 +88,7 @@ pub(in crate::store) struct BTree {
     scrubbed: Mutex<Option<Vec<u8>>>,
     /// The free pages that were counted last, less what may have been written to them since.
     reusable_bytes: AtomicU64,
+    written_bytes: Arc<AtomicU64>,
 }
 
 impl BTree {
@@ -123,6 +124,7 @@ impl BTree {
         let errors = Errors { file: file_name(key), damage: Arc::default() };
         let backend =
             Checksummed::new(OnDisk::new(Arc::clone(&file)), key, Arc::clone(&errors.damage));
+        let written_bytes = Arc::clone(&backend.written_bytes);
         // The header has no checksum of ours, and redb reports some damage to it only by panicking.
         let database =
             caught(|| Database::builder().set_cache_size(cache_bytes).create_with_backend(backend))
@@ -134,6 +136,7 @@ impl BTree {
             errors,
             scrubbed: Mutex::default(),
             reusable_bytes: AtomicU64::new(0),
+            written_bytes,
         })
     }
 
@@ -210,6 +213,7 @@ impl Backend for BTree {
             rows: transaction.open_table(ROWS).map_err(|it| self.errors.convert(it))?,
             disk_bytes: self.file.length().map_err(StoreError::disk)?,
             reusable_bytes: self.reusable_bytes.load(Relaxed),
+            written_bytes: self.written_bytes.load(Relaxed),
             errors: self.errors.clone(),
             _open: Arc::clone(&self.open),
         }))
@@ -234,6 +238,7 @@ struct Commit {
     rows: ReadOnlyTable<&'static [u8], &'static [u8]>,
     disk_bytes: u64,
     reusable_bytes: u64,
+    written_bytes: u64,
     errors: Errors,
     _open: Arc<Open>,
 }
@@ -276,6 +281,7 @@ impl Checkpoint for Commit {
         Shape {
             disk_bytes: self.disk_bytes,
             reusable_bytes: self.reusable_bytes,
+            flush_written_bytes: self.written_bytes,
             ..Shape::default()
         }
     }

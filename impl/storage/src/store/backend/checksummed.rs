@@ -18,6 +18,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use redb::StorageBackend;
@@ -54,6 +55,8 @@ pub(super) struct Checksummed<B> {
     checksums: Mutex<Checksums>,
     /// The first damage found. redb reports to later callers only that there was an earlier error.
     damage: Arc<OnceLock<String>>,
+    /// The bytes that were written to the file, with the checksums.
+    pub(super) written_bytes: Arc<AtomicU64>,
 }
 
 /// The blocks of an access that have checksums, each with its offset.
@@ -68,7 +71,14 @@ impl<B: StorageBackend> Checksummed<B> {
     pub(super) fn new(file: B, key: Option<&Key>, damage: Arc<OnceLock<String>>) -> Self {
         let protection = Protection(key.cloned());
         let group_bytes = (BLOCK / protection.check_length() * BLOCK) as u64;
-        Self { file, protection, group_bytes, checksums: Mutex::default(), damage }
+        Self {
+            file,
+            protection,
+            group_bytes,
+            checksums: Mutex::default(),
+            written_bytes: Arc::default(),
+            damage,
+        }
     }
 
     fn group_start(&self, group: u64) -> u64 {
@@ -125,6 +135,11 @@ impl<B: StorageBackend> Checksummed<B> {
         })
     }
 
+    fn write_counted(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.written_bytes.fetch_add(data.len() as u64, Relaxed);
+        self.file.write(offset, data)
+    }
+
     fn is_encrypted_header(&self, offset: u64, length: usize) -> bool {
         let is_header = self.protection.is_encrypted() && offset < BLOCK_BYTES;
         assert!(!is_header || (offset == 0 && length <= HEADER), "redb's header has 320 bytes");
@@ -176,7 +191,7 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
         for group in changed {
             // A copy, so that readers do not wait for the write.
             let Some(block) = self.checksums().blocks.get(&group).cloned() else { continue };
-            self.file.write(self.group_start(group), &block)?;
+            self.write_counted(self.group_start(group), &block)?;
             let mut checksums = self.checksums();
             if !checksums.changed.contains(&group) {
                 checksums.clean.insert(group);
@@ -191,7 +206,7 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
             sector[..data.len()].copy_from_slice(data);
             let (header, check) = sector.split_at_mut(HEADER);
             self.protection.protect(0, header, check)?;
-            return self.file.write(self.physical(0), &sector);
+            return self.write_counted(self.physical(0), &sector);
         }
         let (mut stored, mut checks) = (data.to_vec(), Vec::new());
         let length = self.protection.check_length();
@@ -201,7 +216,7 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
             checks.push((at, check));
         }
         for (at, range) in self.pieces(offset, stored.len()) {
-            self.file.write(at, &stored[range])?;
+            self.write_counted(at, &stored[range])?;
         }
         for (at, check) in checks {
             let (mut checksums, group) = (self.checksums(), at / self.group_bytes);

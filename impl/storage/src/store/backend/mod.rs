@@ -85,6 +85,8 @@ pub(super) struct Shape {
     /// Whether a compaction waits for free space.
     pub(super) is_compaction_postponed: bool,
     /// Totals since the backend was opened.
+    pub(super) flush_written_bytes: u64,
+    pub(super) compaction_written_bytes: u64,
     pub(super) compactions: u64,
     pub(super) compacted_bytes: u64,
     pub(super) compaction_micros: u64,

@@ -54,9 +54,14 @@ impl WriteBehind {
         }
     }
 
+    /// The id that the next table will get.
+    pub(super) fn next_table_id(&self) -> TableId {
+        self.next_id.get().map_or(0, SequenceNumberCounter::get)
+    }
+
     /// Syncs each new table that has grown by a step.
     pub(super) fn catch_up(&self) -> io::Result<()> {
-        let next_id = self.next_id.get().map_or(0, SequenceNumberCounter::get);
+        let next_id = self.next_table_id();
         let newest = next_id.saturating_sub(NEWEST_TABLES)..next_id;
         locked(&self.state).synced.retain(|id, _| *id >= newest.start);
         for id in newest {

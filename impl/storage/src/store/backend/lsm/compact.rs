@@ -11,8 +11,9 @@ use lsm_tree::compaction::{CompactionStrategy, Leveled};
 use lsm_tree::file::TABLES_FOLDER;
 use lsm_tree::{AbstractTree, Table};
 
+use super::traffic::Origin;
 use super::{LATEST, LEVEL_0_RUNS, Lsm, convert, files, locked};
-use crate::store::backend::stored_range;
+use crate::store::backend::{Shape, stored_range};
 use crate::store::error::{Result, StoreError};
 use crate::store::layout::Space;
 use crate::store::span::Span;
@@ -20,6 +21,20 @@ use crate::store::span::Span;
 /// Level 0 is compacted only at this many runs if it is smaller than a table. That compaction rewrites the
 /// next level, however little it adds.
 const LEVEL_0_SMALL_RUNS: usize = 12;
+
+/// Level 0 of a large tree is compacted at this many runs. Every such compaction rewrites the next level, so twice as many
+/// runs nearly halve the bytes written. In return a lookup that misses the cache asks more filters.
+const LEVEL_0_PATIENT_RUNS: u8 = 8;
+
+/// Returns the number of runs at which level 0 is compacted. The crate also lets the next level grow to as many tables.
+///
+/// Waiting for more runs pays only if the older levels are larger than level 0. The larger compaction then needs room
+/// for both level 0 and the next level.
+fn level_0_threshold(shape: Shape, room_bytes: u64, table_bytes: u64) -> u8 {
+    let is_large = shape.disk_bytes > 2 * shape.level_0_bytes;
+    let has_room = room_bytes >= 4 * u64::from(LEVEL_0_PATIENT_RUNS) * table_bytes;
+    if is_large && has_room { LEVEL_0_PATIENT_RUNS } else { LEVEL_0_RUNS }
+}
 
 /// The situation in which a compaction lacked room.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +100,11 @@ impl Lsm {
         if is_premature {
             return Ok(());
         }
-        let leveled = Leveled::default().with_l0_threshold(LEVEL_0_RUNS);
+        let leveled = Leveled::default().with_l0_threshold(level_0_threshold(
+            shape,
+            now.room_bytes,
+            self.table_bytes,
+        ));
         let leveled = Arc::new(leveled.with_table_target_size(self.table_bytes));
         if self.unless_full(self.run(leveled, spare_bytes))?.is_none() {
             // Deletions go on being flushed, so the runs of level 0 need a bound all the same.
@@ -107,7 +126,8 @@ impl Lsm {
         spare_bytes: u64,
     ) -> Result<()> {
         self.pacer.set_spare_bytes(spare_bytes);
-        match self.tree.compact(strategy, LATEST).map_err(convert) {
+        let compact = || self.tree.compact(strategy, LATEST).map_err(convert);
+        match self.counting(&self.traffic.compactions, Origin::Merged, compact) {
             result @ (Ok(()) | Err(StoreError::Full)) => result,
             // The crate does not say which table it could not read.
             Err(error) => self.verify_tables().and(Err(error)),
@@ -153,5 +173,51 @@ impl Lsm {
             let path = |id| self.path().join(files::table_name(id));
             listed.retain(|&id| path(id).try_exists().unwrap_or(true));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Backend as _;
+    use super::*;
+    use crate::disk::Volume;
+    use crate::store::options::StoreOptions;
+    use std::collections::BTreeSet;
+
+    /// Overwrites a tree of 18 flushes at random, and returns the bytes that compaction has written for each flushed byte.
+    #[expect(clippy::cast_precision_loss, reason = "the sizes are small")]
+    fn amplification() -> f64 {
+        const FILE_BYTES: u64 = 64 << 10;
+        let directory = tempfile::tempdir().unwrap();
+        let volume = Volume::new(directory.path());
+        let options = StoreOptions { file_bytes: FILE_BYTES, ..StoreOptions::new(8 << 20, 1) };
+        let lsm = Lsm::open(volume, &options, &mut [].into_iter()).unwrap();
+        let mut random = 1_u32;
+        for _ in 0..80 {
+            let mut next_key = || {
+                random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+                ((random >> 8) % 900).to_be_bytes()
+            };
+            let keys: BTreeSet<_> = (0..50).map(|_| next_key()).collect();
+            lsm.write(&mut keys.iter().map(|key| (1, &key[..], Some(&[7; 1_000][..])))).unwrap();
+            while lsm.compact(&[], false, None).unwrap() {}
+        }
+        let Shape { flush_written_bytes, compaction_written_bytes, .. } = lsm.version().shape;
+        assert!((3_800_000..4_400_000).contains(&flush_written_bytes), "{flush_written_bytes}");
+        compaction_written_bytes as f64 / flush_written_bytes as f64
+    }
+
+    #[test]
+    fn compaction_writes_each_byte_of_a_large_tree_about_twice() {
+        let amplification = amplification();
+        assert!((1.0..2.5).contains(&amplification), "{amplification}");
+    }
+
+    #[test]
+    fn a_small_tree_or_a_small_disk_is_compacted_early() {
+        let shape = |disk_bytes| Shape { disk_bytes, level_0_bytes: 100, ..Shape::default() };
+        let thresholds = [(201, 320), (200, 320), (201, 319)]
+            .map(|(disk, room)| level_0_threshold(shape(disk), room, 10));
+        assert_eq!(thresholds, [LEVEL_0_PATIENT_RUNS, LEVEL_0_RUNS, LEVEL_0_RUNS]);
     }
 }

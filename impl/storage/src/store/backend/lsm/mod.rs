@@ -16,13 +16,14 @@ mod pacer;
 mod reclaim;
 mod scrub;
 mod survey;
+mod traffic;
 mod version;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::{self, File};
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use lsm_tree::config::PinningPolicy;
@@ -36,6 +37,7 @@ use self::compact::Postponed;
 use self::pacer::{Pacer, PacingFilter, STEP_BYTES};
 use self::reclaim::Reclaimer;
 use self::scrub::Scrub;
+use self::traffic::{Origin, Traffic};
 use self::version::{Version, find};
 use super::{Backend, Checkpoint, Reclaim, Scrubbed, Shape, Write, stored_key};
 use crate::disk::{Volume, is_out_of_space};
@@ -49,7 +51,7 @@ use crate::store::span::Span;
 pub(in crate::store) const DIRECTORY: &str = "store.lsm";
 const UNFINISHED: &str = "store.lsm.unfinished";
 
-/// Level 0 is compacted at this many runs.
+/// Level 0 is compacted at this many runs at the earliest.
 const LEVEL_0_RUNS: u8 = 4;
 
 /// The level of the oldest entries.
@@ -101,6 +103,7 @@ pub(in crate::store) struct Lsm {
     listed: Mutex<BTreeSet<TableId>>,
     reclaimer: Mutex<Reclaimer>,
     scrub: Mutex<Scrub>,
+    traffic: Traffic,
     /// Opening deletes files that no version lists, so a second process must be kept out.
     _lock: File,
 }
@@ -169,7 +172,8 @@ impl Lsm {
                 if is_new { error } else { files::verify_closed(path).err().unwrap_or(error) }
             })?;
         pacer.behind.watch(&tree);
-        sequence.set(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
+        // Merged tables have the number 0, so no ingestion may get it.
+        sequence.set(tree.get_highest_persisted_seqno().unwrap_or(0) + 1);
         Ok(Self {
             tree,
             volume,
@@ -182,6 +186,7 @@ impl Lsm {
             listed: Mutex::default(),
             reclaimer: Mutex::default(),
             scrub: Mutex::default(),
+            traffic: Traffic::default(),
             _lock: lock,
         })
     }
@@ -191,9 +196,13 @@ impl Lsm {
     }
 
     fn version(&self) -> Version {
-        let is_compaction_postponed = locked(&self.postponed).is_some();
-        let version =
-            Version::of(&self.tree, Shape { is_compaction_postponed, ..self.pacer.totals() });
+        let totals = Shape {
+            is_compaction_postponed: locked(&self.postponed).is_some(),
+            flush_written_bytes: self.traffic.flushes.load(Relaxed),
+            compaction_written_bytes: self.traffic.compactions.load(Relaxed),
+            ..self.pacer.totals()
+        };
+        let version = Version::of(&self.tree, totals);
         self.note_listed(version.tables());
         version
     }
@@ -265,7 +274,8 @@ impl Backend for Lsm {
             }
             Ok(None)
         };
-        let ingested = self.ingest(std::iter::from_fn(|| next().transpose()));
+        let rows = std::iter::from_fn(|| next().transpose());
+        let ingested = self.counting(&self.traffic.flushes, Origin::Ingested, || self.ingest(rows));
         self.unless_full(ingested)?.ok_or(StoreError::Full)
     }
 

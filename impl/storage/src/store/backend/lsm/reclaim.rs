@@ -15,6 +15,7 @@ use lsm_tree::{AbstractTree, Table, TableId};
 use super::long::STORED_KEY_LENGTH_MAX;
 use super::merge::{Merge, length_of};
 use super::survey::{Obsolete, Survey};
+use super::traffic::Origin;
 use super::version::{Version, find};
 use super::{LAST_LEVEL, LEVEL_0_RUNS, Lsm, convert};
 use crate::store::backend::Reclaim;
@@ -168,7 +169,9 @@ impl Lsm {
             let found = find(&latest.runs, &key)?.filter(|(entry, _)| !entry.is_tombstone());
             rows.push((key, found.map(|(entry, _)| entry.value.to_vec())));
             let rows = rows.into_iter().map(Ok);
-            if self.unless_full(self.ingest(rows))?.is_none() {
+            let ingested =
+                self.counting(&self.traffic.compactions, Origin::Ingested, || self.ingest(rows));
+            if self.unless_full(ingested)?.is_none() {
                 return Ok(false);
             }
         }

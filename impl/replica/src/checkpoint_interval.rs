@@ -1,0 +1,140 @@
+//! Decides when a replica begins a checkpoint.
+//!
+//! A checkpoint bounds what a restart must apply again, and lets the log be trimmed. One is therefore due after a number of
+//! bytes of commands, or after a few times as many bytes of the node's log.
+//!
+//! A shared store also flushes when its memory is full and for other groups, and each flush is a checkpoint of every group.
+//! The interval counts from that checkpoint too. Otherwise each large flush would be followed by a small one, and the
+//! store would compact twice as often. The replica learns only the index of such a checkpoint, so it keeps *marks* that
+//! say how many bytes it had applied at some indexes.
+
+use crate::limits::{CHECKPOINT_MARKS, LOG_PER_CHECKPOINT};
+use ringleader_core::ids::LogIndex;
+use ringleader_storage::wal::Lsn;
+use std::collections::VecDeque;
+
+/// An amount of work that a restart may have to repeat.
+#[derive(Clone, Copy, Debug, Default)]
+struct Work {
+    command_bytes: u64,
+    /// The growth of the node's log, which includes overhead and the writes of other groups.
+    log_bytes: u64,
+}
+
+impl Work {
+    /// Whether either count has grown by its interval since an earlier total. `bytes` is the interval of commands.
+    fn exceeds(self, earlier: Self, bytes: u64) -> (bool, bool) {
+        (
+            self.command_bytes - earlier.command_bytes >= bytes,
+            self.log_bytes - earlier.log_bytes > LOG_PER_CHECKPOINT * bytes,
+        )
+    }
+}
+
+/// Counts a replica's work since its last checkpoint.
+#[derive(Debug, Default)]
+pub(crate) struct CheckpointInterval {
+    /// The work since the replica started.
+    total: Work,
+    /// The part of that total which a checkpoint covers, or will cover once it has finished.
+    covered: Work,
+    /// Later totals, oldest first, each with the entry that was applied last. A due checkpoint bounds their number.
+    marks: VecDeque<(LogIndex, Work)>,
+    log_end: Option<Lsn>,
+    is_requested: bool,
+    /// Whether this replica has begun a checkpoint since it started.
+    pub(crate) has_begun: bool,
+}
+
+impl CheckpointInterval {
+    /// Returns an interval of which `command_bytes` have already passed.
+    pub(crate) fn new(command_bytes: usize) -> Self {
+        Self {
+            total: Work { command_bytes: command_bytes as u64, log_bytes: 0 },
+            ..Self::default()
+        }
+    }
+
+    /// Where the node's log ended at this replica's last record.
+    pub(crate) fn log_end(&self) -> Option<Lsn> {
+        self.log_end
+    }
+
+    pub(crate) fn log_ends(&mut self, end: Lsn) {
+        self.total.log_bytes += end.0 - self.log_end.replace(end).unwrap_or(end).0;
+    }
+
+    pub(crate) fn applied(&mut self, command_bytes: usize) {
+        self.total.command_bytes += command_bytes as u64;
+    }
+
+    /// Makes a checkpoint due.
+    pub(crate) fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    /// Whether a checkpoint is due after an interval of `bytes`. A long log counts only if the state `has_changed` since
+    /// its last checkpoint.
+    pub(crate) fn is_due(&self, bytes: usize, has_changed: bool) -> bool {
+        let (by_commands, by_log) = self.total.exceeds(self.covered, bytes as u64);
+        self.is_requested || by_commands || (by_log && has_changed)
+    }
+
+    /// Notes that a checkpoint begins, which will cover all work so far.
+    pub(crate) fn begin(&mut self) {
+        (self.covered, self.is_requested, self.has_begun) = (self.total, false, true);
+        self.marks = VecDeque::new();
+    }
+
+    /// Marks the work up to the entry `applied`, if a fraction of the interval of `bytes` has passed since the last mark.
+    pub(crate) fn mark(&mut self, bytes: usize, applied: LogIndex) {
+        let last = self.marks.back().map_or(self.covered, |it| it.1);
+        if self.total.exceeds(last, (bytes as u64).div_ceil(CHECKPOINT_MARKS)) != (false, false) {
+            self.marks.push_back((applied, self.total));
+        }
+    }
+
+    /// Notes a finished checkpoint, whoever has begun it. The work after the last mark that it includes stays uncovered,
+    /// so the next checkpoint is never late.
+    pub(crate) fn checkpointed(&mut self, index: LogIndex) {
+        while let Some((_, work)) = self.marks.pop_front_if(|it| it.0 <= index) {
+            self.covered = work;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_log_makes_a_checkpoint_due_if_anything_is_applied() {
+        let mut interval = CheckpointInterval::new(0);
+        interval.log_ends(Lsn(1_000));
+        interval.log_ends(Lsn(1_400));
+        assert!(!interval.is_due(100, true));
+        interval.log_ends(Lsn(1_401));
+        assert!(!interval.is_due(100, false), "the checkpoint has all that is applied");
+        assert!(interval.is_due(100, true));
+        interval.begin();
+        assert!(!interval.is_due(100, true), "it counts from there");
+        interval.applied(100);
+        assert!(interval.is_due(100, true));
+    }
+
+    #[test]
+    fn the_interval_counts_from_a_flush_that_the_store_has_begun() {
+        let (mut interval, bytes) = (CheckpointInterval::new(0), 6_400);
+        let due_at = (1..).find(|&index| {
+            interval.applied(100);
+            interval.log_ends(Lsn(400 * index));
+            interval.mark(bytes, LogIndex(index));
+            // The flush of the first 50 entries takes as long as ten more.
+            if index == 60 {
+                interval.checkpointed(LogIndex(50));
+            }
+            interval.is_due(bytes, true)
+        });
+        assert_eq!(due_at, Some(50 + 64));
+    }
+}

@@ -1,0 +1,51 @@
+//! Counts the bytes of the table files that flushes and compactions write.
+//!
+//! The crate does not report what it has written. But it numbers its tables in order, and never changes one. So the
+//! tables with new numbers are measured when a piece of work has ended.
+
+use std::fs;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use lsm_tree::{AbstractTree, Table, TableId};
+
+use super::{Lsm, files};
+
+/// The totals since the tree was opened.
+#[derive(Debug, Default)]
+pub(super) struct Traffic {
+    pub(super) flushes: AtomicU64,
+    pub(super) compactions: AtomicU64,
+}
+
+/// How a table came to be. A flush and a compaction may run at the same time, and only the flush ingests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Ingested,
+    Merged,
+}
+
+impl Origin {
+    fn of(table: &Table) -> Self {
+        if table.global_seqno() > 0 { Self::Ingested } else { Self::Merged }
+    }
+}
+
+impl Lsm {
+    /// Runs `work`, and adds the length of the tables of this origin that it has made to `counter`.
+    pub(super) fn counting<T>(
+        &self,
+        counter: &AtomicU64,
+        origin: Origin,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        let first: TableId = self.pacer.behind.next_table_id();
+        let result = work();
+        let version = self.tree.current_version();
+        for table in version.iter_tables().filter(|it| it.id() >= first && Origin::of(it) == origin)
+        {
+            let file = fs::metadata(self.path().join(files::table_name(table.id())));
+            counter.fetch_add(file.map_or(table.metadata.file_size, |it| it.len()), Relaxed);
+        }
+        result
+    }
+}
