@@ -34,7 +34,16 @@ from itertools import chain
 from pathlib import Path
 
 import tails
-from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Ringleader, Stub, Tools
+from clusters import (
+    FOUNDERS,
+    BenchmarkError,
+    Cluster,
+    Etcd,
+    Json,
+    Ringleader,
+    Stub,
+    Tools,
+)
 
 ROOT = Path(__file__).resolve().parents[2]
 DIST = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "dist"

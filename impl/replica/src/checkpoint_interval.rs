@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn the_interval_counts_from_a_flush_that_the_store_has_begun() {
         let (mut interval, bytes) = (CheckpointInterval::new(0), 6_400);
-        let due_at = (1..).find(|&index| {
+        let due_at = (1..100_000).find(|&index| {
             interval.applied(100);
             interval.log_ends(Lsn(400 * index));
             interval.mark(bytes, LogIndex(index));

@@ -2,12 +2,13 @@
 
 use ringleader_node::Node;
 use ringleader_state::NodeState;
+use ringleader_storage::store::Store;
 
 const NAME: &str = "ringleader_disk_written_bytes_total";
 
 /// Returns the counters in Prometheus's text format. A router has no disk, and so no counters.
 pub(crate) fn text(node: &Node<NodeState>) -> String {
-    let Some((log, store)) = node.log_traffic().zip(node.store().map(|it| it.stats())) else {
+    let Some((log, store)) = node.log_traffic().zip(node.store().map(Store::stats)) else {
         return String::new();
     };
     let kinds = [
