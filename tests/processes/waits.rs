@@ -53,7 +53,8 @@ fn slow_disks_show_as_the_sync_of_the_log_or_as_replication() {
     };
     let _nodes = [0, 1, 2].map(|id| {
         set_disk(id, 1, 0);
-        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("faults-{id}")])
+        let arguments = ["--bootstrap", "--inject-faults", &format!("faults-{id}")];
+        cluster.start_after("export RINGLEADER_LOG=info", id, &arguments)
     });
     cluster.create_table("secret-table");
     let leader = leader_of(&cluster);
@@ -135,7 +136,8 @@ fn the_written_bytes_are_counted_by_their_purpose() {
             let name = format!(r#"ringleader_disk_written_bytes_total{{kind="{kind}"}}"#);
             series(&cluster.text(0, "GET /metrics"), &name)
         };
-        assert!((300_000.0..400_000.0).contains(&written("log")), "{}", written("log"));
+        // The log also holds a put that was redirected and sent again.
+        assert!((300_000.0..700_000.0).contains(&written("log")), "{}", written("log"));
         assert!(written("log_padding") > 0.0);
         until(|| written("flush") >= 100_000.0 && written("log_preparation") > 16_000_000.0);
     }

@@ -162,7 +162,8 @@ fn a_steady_log_keeps_its_segments_and_one_that_was_long_gives_them_back() {
         wal.trimmer().trim(wal.durable()).unwrap();
         before - disk.list().unwrap().len()
     };
-    assert_eq!([8, 8, 9, 8, 40, 1, 1].map(removed_after), [6, 0, 0, 0, 30, 0, 7]);
+    let removed = [8, 8, 9, 8, 40, 1, 1, 1, 1, 1].map(removed_after);
+    assert_eq!(removed, [6, 0, 0, 0, 29, 0, 0, 0, 0, 8]);
 }
 
 #[test]
