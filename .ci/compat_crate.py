@@ -22,6 +22,9 @@ from api_program import Api
 
 DOC_EXAMPLE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
+# The released packages that are no members of the workspace, at the paths that the releases gave them.
+OUTSIDE = {"lincheck": "linearizability", "ringleader-checker": "model/checker", "ringleader-sim": "impl/sim"}
+
 
 def read_manifest(folder: Path) -> dict[str, Any]:
     return tomllib.loads((folder / "Cargo.toml").read_text())
@@ -121,7 +124,7 @@ def write_workspace(folder: Path, checkout: Path) -> None:
         'package = { name = "features", edition = "2024" }\nlib.path = "lib.rs"\n'
         "dependencies.ringleader-features.workspace = true\n"
     )
-    ours = members(checkout) | {"lincheck": checkout / "linearizability"}
+    ours = members(checkout) | {name: checkout / path for name, path in OUTSIDE.items()}
     profiles = (checkout / "Cargo.toml").read_text().split("\n[profile.dev]\n")[1]
     manifest = [
         f'[workspace]\nresolver = "3"\nmembers = {json.dumps(["features", *(it.name for it in packages)])}',

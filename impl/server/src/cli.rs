@@ -32,8 +32,8 @@ mod status;
 mod validate;
 mod waiting;
 
-use crate::exit::Failure;
 use clap::{CommandFactory, Parser, Subcommand};
+use ringleader_platform::exit::Failure;
 use std::io::{self, IsTerminal, Write as _};
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
@@ -166,8 +166,9 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
 
 /// Logs to standard error, at this level unless `RINGLEADER_LOG` names another.
 fn start_log(level: &str) {
-    let filter = EnvFilter::try_from_env("RINGLEADER_LOG");
-    let filter = filter.unwrap_or_else(|_| EnvFilter::new(format!("{level},lsm_tree=warn")));
+    let directives = std::env::var("RINGLEADER_LOG").ok();
+    let filter = directives.and_then(|it| EnvFilter::try_new(with_present_targets(&it)).ok());
+    let filter = filter.unwrap_or_else(|| EnvFilter::new(format!("{level},lsm_tree=warn")));
     // The node reports a failed compaction itself. The crate would also report one that a clean stop interrupts.
     let quiet = "lsm_tree::compaction::worker=off".parse().expect("a valid directive");
     tracing_subscriber::fmt()
@@ -175,4 +176,35 @@ fn start_log(level: &str) {
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
         .init();
+}
+
+/// The crates under `impl/service`, each with the modules that releases had in the crate `ringleader`.
+const MOVED_MODULES: [(&str, &[&str]); 4] = [
+    ("platform", &["auth", "clock", "config", "faults", "metrics", "system", "workers"]),
+    ("cluster", &["control", "recovery", "rotation", "router", "service", "settings", "store"]),
+    ("subsystems", &["admission", "backup", "check", "global", "health", "kv"]),
+    ("frontend", &["access", "audit", "cache", "frontend", "node", "policy"]),
+];
+
+/// Translates the log targets of earlier releases, so that a filter such as `ringleader::store=debug` keeps working.
+fn with_present_targets(directives: &str) -> String {
+    let mut directives = directives.replace("ringleader::archive", "ringleader_archive");
+    for (name, modules) in MOVED_MODULES {
+        for module in modules {
+            let present = format!("ringleader_{name}::{module}");
+            directives = directives.replace(&format!("ringleader::{module}"), &present);
+        }
+    }
+    directives
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_log_targets_of_a_release_keep_working() {
+        let released =
+            "info,ringleader::archive=debug,ringleader::store::repair=off,ringleader::cli=warn";
+        let present = "info,ringleader_archive=debug,ringleader_cluster::store::repair=off,ringleader::cli=warn";
+        assert_eq!(super::with_present_targets(released), present);
+    }
 }

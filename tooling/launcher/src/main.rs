@@ -14,11 +14,11 @@ use std::process::{Command, ExitCode};
 const PROGRAMS: [(&str, &str); 8] = [
     ("jepsen", "jepsen-harness"),
     ("lincheck", "ringleader-lincheck"),
-    ("model", "ringleader-checker"),
+    ("model", "ringleader-catalog"),
     ("prove", "ringleader-refinement"),
     ("ringleader", "ringleader"),
-    ("simulate", "ringleader-sim"),
-    ("simulate-dynamo", "ringleader-sim"),
+    ("simulate", "ringleader-simulator"),
+    ("simulate-dynamo", "ringleader-simulator"),
     ("verify", "jepsen-harness"),
 ];
 

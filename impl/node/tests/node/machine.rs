@@ -1,7 +1,7 @@
 //! A node keeps the contract with a machine that is not the group: over real sockets, with the real
 //! log on a disk whose power the test controls.
 
-#[path = "../../../sim/tests/sim/tickets.rs"]
+#[path = "../../../simulator/tests/sim/tickets.rs"]
 mod tickets;
 
 use ringleader_core::ids::{ReplicaId, RequestId};

@@ -2,10 +2,10 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
-use crate::access::Command;
-use crate::exit::Failure;
-use crate::system::process::{print, print_progress};
 use hyper::Method;
+use ringleader_frontend::access::Command;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::process::{print, print_progress};
 use serde_json::{Value, json};
 use std::io::{self, Read};
 use std::process::ExitCode;

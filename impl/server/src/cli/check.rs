@@ -2,11 +2,11 @@
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
-use crate::check::{Progress, Stage};
-use crate::exit::Failure;
-use crate::system::process::{print, print_progress};
 use hyper::Method;
 use ringleader_item::TableName;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::process::{print, print_progress};
+use ringleader_subsystems::check::{Progress, Stage};
 use serde_json::json;
 use std::process::ExitCode;
 use std::thread;

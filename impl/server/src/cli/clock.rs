@@ -2,9 +2,9 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
-use crate::exit::Failure;
-use crate::system::process::print;
 use hyper::Method;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::process::print;
 use serde_json::Value;
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};

@@ -1,13 +1,13 @@
 //! `ringleader config`: checks a node's configuration and prints it.
 
 use super::join::Joined;
-use crate::backup::Backups;
-use crate::config::flags::Flags;
-use crate::config::placement::{JOINED, has_joined};
-use crate::config::{Config, tls};
-use crate::exit::Failure;
-use crate::store;
-use crate::system::files;
+use ringleader_cluster::store;
+use ringleader_platform::config::flags::Flags;
+use ringleader_platform::config::placement::{JOINED, has_joined};
+use ringleader_platform::config::{Config, tls};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::files;
+use ringleader_subsystems::backup::Backups;
 use std::path::PathBuf;
 
 /// Check a node's configuration and print the settings in effect.
@@ -56,7 +56,7 @@ fn check(config: &Config) -> Result<(), Failure> {
     config.peer_address.resolve("peer_address")?;
     store::encryption::check_key(config)?;
     if config.encryption_key_file.is_none() {
-        crate::config::Engine::of(config)?;
+        ringleader_cluster::store::engine::of(config)?;
     }
     Backups::locations(config).map_err(Failure::Configuration)?;
     check_certificates(config)

@@ -4,13 +4,13 @@
 //! cannot be told from a node that has moved, except by asking at the address of the last start.
 
 use super::join::Joined;
-use crate::config::Config;
-use crate::config::tls::NodeTls;
-use crate::exit::Failure;
-use crate::store;
-use crate::system::files;
+use ringleader_cluster::store;
 use ringleader_core::host::NodeId;
 use ringleader_node::founding::node_at;
+use ringleader_platform::config::Config;
+use ringleader_platform::config::tls::NodeTls;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::files;
 
 /// The file with the peer address of the last start.
 const FILE: &str = "address.txt";

@@ -13,12 +13,12 @@ pub(super) use alone::Alone;
 pub(super) use memory::Memory;
 
 use super::serve::stop_request;
-use crate::config::admission::AdmissionMode;
-use crate::config::archive::{Location, NamedBucket, S3};
-use crate::config::{ErrorWording, placement};
-use crate::exit::Failure;
-use crate::system::Random;
 use cluster::Cluster;
+use ringleader_platform::config::admission::AdmissionMode;
+use ringleader_platform::config::archive::{Location, NamedBucket, S3};
+use ringleader_platform::config::{ErrorWording, placement};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::Random;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -126,7 +126,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    crate::system::process::create_private_files();
+    ringleader_platform::system::process::create_private_files();
     super::serve::run_to_end(dev(arguments))
 }
 

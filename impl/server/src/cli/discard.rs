@@ -1,15 +1,15 @@
 //! Asks the cluster whether it can do without a node's store, before a repair or a rejoin gives the store up.
 
-use crate::control::census::{Evidence, Groups};
-use crate::control::messages::{Request, Response, decode};
-use crate::control::{ASK_TIMEOUT, Registry};
-use crate::peer_service::PeerService;
-use crate::system::task::concurrently;
-use crate::system::while_connecting;
 use bytes::Bytes;
+use ringleader_cluster::control::census::{Evidence, Groups};
+use ringleader_cluster::control::messages::{Request, Response, decode};
+use ringleader_cluster::control::{ASK_TIMEOUT, Registry};
 use ringleader_core::history::{Ground, may_discard};
 use ringleader_core::host::NodeId;
 use ringleader_node::Node;
+use ringleader_platform::peer_service::PeerService;
+use ringleader_platform::system::task::concurrently;
+use ringleader_platform::system::while_connecting;
 use ringleader_state::NodeState;
 use ringleader_wire::cluster::FeatureLevel;
 use std::collections::BTreeSet;

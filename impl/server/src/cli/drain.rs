@@ -2,8 +2,8 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
-use crate::exit::Failure;
 use hyper::Method;
+use ringleader_platform::exit::Failure;
 use serde_json::{Value, json};
 use std::io::{self, Write as _};
 use std::thread;

@@ -1,15 +1,15 @@
 //! One HTTP request to a node's API address, for the subcommands that talk to running nodes.
 
-use crate::auth::credentials::Secret;
-use crate::auth::signature;
-use crate::clock::unix_ms;
-use crate::config::tls::{self, host_of};
-use crate::system::{self, too_slow};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue, UPGRADE};
 use hyper::{Method, Request};
 use ringleader_client::http;
+use ringleader_platform::auth::credentials::Secret;
+use ringleader_platform::auth::signature;
+use ringleader_platform::clock::unix_ms;
+use ringleader_platform::config::tls::{self, host_of};
+use ringleader_platform::system::{self, too_slow};
 use serde_json::Value;
 use std::io;
 use std::net::ToSocketAddrs;

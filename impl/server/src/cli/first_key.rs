@@ -5,16 +5,16 @@
 //! because all nodes may be starting together.
 
 use super::join::Joined;
-use crate::config::Config;
-use crate::config::tls::NodeTls;
-use crate::exit::Failure;
-use crate::node::cluster_settings;
-use crate::settings::Report;
-use crate::store;
-use crate::system::task::concurrently;
-use crate::system::while_connecting;
+use ringleader_cluster::settings::Report;
+use ringleader_cluster::store;
 use ringleader_core::host::NodeId;
+use ringleader_frontend::node::cluster_settings;
 use ringleader_node::Node;
+use ringleader_platform::config::Config;
+use ringleader_platform::config::tls::NodeTls;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::task::concurrently;
+use ringleader_platform::system::while_connecting;
 use ringleader_state::NodeState;
 use std::time::Duration;
 use tokio::time::sleep;

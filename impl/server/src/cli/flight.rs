@@ -1,9 +1,9 @@
 //! `ringleader debug flight`: replays the inputs that a replica's state machine recorded, in another process.
 
-use crate::exit::Failure;
-use crate::system::MasterKeys;
 use ringleader_core::machine::{Effect, Input};
 use ringleader_node::CRASH_DUMP_LABEL;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::MasterKeys;
 use ringleader_replica::flight::retell;
 use ringleader_storage::encryption::KeyId;
 use ringleader_wire::recording::{self, Recording, Replicated};

@@ -3,17 +3,17 @@
 
 use super::join::{Joined, outsider};
 use super::serve::runtime;
-use crate::config::address::Address;
-use crate::config::origin::FOUNDED;
-use crate::config::tls::NodeTls;
-use crate::config::toml_format::Toml;
-use crate::config::{Config, one_line, seeds};
-use crate::exit::Failure;
-use crate::store;
-use crate::system::{Listener, Random, files, process};
 use figment::Figment;
 use figment::providers::Format;
+use ringleader_cluster::store;
 use ringleader_node::founding::{self, Obstacle, Progress};
+use ringleader_platform::config::address::Address;
+use ringleader_platform::config::origin::FOUNDED;
+use ringleader_platform::config::tls::NodeTls;
+use ringleader_platform::config::toml_format::Toml;
+use ringleader_platform::config::{Config, one_line, seeds};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::{Listener, Random, files, process};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;

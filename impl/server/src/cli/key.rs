@@ -1,8 +1,8 @@
 //! The access key with which a subcommand signs an administrative request.
 
 use super::endpoint::Signer;
-use crate::auth::credentials::{Credentials, Secret};
-use crate::exit::Failure;
+use ringleader_platform::auth::credentials::{Credentials, Secret};
+use ringleader_platform::exit::Failure;
 use serde_json::Value;
 use std::env;
 use std::path::PathBuf;

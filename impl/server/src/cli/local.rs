@@ -8,11 +8,11 @@ mod databases;
 mod proxy;
 
 use super::serve::{run_to_end, stop_request};
-use crate::exit::Failure;
-use crate::system::process::{self, print};
 use database::Settings;
 use databases::Databases;
 use ringleader_api::ApiError;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::process::{self, print};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -174,7 +174,8 @@ async fn local(arguments: &Arguments) -> Result<(), Failure> {
     let descriptors = process::client_connections(1, 0, 0)?;
     let running_max = (descriptors / 2 / DESCRIPTORS_PER_DATABASE).clamp(1, RUNNING_MAX);
     let left = descriptors.saturating_sub(running_max * DESCRIPTORS_PER_DATABASE);
-    let connections = (left / DESCRIPTORS_PER_CONNECTION).max(crate::limits::CONNECTIONS_MIN);
+    let connections =
+        (left / DESCRIPTORS_PER_CONNECTION).max(ringleader_platform::limits::CONNECTIONS_MIN);
     let (origins, is_in_memory) = (origins(&arguments.cors)?, arguments.in_memory);
     let settings = Settings { origins, is_in_memory, ttl_delay: arguments.ttl_delay, connections };
     let databases = Rc::new(Databases::new(directory, arguments.shared_db, running_max, settings)?);
@@ -223,7 +224,7 @@ fn origins(cors: &[String]) -> Result<Vec<String>, Failure> {
         let schemes: &[&str] =
             if given == "*" || given.contains("://") { &[""] } else { &["http://", "https://"] };
         for origin in schemes.iter().map(|it| format!("{it}{given}")) {
-            if !crate::config::is_origin(&origin) {
+            if !ringleader_platform::config::is_origin(&origin) {
                 return Err(Failure::Configuration(format!(
                     "-cors: {given:?} is not *, a domain or SCHEME://HOST with an optional port"
                 )));

@@ -5,8 +5,8 @@
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
-use crate::exit::Failure;
 use hyper::Method;
+use ringleader_platform::exit::Failure;
 use serde_json::{Value, json};
 use std::thread;
 use std::time::{Duration, Instant};

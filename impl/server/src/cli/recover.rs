@@ -2,11 +2,11 @@
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
-use crate::config::flags::Flags;
-use crate::exit::Failure;
-use crate::recovery::{Plan, Progress, Stage};
 use hyper::Method;
+use ringleader_cluster::recovery::{Plan, Progress, Stage};
 use ringleader_core::host::GroupId;
+use ringleader_platform::config::flags::Flags;
+use ringleader_platform::exit::Failure;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::ffi::OsString;

@@ -3,9 +3,9 @@
 use super::endpoint::{self, Trust};
 use super::key::Key;
 use super::status::{REGIONS, region_lines, regions};
-use crate::exit::Failure;
-use crate::system::process::print;
 use hyper::Method;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::process::print;
 use serde_json::Value;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long the backlog must stay empty. A server takes writes until it learns of the evacuation.
-const QUIET: Duration = crate::global::SWITCH_DELAY_MAX;
+const QUIET: Duration = ringleader_subsystems::global::SWITCH_DELAY_MAX;
 
 /// Show the replication of global tables, or cut, evacuate or restore a region.
 #[derive(Debug, clap::Args)]

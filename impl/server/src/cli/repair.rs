@@ -7,22 +7,24 @@ use super::discard::{self, Need};
 use super::first_key;
 use super::join::{self, Joined};
 use super::rejoin::Forgotten;
-use crate::config::Config;
-use crate::config::flags::Flags;
-use crate::config::origin::FOUNDED;
-use crate::config::tls::NodeTls;
-use crate::control::Registry;
-use crate::exit::Failure;
-use crate::limits::SNAPSHOT_PART_BYTES;
-use crate::node::{cluster_settings, epoch};
-use crate::store::{self, Renewal, Store};
-use crate::system::process::{ReturnToOwner, create_private_files, print, print_progress};
-use crate::system::{Listener, Random, files, while_connecting};
+use ringleader_cluster::control::Registry;
+use ringleader_cluster::store::{self, Renewal, Store};
 use ringleader_core::group::SnapshotMark;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::ReplicaId;
+use ringleader_frontend::node::{cluster_settings, epoch};
 use ringleader_node::repair::{RepairError, fetch_in_cluster, identity_of};
 use ringleader_node::{Cluster, Node, PeerTls};
+use ringleader_platform::config::Config;
+use ringleader_platform::config::flags::Flags;
+use ringleader_platform::config::origin::FOUNDED;
+use ringleader_platform::config::tls::NodeTls;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::limits::SNAPSHOT_PART_BYTES;
+use ringleader_platform::system::process::{
+    ReturnToOwner, create_private_files, print, print_progress,
+};
+use ringleader_platform::system::{Listener, Random, files, while_connecting};
 use ringleader_replica::group_commit::write_group;
 use ringleader_replica::host::give_up_configured;
 use ringleader_replica::repair::{restore, restore_log};
@@ -124,7 +126,7 @@ async fn keep_store(config: &Config) -> Result<(), Failure> {
 
 /// Puts back a store that was set aside.
 async fn use_store(config: &Config, name: &Path) -> Result<(), Failure> {
-    crate::recovery::refuse_if_fenced(&config.data_dir)?;
+    ringleader_cluster::recovery::refuse_if_fenced(&config.data_dir)?;
     let (aside, _port) = (store::aside::find(config, name)?, hold_port(config).await?);
     let joined = Joined::read(&Config { data_dir: aside.clone(), ..config.clone() })?;
     let mut seeds: Vec<_> = config.peers().into_values().chain(config.join.clone()).collect();
@@ -142,7 +144,7 @@ async fn use_store(config: &Config, name: &Path) -> Result<(), Failure> {
 pub(super) fn load(path: &Path, flags: &Flags) -> Result<Config, Failure> {
     let config = Config::load(path, flags)?;
     store::encryption::check_key(&config)?;
-    crate::recovery::refuse_if_fenced(&config.data_dir)?;
+    ringleader_cluster::recovery::refuse_if_fenced(&config.data_dir)?;
     match Joined::read(&config)? {
         Some(joined) => Ok(Config { groups: joined.groups, ..config }),
         None if !config.join.is_empty() && !store::has_remains(&config.data_dir) => {
@@ -300,7 +302,7 @@ impl Peers<'_> {
                     .map_err(|it| failed(&it))?;
                 // The configuration may name no node that is left.
                 self.control.get().inspect(|it| it.copy_to(&store.shared));
-                store.shared.set_record(crate::health::NEW_STORE, Some(&[]));
+                store.shared.set_record(ringleader_subsystems::health::NEW_STORE, Some(&[]));
                 store.shared.flush().map_err(|it| failed(&it))?;
             }
         }

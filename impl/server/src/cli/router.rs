@@ -3,18 +3,18 @@
 use super::join;
 use super::serve::{StopRequest, bind, runtime, stop_request};
 use super::waiting::refusing_clients;
-use crate::config::access::{self, WhenFull};
-use crate::config::address::Address;
-use crate::config::tls::{ApiTls, NodeTls};
-use crate::config::toml_format::Toml;
-use crate::config::{Config, ErrorWording, cache, seeds};
-use crate::exit::Failure;
-use crate::node::cluster_settings::{self, SharedSettings};
-use crate::system::{files, process};
-use crate::{frontend, node};
 use figment::Figment;
 use figment::providers::Format;
+use ringleader_frontend::node::cluster_settings::{self, SharedSettings};
+use ringleader_frontend::{frontend, node};
 use ringleader_node::Node;
+use ringleader_platform::config::access::{self, WhenFull};
+use ringleader_platform::config::address::Address;
+use ringleader_platform::config::tls::{ApiTls, NodeTls};
+use ringleader_platform::config::toml_format::Toml;
+use ringleader_platform::config::{Config, ErrorWording, cache, seeds};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::{files, process};
 use ringleader_state::NodeState;
 use ringleader_wire::cluster::FeatureLevel;
 use serde::{Deserialize, Serialize};
@@ -145,8 +145,9 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
     let text = text.map_err(|error| unusable(&error))?.unwrap_or_default();
     let flags = toml::to_string(&arguments.settings).map_err(|error| unusable(&error))?;
     let merged = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
-    let settings: Settings =
-        merged.extract().map_err(|error| unusable(&crate::config::one_line(error)))?;
+    let settings: Settings = merged
+        .extract()
+        .map_err(|error| unusable(&ringleader_platform::config::one_line(error)))?;
     let seeds = settings.join;
     if seeds.is_empty() {
         return Err(unusable(&"join: name the peer address of at least one node"));
@@ -208,7 +209,7 @@ pub(super) async fn route(
 }
 
 /// What the next start of a router with this configuration would load.
-fn next_start(arguments: &Arguments, running: &Config) -> crate::health::Load {
+fn next_start(arguments: &Arguments, running: &Config) -> ringleader_subsystems::health::Load {
     let (arguments, running) = (arguments.clone(), running.clone());
     let is_piped = super::serve::is_piped(arguments.config.as_deref());
     std::sync::Arc::new(move || {

@@ -2,7 +2,7 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
-use crate::exit::Failure;
+use ringleader_platform::exit::Failure;
 use serde_json::Value;
 use std::io::{self, Write as _};
 use std::process::ExitCode;

@@ -5,20 +5,21 @@ use super::copies;
 use super::rejoin::{Forgotten, contradicted};
 use super::waiting::refusing_clients;
 use super::{first_key, init, join};
-use crate::config::address::Address;
-use crate::config::flags::Flags;
-use crate::config::{Config, tls};
-use crate::exit::Failure;
-use crate::faults::Injected;
-use crate::health::Load;
-use crate::store::{Start, Store};
-use crate::system::task::{spawn, spawn_until_stopped};
-use crate::system::{Listener, files, process};
-use crate::{frontend, node, recovery, store};
+use ringleader_cluster::store::{Start, Store};
+use ringleader_cluster::{recovery, store};
 use ringleader_core::host::NodeId;
+use ringleader_frontend::{frontend, node};
 use ringleader_node::{LocalBoxFuture, Node};
+use ringleader_platform::config::address::Address;
+use ringleader_platform::config::flags::Flags;
+use ringleader_platform::config::{Config, tls};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::faults::Injected;
+use ringleader_platform::system::task::{spawn, spawn_until_stopped};
+use ringleader_platform::system::{Listener, files, process};
 use ringleader_replica::flight::Replay;
 use ringleader_state::NodeState;
+use ringleader_subsystems::health::Load;
 use std::convert::Infallible;
 use std::mem::ManuallyDrop;
 use std::os::unix::process::CommandExt as _;
@@ -197,7 +198,11 @@ pub(super) async fn serve(
         if joined.is_some() { !store::exists(&config.data_dir) } else { arguments.bootstrap };
     if is_first && joined.is_some() {
         // Its replicas and dots are tied to the id of its store, so an empty one forgets nothing.
-        store::runs::renew(&config.data_dir, &config.data_dir, crate::clock::unix_ms())?;
+        store::runs::renew(
+            &config.data_dir,
+            &config.data_dir,
+            ringleader_platform::clock::unix_ms(),
+        )?;
     }
     let start = if is_first || founds { Start::First } else { Start::Again };
     let faults = arguments.inject_faults.as_deref().map(Injected::start).transpose()?;

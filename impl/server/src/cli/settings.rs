@@ -2,10 +2,10 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
-use crate::exit::Failure;
-use crate::system::process::print;
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::process::print;
 use serde_json::Value;
 use std::io;
 use std::time::Duration;

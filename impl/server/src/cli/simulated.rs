@@ -3,16 +3,18 @@
 //!
 //! This module is no part of the stable interface.
 
-pub use crate::archive::bucket::{Bucket, Error as BucketError, Opener, Reply, substitute_buckets};
-pub use crate::exit::Failure;
+pub use ringleader_archive::bucket::{
+    Bucket, Error as BucketError, Opener, Reply, substitute_buckets,
+};
+pub use ringleader_platform::exit::Failure;
 
 use super::{backup, init, repair, router, serve};
-use crate::auth::credentials::Secret;
-use crate::auth::signature;
-use crate::config::flags::Flags;
-use crate::limits::CONNECTIONS_MAX;
-use crate::system::with_variable;
 use ringleader_node::{LocalBoxFuture, Node};
+use ringleader_platform::auth::credentials::Secret;
+use ringleader_platform::auth::signature;
+use ringleader_platform::config::flags::Flags;
+use ringleader_platform::limits::CONNECTIONS_MAX;
+use ringleader_platform::system::with_variable;
 use ringleader_state::NodeState;
 use serde_json::Value;
 use std::cell::RefCell;
@@ -137,7 +139,7 @@ pub fn signed_headers_in(
     (key, secret): (&str, &str),
     unix_s: u64,
 ) -> Option<Vec<(String, String)>> {
-    let region = region.map_or_else(crate::config::region, str::to_owned);
+    let region = region.map_or_else(ringleader_platform::config::region, str::to_owned);
     let request = hyper::Request::builder().method(method).uri(path).header("host", "localhost");
     let (mut request, ()) = headers
         .iter()

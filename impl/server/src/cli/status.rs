@@ -2,8 +2,8 @@
 //! their cluster.
 
 use super::endpoint::{self, Trust};
-use crate::exit::Failure;
 use hyper::Method;
+use ringleader_platform::exit::Failure;
 use serde_json::Value;
 use std::io::{self, Write as _};
 use std::process::ExitCode;

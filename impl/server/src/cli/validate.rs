@@ -18,9 +18,9 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-use crate::exit::Failure;
 use join::Join;
 use report::{Report, Verdict};
+use ringleader_platform::exit::Failure;
 use ringleader_wire::full_recording::{EXTENSION, Header, Reader};
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -3,7 +3,7 @@
 //! The operating system queues connections with their requests. Serving those after a long wait would run requests
 //! that their clients have given up, such as a `DeleteTable` for a table that was created again since.
 
-use crate::system::Listener;
+use ringleader_platform::system::Listener;
 use std::time::Duration;
 use tokio::time::sleep;
 

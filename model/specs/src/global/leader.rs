@@ -1,4 +1,4 @@
-//! Drives the [turns](Turn) of the home groups' leaders, as `impl/server/src/global/coordinator.rs` does.
+//! Drives the [turns](Turn) of the home groups' leaders, as `impl/service/subsystems/src/global/coordinator.rs` does.
 //!
 //! A turn of an exchange or of a reconciliation is one step, and a round takes one step for each group that it visits.
 //! The leaders remember nothing between their turns, and the [`contact`](super::contact) models check what they do with

@@ -1,4 +1,4 @@
-//! Drives the rules of [`ringleader_core::routing`] for one request, as `impl/server/src/router` does.
+//! Drives the rules of [`ringleader_core::routing`] for one request, as `impl/service/cluster/src/router` does.
 
 use super::cluster::{Answer, Command, HOME, Life};
 use super::{Job, Kind, Scenario, World};

@@ -1,4 +1,4 @@
-//! Drives the [turns](Turn) of the home groups' leaders, as `impl/server/src/global/coordinator.rs` does.
+//! Drives the [turns](Turn) of the home groups' leaders, as `impl/service/subsystems/src/global/coordinator.rs` does.
 //!
 //! A leader remembers only which invitations its peers have heard of, and a region that is cut off has been silent for
 //! too long. The model `global-contact` checks what a leader does with the rest of its memory, and with marks.

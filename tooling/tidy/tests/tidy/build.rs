@@ -1,9 +1,9 @@
 //! All aliases and the tests share one build: one profile, and one set of features for each third-party crate.
 
-use crate::checkout::root;
+use crate::checkout::{files, root};
 use crate::packages::metadata;
 use crate::{assert_none, assert_one};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 /// The packages that do not depend on `ringleader-features`. They build with few third-party crates or none, and
@@ -102,5 +102,37 @@ fn each_package_has_one_integration_test_program() {
         let names = programs.map(|it| it.name.as_str());
         let names: Vec<_> = names.filter(|it| (package.name.as_str(), *it) != SEPARATE).collect();
         assert!(names.len() <= 1, "{}: make {names:?} modules of one program", package.name);
+    }
+}
+
+/// Cargo compiles a crate on one core for much of the time, and compiles all of it again after an edit to a dependency.
+#[test]
+fn no_crate_is_too_large() {
+    const CODE_LINES_MAX: usize = 25_000;
+    let mut lines: BTreeMap<&str, usize> = BTreeMap::new();
+    let files = files();
+    for file in files.iter().filter(|it| it.is("rs")) {
+        let Some((folder, _)) = file.path.split_once("/src/") else { continue };
+        let is_code = |line: &&str| !line.is_empty() && !line.starts_with("//");
+        *lines.entry(folder).or_default() +=
+            file.text.lines().map(str::trim).filter(is_code).count();
+    }
+    assert!(lines["model/core"] > 0);
+    lines.retain(|_, count| *count > CODE_LINES_MAX);
+    assert!(lines.is_empty(), "split these crates: {lines:?}");
+}
+
+#[test]
+fn the_released_packages_are_outside_the_workspace_and_still_at_their_released_paths() {
+    let metadata = metadata();
+    for (path, name) in [("impl/sim", "ringleader-sim"), ("model/checker", "ringleader-checker")] {
+        assert!(
+            metadata.packages.iter().all(|it| it.name.as_str() != name),
+            "the daily build has {name}"
+        );
+        let manifest =
+            std::fs::read_to_string(root().join(path).join("Cargo.toml")).expect("a manifest");
+        let manifest: toml::Table = manifest.parse().expect("the manifest is TOML");
+        assert_eq!(manifest["package"]["name"].as_str(), Some(name));
     }
 }

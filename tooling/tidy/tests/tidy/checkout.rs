@@ -64,7 +64,7 @@ fn collect(folder: &Path, paths: &mut Vec<PathBuf>) {
             if name != ".git" {
                 paths.push(path);
             }
-        } else if is_ours(name) {
+        } else if is_ours(name) && !path.is_symlink() {
             collect(&path, paths);
         }
     }

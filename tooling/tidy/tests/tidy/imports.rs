@@ -19,7 +19,7 @@ const TRACE: &str = "ringleader-trace";
 const ENGINE: &str = "ringleader-engine";
 const WORLD: &str = "ringleader-world";
 const SPECS: &str = "ringleader-specs";
-const CHECKER: &str = "ringleader-checker";
+const CHECKER: &str = "ringleader-catalog";
 const PROOF: &str = "ringleader-proof";
 const WIRE: &str = "ringleader-wire";
 const STORAGE: &str = "ringleader-storage";
@@ -28,12 +28,17 @@ const TABLE: &str = "ringleader-table";
 const REPLICA: &str = "ringleader-replica";
 const STATE: &str = "ringleader-state";
 const DYNAMO: &str = "ringleader-dynamo";
-const SIM: &str = "ringleader-sim";
+const SIM: &str = "ringleader-simulator";
 const MAELSTROM: &str = "ringleader-maelstrom";
 const HANDOFF: &str = "ringleader-handoff";
 const NODE: &str = "ringleader-node";
 const API: &str = "ringleader-api";
 const CLIENT: &str = "ringleader-client";
+const PLATFORM: &str = "ringleader-platform";
+const ARCHIVE: &str = "ringleader-archive";
+const CLUSTER: &str = "ringleader-cluster";
+const SUBSYSTEMS: &str = "ringleader-subsystems";
+const FRONTEND: &str = "ringleader-frontend";
 const SERVER: &str = "ringleader";
 const LINCHECK: &str = "ringleader-lincheck";
 const FEATURES: &str = "ringleader-features";
@@ -95,12 +100,43 @@ const RULES: &[Rule] = &[
     Rule { package: API, imports: &[CORE, ITEM], never: &IO },
     Rule { package: CLIENT, imports: &[API, ITEM, WIRE], never: &[STORAGE, NODE, SERVER] },
     Rule {
+        package: PLATFORM,
+        imports: &[API, CLIENT, CORE, ITEM, NODE, REPLICA, STATE, STORAGE, WIRE],
+        never: &CHECKS,
+    },
+    Rule {
+        package: ARCHIVE,
+        imports: &[API, CORE, ITEM, NODE, PLATFORM, STORAGE, TABLE, WIRE],
+        never: &CHECKS,
+    },
+    Rule {
+        package: CLUSTER,
+        imports: &[API, CORE, DYNAMO, ITEM, NODE, PLATFORM, REPLICA, STATE, STORAGE, TABLE, WIRE],
+        never: &CHECKS,
+    },
+    Rule {
+        package: SUBSYSTEMS,
+        imports: &[
+            API, ARCHIVE, CLIENT, CLUSTER, CORE, DYNAMO, ITEM, NODE, PLATFORM, REPLICA, STATE,
+            STORAGE, TABLE, WIRE,
+        ],
+        never: &CHECKS,
+    },
+    Rule {
+        package: FRONTEND,
+        imports: &[
+            API, ARCHIVE, CLUSTER, CORE, HANDOFF, ITEM, NODE, PLATFORM, REPLICA, STATE, STORAGE,
+            SUBSYSTEMS, TABLE, WIRE,
+        ],
+        never: &CHECKS,
+    },
+    Rule {
         package: SERVER,
         imports: &[
-            CORE, TRACE, WIRE, STORAGE, ITEM, TABLE, REPLICA, STATE, HANDOFF, NODE, API, CLIENT,
-            DYNAMO,
+            API, ARCHIVE, CLIENT, CLUSTER, CORE, DYNAMO, FRONTEND, ITEM, NODE, PLATFORM, REPLICA,
+            STATE, STORAGE, SUBSYSTEMS, WIRE,
         ],
-        never: &[CHECKER, LINCHECK, SIM, "stateright"],
+        never: &CHECKS,
     },
     Rule {
         package: HARNESS,
@@ -110,12 +146,16 @@ const RULES: &[Rule] = &[
     },
 ];
 
+/// The packages that check the server, which no crate of the server may reach.
+const CHECKS: [&str; 4] = [CHECKER, LINCHECK, SIM, "stateright"];
+
 /// What a package brings in that reads files, opens sockets or waits.
 const IO: [&str; 6] = ["tokio", "mio", "socket2", "hyper", "redb", STORAGE];
 
 /// The only packages with an event loop: the node, who listens, who dials and who simulates them. The machines, their
 /// interpreter, the storage and the checkers run without one.
-const MAY_REACH_TOKIO: [&str; 5] = [NODE, SERVER, CLIENT, HARNESS, SIM];
+const MAY_REACH_TOKIO: [&str; 10] =
+    [NODE, PLATFORM, ARCHIVE, CLUSTER, SUBSYSTEMS, FRONTEND, SERVER, CLIENT, HARNESS, SIM];
 
 fn complaints(graph: &Graph) -> Vec<String> {
     let mut found = Vec::new();

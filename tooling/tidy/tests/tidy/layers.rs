@@ -10,25 +10,34 @@ struct Layers {
     rows: &'static [&'static [&'static str]],
 }
 
-const SERVER: Layers = Layers {
-    folder: "impl/server/src/",
+const PLATFORM: Layers = Layers {
+    folder: "impl/service/platform/src/",
     rows: &[
-        &["cli"],
-        &["node"],
-        &["frontend"],
-        &["cache"],
-        &["access"],
-        &["audit", "check", "policy"],
-        &["backup", "global", "health"],
-        &["admission", "kv", "recovery", "rotation", "settings"],
-        &["service"],
-        &["router"],
-        &["archive", "control", "store"],
         &["clock", "config", "metrics"],
         &["auth", "faults", "workers"],
         &["system"],
         &["exit", "limits", "peer_service"],
     ],
+};
+
+const CLUSTER: Layers = Layers {
+    folder: "impl/service/cluster/src/",
+    rows: &[
+        &["recovery", "rotation", "settings"],
+        &["service"],
+        &["router"],
+        &["control", "store"],
+    ],
+};
+
+const SUBSYSTEMS: Layers = Layers {
+    folder: "impl/service/subsystems/src/",
+    rows: &[&["check"], &["backup", "global", "health"], &["admission", "kv"]],
+};
+
+const FRONTEND: Layers = Layers {
+    folder: "impl/service/frontend/src/",
+    rows: &[&["node"], &["frontend"], &["cache"], &["access"], &["audit", "policy"]],
 };
 
 const TABLE: Layers = Layers {
@@ -49,11 +58,11 @@ const TABLE: Layers = Layers {
     ],
 };
 
-/// The simulations stand above the parts that they share. `legacy` is in the top layer, so none can import it.
+/// The simulations stand above the parts that they share.
 const SIMULATOR: Layers = Layers {
-    folder: "impl/sim/src/",
+    folder: "impl/simulator/src/",
     rows: &[
-        &["hosts", "legacy"],
+        &["command", "hosts"],
         &["admission", "dynamo", "embed", "machine", "server"],
         &["network"],
         &["conditions"],
@@ -61,8 +70,16 @@ const SIMULATOR: Layers = Layers {
     ],
 };
 
-/// Only its `system` module matters here.
-const NODE: Layers = Layers { folder: "impl/node/src/", rows: &[] };
+/// The source folders of the code that a simulated process runs.
+const SIMULATED: [&str; 7] = [
+    "impl/node/src/",
+    "impl/server/src/",
+    "impl/service/archive/src/",
+    PLATFORM.folder,
+    CLUSTER.folder,
+    SUBSYSTEMS.folder,
+    FRONTEND.folder,
+];
 
 /// What a simulation cannot replace or repeat.
 const ENVIRONMENT: [&str; 12] = [
@@ -88,8 +105,8 @@ const OUTSIDE_THE_SIMULATION: [&str; 29] = [
     "impl/node/src/embed/",
     "impl/node/src/machine.rs",
     "impl/node/src/system/",
-    "impl/server/src/archive/object_store",
-    "impl/server/src/archive/pages.rs",
+    "impl/service/archive/src/object_store",
+    "impl/service/archive/src/pages.rs",
     "impl/node/src/wal/writer.rs",
     "impl/server/src/cli/access.rs",
     "impl/server/src/cli/advise.rs",
@@ -106,11 +123,11 @@ const OUTSIDE_THE_SIMULATION: [&str; 29] = [
     "impl/server/src/cli/safe_to_stop.rs",
     "impl/server/src/cli/status.rs",
     "impl/server/src/cli/validate",
-    "impl/server/src/config/fuzz.rs",
-    "impl/server/src/config/reference.rs",
-    "impl/server/src/config/tls",
-    "impl/server/src/faults.rs",
-    "impl/server/src/system",
+    "impl/service/platform/src/config/fuzz.rs",
+    "impl/service/platform/src/config/reference.rs",
+    "impl/service/platform/src/config/tls",
+    "impl/service/platform/src/faults.rs",
+    "impl/service/platform/src/system",
 ];
 
 /// A file below the crate's root: the path of its module, and its code without comments and unit tests.
@@ -184,7 +201,8 @@ fn first_segments(text: &str) -> Vec<&str> {
 
 fn complaints_about_environment(files: &[File]) -> Vec<String> {
     let mut found = Vec::new();
-    for Module { file, code, .. } in SERVER.modules(files).chain(NODE.modules(files)) {
+    let folders = SIMULATED.map(|folder| Layers { folder, rows: &[] });
+    for Module { file, code, .. } in folders.iter().flat_map(|it| it.modules(files)) {
         if OUTSIDE_THE_SIMULATION.iter().any(|it| file.starts_with(it)) {
             continue;
         }
@@ -205,7 +223,9 @@ fn assert_layered(layers: &Layers) {
 
 #[test]
 fn the_modules_of_the_server_import_only_from_lower_layers() {
-    assert_layered(&SERVER);
+    for layers in [PLATFORM, CLUSTER, SUBSYSTEMS, FRONTEND] {
+        assert_layered(&layers);
+    }
 }
 
 #[test]
@@ -221,7 +241,7 @@ fn the_modules_of_the_simulator_import_only_from_lower_layers() {
 #[test]
 fn only_the_system_module_reaches_the_machine() {
     assert_none(&complaints_about_environment(&files()));
-    let file = File::new("impl/server/src/kv.rs", "let now = SystemTime::now();");
+    let file = File::new("impl/service/subsystems/src/kv.rs", "let now = SystemTime::now();");
     assert_one(&complaints_about_environment(&[file]), "may use `SystemTime`");
     let file = File::new("impl/node/src/node.rs", "tokio::select! {\n a = b => {} }");
     assert_one(&complaints_about_environment(&[file]), "chooses at random");
@@ -230,15 +250,15 @@ fn only_the_system_module_reaches_the_machine() {
 #[test]
 fn upward_and_sideways_imports_are_noticed() {
     let check = |path: &str, text: &str| {
-        SERVER.complaints(&[File::new(&format!("{}{path}", SERVER.folder), text)])
+        SUBSYSTEMS.complaints(&[File::new(&format!("{}{path}", SUBSYSTEMS.folder), text)])
     };
-    assert_none(&check("kv/api.rs", "use crate::{kv::{cli}, store,\n};\nuse super::node;"));
+    assert_none(&check("kv/api.rs", "use crate::{kv::{cli}, kv,\n};\nuse super::node;"));
     assert_none(&check("kv.rs", "/// [`crate::cli`]\n#[cfg(test)]\nmod tests { use crate::cli; }"));
     assert_none(&check("kv/tests/api.rs", "use crate::cli;"));
     for (path, text, about) in [
-        ("kv/api.rs", "use crate::frontend::Backend;", "`frontend` is not in a layer below `kv`"),
+        ("kv/api.rs", "use crate::backup::Backups;", "`backup` is not in a layer below `kv`"),
         ("kv/api.rs", "let x = crate::admission::run();", "`admission` is not"),
-        ("kv/api.rs", "use crate::{store::{a, b},\n node::start};", "`node` is not"),
+        ("kv/api.rs", "use crate::{kv::{a, b},\n check::start};", "`check` is not"),
         ("kv/api.rs", "use super::super::cli;", "`cli` is not"),
         ("kv/mod.rs", "use super::*;", "`*` is not"),
         ("billing.rs", "", "`billing` is in no layer"),

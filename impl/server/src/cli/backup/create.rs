@@ -3,8 +3,8 @@
 use super::cluster::Address;
 use super::output::{Output, text, warn};
 use super::sources::label;
-use crate::exit::Failure;
 use hyper::Method;
+use ringleader_platform::exit::Failure;
 
 pub(super) const DEGRADED: &str =
     "the backup is degraded: it lacks any write or deletion that only absent nodes held";

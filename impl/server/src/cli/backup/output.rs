@@ -1,7 +1,7 @@
 //! Results on standard output, as text or JSON, and progress on standard error.
 
 use crate::cli::simulated::console;
-use crate::system::process;
+use ringleader_platform::system::process;
 use serde_json::Value;
 use std::cell::Cell;
 use std::time::Duration;

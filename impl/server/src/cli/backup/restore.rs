@@ -4,17 +4,17 @@ use super::cluster::{Address, Cluster, failed};
 use super::create::DEGRADED;
 use super::output::{Output, text, warn};
 use super::sources::{Sources, label, unusable};
-use crate::archive::audit::{Audit, Counts};
-use crate::archive::inventory::Source;
-use crate::archive::selection::{note_text, refusal_text};
-use crate::archive::{Archive, time_text};
-use crate::exit::Failure;
 use chrono::DateTime;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
+use ringleader_archive::audit::{Audit, Counts};
+use ringleader_archive::inventory::Source;
+use ringleader_archive::selection::{note_text, refusal_text};
+use ringleader_archive::{Archive, time_text};
 use ringleader_core::backup::common_time::NAMED_MAX;
 use ringleader_core::backup::restore::{Note, Plan, Selection, Time, Wanted};
 use ringleader_item::TableId;
+use ringleader_platform::exit::Failure;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -148,7 +148,7 @@ impl Restore<'_> {
         let includes_deleted = *deleted || is_named;
         let wanted = Wanted {
             cluster: self.cluster.id.as_deref(),
-            now_ms: crate::clock::unix_ms(),
+            now_ms: ringleader_platform::clock::unix_ms(),
             time: time.map_or(if *newest { Time::Newest } else { Time::Common }, Time::At),
             allows_older: *allow_older,
             includes_deleted,

@@ -2,10 +2,10 @@
 
 use super::output::Output;
 use super::sources::unusable;
-use crate::archive::Archive;
-use crate::config::archive::{Location, S3};
-use crate::exit::Failure;
-use crate::system::MasterKeys;
+use ringleader_archive::Archive;
+use ringleader_platform::config::archive::{Location, S3};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::MasterKeys;
 use serde_json::json;
 use std::path::PathBuf;
 

@@ -1,12 +1,12 @@
 //! The flags that name an archive, and some of its backups and series.
 
 use super::output::printable;
-use crate::archive::inventory::Source;
-use crate::archive::keys::dev_key_file;
-use crate::archive::{self, Archive, time_text};
-use crate::config::archive::{Location, S3};
-use crate::exit::Failure;
-use crate::system::MasterKeys;
+use ringleader_archive::inventory::Source;
+use ringleader_archive::keys::dev_key_file;
+use ringleader_archive::{self as archive, Archive, time_text};
+use ringleader_platform::config::archive::{Location, S3};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::MasterKeys;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 

@@ -2,8 +2,8 @@
 
 use super::cluster::{Address, list};
 use super::output::{Output, text};
-use crate::exit::Failure;
 use hyper::Method;
+use ringleader_platform::exit::Failure;
 use serde_json::{Value, json};
 
 #[derive(Debug, clap::Args)]

@@ -2,10 +2,10 @@
 
 use super::output::{Output, text};
 use super::sources::{Sources, describe, label, unusable};
-use crate::archive::Archive;
-use crate::archive::audit::{Audit, Counts};
-use crate::config::archive::{Location, S3};
-use crate::exit::Failure;
+use ringleader_archive::Archive;
+use ringleader_archive::audit::{Audit, Counts};
+use ringleader_platform::config::archive::{Location, S3};
+use ringleader_platform::exit::Failure;
 use serde_json::json;
 use std::cell::Cell;
 

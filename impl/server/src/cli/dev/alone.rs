@@ -6,11 +6,11 @@ use super::files::{
 };
 use super::regions::Site;
 use super::{Arguments, in_data};
-use crate::config::Config;
-use crate::config::flags::Flags;
-use crate::exit::Failure;
-use crate::store;
 use clap::{Args as _, FromArgMatches as _};
+use ringleader_cluster::store;
+use ringleader_platform::config::Config;
+use ringleader_platform::config::flags::Flags;
+use ringleader_platform::exit::Failure;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,11 +1,11 @@
 //! Whether a `dev` cluster is encrypted, and with which key.
 
 use super::in_data;
-use crate::archive::keys::{DEV_KEY_FILE, dev_key_file};
-use crate::config::archive::Location;
-use crate::exit::Failure;
-use crate::store;
-use crate::system::{files, new_secret};
+use ringleader_archive::keys::{DEV_KEY_FILE, dev_key_file};
+use ringleader_cluster::store;
+use ringleader_platform::config::archive::Location;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::{files, new_secret};
 use std::path::{Path, PathBuf};
 use std::{env, io};
 

@@ -2,13 +2,13 @@
 
 use super::regions::Site;
 use super::{Arguments, NODES, in_data, secret};
-use crate::config::admission::Settings;
-use crate::config::agreed::{self, Agreed};
-use crate::config::archive::Location;
-use crate::config::{Config, Replica};
-use crate::exit::Failure;
-use crate::limits::REPLICAS_MAX;
-use crate::store;
+use ringleader_cluster::store;
+use ringleader_platform::config::admission::Settings;
+use ringleader_platform::config::agreed::{self, Agreed};
+use ringleader_platform::config::archive::Location;
+use ringleader_platform::config::{Config, Replica};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::limits::REPLICAS_MAX;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::{fs, io};

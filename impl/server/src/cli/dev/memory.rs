@@ -1,8 +1,8 @@
 //! Directories for data that is not kept.
 
 use super::in_data;
-use crate::exit::Failure;
-use crate::system::files;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::files;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};

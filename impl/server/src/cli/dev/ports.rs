@@ -1,8 +1,8 @@
 //! The ports of a `dev` cluster.
 
 use super::Arguments;
-use crate::exit::Failure;
-use crate::system::Random;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::Random;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
 /// Where free ports are taken from: below the ephemeral range (32768 on Linux, 49152 elsewhere), so

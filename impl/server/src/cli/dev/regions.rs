@@ -1,10 +1,10 @@
 //! The clusters of one `dev`: a single one, or one for each region. This chooses their folders.
 
 use super::{Arguments, ports, secret};
-use crate::config::Config;
-use crate::config::archive::Location;
-use crate::config::regions::check_name;
-use crate::exit::Failure;
+use ringleader_platform::config::Config;
+use ringleader_platform::config::archive::Location;
+use ringleader_platform::config::regions::check_name;
+use ringleader_platform::exit::Failure;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 

@@ -5,18 +5,19 @@
 
 use crate::cli::dev::Alone;
 use crate::cli::serve::run_to_end;
-use crate::clock::unix_ms;
-use crate::config::Config;
-use crate::exit::Failure;
-use crate::frontend::{self, Backend};
-use crate::store::{self, Start, Store};
-use crate::system::Listener;
-use crate::system::task::{STACK_BYTES, spawn};
-use crate::{backup::Backups, node};
+use ringleader_cluster::store::{self, Start, Store};
 use ringleader_core::host::GroupId;
+use ringleader_frontend::frontend::{self, Backend};
+use ringleader_frontend::node;
 use ringleader_node::Node;
+use ringleader_platform::clock::unix_ms;
+use ringleader_platform::config::Config;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::Listener;
+use ringleader_platform::system::task::{STACK_BYTES, spawn};
 use ringleader_replica::flight::Replay;
 use ringleader_state::NodeState;
+use ringleader_subsystems::backup::Backups;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::rc::Rc;

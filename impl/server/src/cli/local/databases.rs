@@ -3,8 +3,8 @@
 
 use super::database::{Database, Lease, Settings};
 use crate::cli::dev::Memory;
-use crate::exit::Failure;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ringleader_platform::exit::Failure;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
@@ -62,7 +62,7 @@ impl Databases {
 
     /// Whether a web page with this `Origin` header may use the databases.
     pub(super) fn allows(&self, origin: &str) -> bool {
-        crate::config::web::allows_origin(&self.settings.origins, origin)
+        ringleader_platform::config::web::allows_origin(&self.settings.origins, origin)
     }
 
     /// Returns the database of an access key and a region, and starts it if it does not run.

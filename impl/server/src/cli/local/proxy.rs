@@ -2,8 +2,6 @@
 
 use super::database::Lease;
 use super::databases::Databases;
-use crate::auth::signature::claimed_key_and_region;
-use crate::exit::Failure;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Either, Full};
 use hyper::body::{Body, Incoming};
@@ -14,6 +12,8 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ringleader_api::{ApiError, ErrorKind, header};
+use ringleader_platform::auth::signature::claimed_key_and_region;
+use ringleader_platform::exit::Failure;
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::error::Error;

@@ -1,8 +1,0 @@
-//! Who may use the node: the credentials file, and the signatures made with its keys.
-
-mod authorization;
-pub(crate) mod credentials;
-pub(crate) mod expiry;
-pub(crate) mod issuer;
-pub(crate) mod signature;
-mod time;

@@ -1,0 +1,394 @@
+//! The control plane's tasks on every node: one observes the local replicas and reports them, and the
+//! steps that the leader orders run beside it.
+
+use super::counting::Counting;
+use super::messages::{Request, Response, decode};
+use super::{LoadAdvisor, Node, Registry, Thresholds};
+use ringleader_core::control::{Agent, Holding, NodeInfo, Orders, ReplicaReport, Room, Step};
+use ringleader_core::host::{Birth, GroupId};
+use ringleader_core::ids::{LogIndex, Term};
+use ringleader_core::load::SplitPolicy;
+use ringleader_core::quorum::Quorum;
+use ringleader_node::Outcome;
+use ringleader_platform::clock::{is_checked, unix_ms};
+use ringleader_platform::peer_service::PeerService;
+use ringleader_platform::system::Random;
+use ringleader_platform::system::task::spawn;
+use ringleader_replica::host::Host;
+use ringleader_state::NodeState;
+use ringleader_state::control::{self, Call};
+use ringleader_wire::cluster::FeatureLevel;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+/// A node whose disk has hung for this long stops reporting, so that the control plane replaces it as it does a dead one.
+const SILENT_AFTER_HANG: Duration = Duration::from_secs(10);
+
+/// How often all replicas are checked for changes.
+const SCAN_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The least time between two reports. Changes within it share a report.
+const REPORT_GAP: Duration = Duration::from_millis(10);
+
+/// Request rates are averages over at least this long.
+const RATE_WINDOW: Duration = Duration::from_secs(1);
+
+/// A report that takes longer has gone to a leader that hangs.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// How long a reason for not splitting must hold before it is logged.
+const REFUSAL_LOG_DELAY: Duration = Duration::from_secs(10);
+
+/// What the reporting task shares with the steps.
+struct Shared {
+    node: Node,
+    agent: RefCell<Agent>,
+    /// The groups to observe before the next scan.
+    changed: RefCell<BTreeSet<GroupId>>,
+    wake: Notify,
+}
+
+/// What shows cheaply that an idle replica has not changed: term, commit, applied index, peer list version.
+type Mark = (Term, LogIndex, LogIndex, u64);
+
+/// The request rates of one range.
+#[derive(Clone, Copy)]
+struct Meter {
+    since: Instant,
+    /// Reads and writes up to then.
+    counts: (u64, u64),
+    rates: (u32, u32),
+}
+
+/// What the reporting task remembers about a replica.
+#[derive(Default)]
+struct Seen {
+    /// `None` while it must be observed at every scan.
+    mark: Option<Mark>,
+    refusal: RefusalLog,
+    meters: BTreeMap<(u128, Option<String>), Meter>,
+}
+
+/// Which reason for not splitting to log. Most pass by themselves, such as that of an index whose table is about to
+/// be detached.
+#[derive(Default)]
+struct RefusalLog {
+    /// The present reason, and since when it holds.
+    present: Option<(String, Instant)>,
+    logged: Option<String>,
+}
+
+impl RefusalLog {
+    /// True once for a reason that has held for [`REFUSAL_LOG_DELAY`].
+    fn is_due(&mut self, reason: Option<&String>, now: Instant) -> bool {
+        self.present.take_if(|it| Some(&it.0) != reason);
+        let Some(reason) = reason else { return false };
+        let (_, since) = self.present.get_or_insert_with(|| (reason.clone(), now));
+        let is_due = now - *since >= REFUSAL_LOG_DELAY && self.logged.as_ref() != Some(reason);
+        if is_due {
+            self.logged = Some(reason.clone());
+        }
+        is_due
+    }
+}
+
+struct Observer {
+    shared: Rc<Shared>,
+    registry: Registry,
+    splits: SplitPolicy,
+    counting: Counting,
+    /// Over how many nodes small tables are spread.
+    spread_over: usize,
+    advisor: Option<Rc<dyn LoadAdvisor>>,
+    started: Instant,
+    seen: BTreeMap<GroupId, Seen>,
+}
+
+/// Takes steps, and reports at least every `interval`.
+pub(super) async fn run(
+    registry: Registry,
+    info: NodeInfo,
+    thresholds: Thresholds,
+    counting: Counting,
+    interval: Duration,
+    advisor: Option<Rc<dyn LoadAdvisor>>,
+) {
+    let node = registry.node().clone();
+    let agent = RefCell::new(Agent::new(node.id(), info, Random::seeded().next()));
+    let shared = Rc::new(Shared {
+        node: node.clone(),
+        agent,
+        changed: RefCell::default(),
+        wake: Notify::new(),
+    });
+    let (watcher, executor) = (Rc::clone(&shared), Rc::clone(&shared));
+    node.on_change(move |group| watcher.note_change(group));
+    node.listen(PeerService::ControlOrders.into(), move |_, orders| {
+        if let Some(orders) = decode(&orders) {
+            executor.obey(orders);
+        }
+    });
+    let (started, splits) = (Instant::now(), thresholds.policy(registry.storage_nodes()));
+    let mut observer = Observer {
+        shared,
+        registry,
+        splits,
+        counting,
+        spread_over: 0,
+        advisor,
+        started,
+        seen: BTreeMap::new(),
+    };
+    let (mut next_scan, mut next_report) = (started, started);
+    loop {
+        let scans = Instant::now() >= next_scan;
+        if scans {
+            next_scan = Instant::now() + SCAN_INTERVAL;
+            observer.registry.forget_removed();
+            let nodes = observer.registry.storage_nodes();
+            observer.splits = thresholds.policy(nodes);
+            if thresholds.spreads() && std::mem::replace(&mut observer.spread_over, nodes) != nodes
+            {
+                observer.seen.range_mut(..GroupId::CONTROL).for_each(|it| it.1.mark = None);
+            }
+        }
+        node.with_host(|host| observer.observe_changes(host, scans));
+        node.wake_store();
+        let is_due = Instant::now() >= next_report || observer.shared.agent.borrow().has_news();
+        if is_due && node.cluster().identity().level >= FeatureLevel::THIRD {
+            next_report = Instant::now() + interval;
+            observer.report().await;
+        }
+        sleep(REPORT_GAP).await;
+        if !observer.shared.agent.borrow().has_news() || observer.registry.revision() == 0 {
+            let _ = timeout(next_scan - Instant::now(), observer.shared.wake.notified()).await;
+        }
+    }
+}
+
+impl Shared {
+    fn note_change(&self, group: GroupId) {
+        self.changed.borrow_mut().insert(group);
+        self.wake.notify_one();
+    }
+
+    /// Begins the steps that are not fenced off. Tasks start in order, so the calls reach the replicas in
+    /// order. Their number is bounded by the node's limit of open requests and by the planner's retries.
+    fn obey(self: &Rc<Self>, orders: Orders) {
+        if self.node.with_host(Host::is_recovering) == Some(true) {
+            return;
+        }
+        for step in orders.steps {
+            let (group, revision) = (step.group(), orders.revision);
+            let is_premature = matches!(&step, Step::Fork { birth, .. } if !self.may_fork(birth));
+            let call = self.node.with_host(|host| {
+                control::call_for(&mut self.agent.borrow_mut(), host, revision, step, unix_ms())
+            });
+            let (Some(call), shared) = (call.flatten().filter(|_| !is_premature), Rc::clone(self))
+            else {
+                continue;
+            };
+            spawn(async move {
+                shared.make(group, revision, call).await;
+                shared.note_change(group);
+            });
+        }
+    }
+
+    /// Whether a split may create its child now. A fork dates the shards of streams, so it needs the cluster's time.
+    fn may_fork(&self, child: &Birth) -> bool {
+        is_checked() && self.reaches_most_copies(child)
+    }
+
+    /// The planner notices a stopped node only after seconds. Beside a log replica, a child that forks in that time
+    /// may be left with one copy of its data.
+    fn reaches_most_copies(&self, child: &Birth) -> bool {
+        let copies = child.roster.members.iter().filter(|it| !it.is_log_replica());
+        let reached = copies.clone().filter(|it| self.node.is_reachable(it.node)).count();
+        Quorum::Commit.is_met_by_count(reached, copies.count())
+    }
+
+    async fn make(&self, group: GroupId, revision: u64, call: Call) {
+        let node = &self.node;
+        match call {
+            Call::Assign { roster, create } => {
+                if let Err(refusal) = node.assign(group, roster, create).await {
+                    tracing::warn!(group = group.0, %refusal, "peer list refused");
+                }
+            }
+            Call::Change(change) => {
+                let outcome = node.change(group, change).await;
+                tracing::debug!(group = group.0, ?change, ?outcome, "membership change");
+            }
+            Call::Transfer(to) => _ = node.transfer(group, to).await,
+            Call::Write(command) => drop(node.write_here(group, command).await),
+            Call::Confirm(command) => {
+                if let Outcome::Done(_) = node.write_here(group, command).await {
+                    self.agent.borrow_mut().confirm(group, revision);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Observer {
+    async fn report(&self) {
+        if self.shared.node.impairments().disk_wait >= SILENT_AFTER_HANG {
+            return;
+        }
+        self.shared
+            .agent
+            .borrow_mut()
+            .set_load(self.advisor.as_ref().map_or(0, |it| it.load_percent()));
+        if self.shared.node.impairments().is_unfit {
+            self.shared.agent.borrow_mut().decline_leaders();
+        }
+        let report = self.shared.agent.borrow_mut().report();
+        let request =
+            Request::ReportWithRoom { report, known: self.registry.revision(), room: self.room() };
+        let mut answer = self.registry.ask(&request, REPORT_TIMEOUT).await;
+        if let (Some(Response::Unknown), Request::ReportWithRoom { report, known, .. }) =
+            (&answer, request)
+        {
+            answer = self.registry.ask(&Request::Report { report, known }, REPORT_TIMEOUT).await;
+        }
+        let mut is_accepted = false;
+        if let Some(Response::Reported { is_in_sequence, changes }) = answer {
+            self.registry.learn(changes);
+            is_accepted = is_in_sequence;
+        }
+        if !is_accepted {
+            self.shared.agent.borrow_mut().start_afresh();
+        }
+    }
+
+    fn room(&self) -> Room {
+        self.shared
+            .node
+            .disk_report()
+            .map_or_else(Room::default, |disk| Room::new(disk.spare_bytes, disk.reserve_bytes))
+    }
+
+    /// Observes the groups that are known to have changed, and with `scans` all that may have.
+    fn observe_changes(&mut self, host: &Host<NodeState>, scans: bool) {
+        let mut groups = self.shared.changed.take();
+        if scans {
+            let is_stale = |group: &GroupId| {
+                self.seen
+                    .get(group)
+                    .and_then(|it| it.mark)
+                    .is_none_or(|it| Some(it) != mark(host, *group))
+            };
+            groups.extend(host.groups().filter(is_stale));
+        }
+        let mut is_any_gone = false;
+        for group in groups {
+            if let Some(report) = self.observe(host, group) {
+                self.shared.agent.borrow_mut().observe(report);
+            } else {
+                self.seen.remove(&group);
+                is_any_gone = true;
+            }
+        }
+        if is_any_gone {
+            self.shared.agent.borrow_mut().retain(|group| host.replica(group).is_some());
+        }
+    }
+
+    fn observe(&mut self, host: &Host<NodeState>, group: GroupId) -> Option<ReplicaReport> {
+        let mut report = control::observe(host, group)?;
+        let seen = self.seen.entry(group).or_default();
+        let mut meters = std::mem::take(&mut seen.meters);
+        seen.mark = mark(host, group);
+        let Some(leader) = &mut report.leader else { return Some(report) };
+        let state = host.replica(group)?.state();
+        let now_ms = self.started.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
+        for holding in &mut leader.holdings {
+            let advisor = self.advisor.as_ref();
+            let is_hot = advisor.is_some_and(|it| it.is_hot(group, &holding.extent));
+            control::advise(state, holding, &self.splits, now_ms, is_hot);
+            holding.cut =
+                advisor.and_then(|it| it.planned_cut(group, &holding.extent)).or(holding.cut);
+            let key = (holding.extent.table, holding.extent.index.clone());
+            let meter = measure(meters.remove(&key), state, holding);
+            (holding.reads, holding.writes) = meter.rates;
+            seen.meters.insert(key, meter);
+            if self.counting.review(group, state, holding) {
+                seen.mark = None;
+            }
+        }
+        if let Some(advisor) = &self.advisor {
+            advisor.relieve(group, &mut leader.holdings);
+        }
+        if group.is_home() {
+            super::spread::detach_surplus(leader, self.spread_over, |extent| {
+                control::source_of(extent).is_some_and(|it| state.tables().can_fork(&it))
+            });
+        }
+        let refusal = leader.holdings.iter().find_map(|it| it.not_split.as_ref());
+        if seen.refusal.is_due(refusal, Instant::now()) {
+            tracing::warn!(group = group.0, reason = refusal.map(String::as_str), "not splitting");
+        }
+        // Reads change no index, and an advice may have waited for the disk.
+        let is_active =
+            |it: &Holding| it.reads > 0 || it.writes > 0 || it.bytes > self.splits.bytes;
+        if !host.is_asleep(group) || leader.holdings.iter().any(is_active) {
+            seen.mark = None;
+        }
+        Some(report)
+    }
+}
+
+fn mark(host: &Host<NodeState>, group: GroupId) -> Option<Mark> {
+    let replica =
+        host.replica(group).filter(|it| !it.group().is_leader() || host.is_asleep(group))?;
+    let status = replica.status();
+    Some((
+        status.term,
+        status.commit,
+        status.applied,
+        host.roster(group).map_or(0, |it| it.version),
+    ))
+}
+
+/// The meter of a range, brought up to date.
+fn measure(meter: Option<Meter>, state: &NodeState, holding: &Holding) -> Meter {
+    let source = control::source_of(&holding.extent);
+    let counts = source.map(|it| state.tables().requests(&it)).unwrap_or_default();
+    let (now, rates) = (Instant::now(), (0, 0));
+    let Some(meter) = meter else { return Meter { since: now, counts, rates } };
+    let window = now - meter.since;
+    if window < RATE_WINDOW {
+        return meter;
+    }
+    let rate = |count: u64, before: u64| {
+        let per_second =
+            (u128::from(count.saturating_sub(before)) * 1000).div_ceil(window.as_millis());
+        per_second.try_into().unwrap_or(u32::MAX)
+    };
+    Meter {
+        since: now,
+        counts,
+        rates: (rate(counts.0, meter.counts.0), rate(counts.1, meter.counts.1)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_for_not_splitting_is_logged_once_and_only_if_it_lasts() {
+        let (mut log, start, reason) = (RefusalLog::default(), Instant::now(), "hot".to_owned());
+        let looks = [(0, true), (9, false), (10, true), (19, true), (20, true), (40, true)];
+        let due = looks.map(|(seconds, holds)| {
+            log.is_due(holds.then_some(&reason), start + Duration::from_secs(seconds))
+        });
+        assert_eq!(due, [false, false, false, false, true, false]);
+    }
+}

@@ -1,0 +1,51 @@
+//! Has the counts of large, busy tables sampled, and later made exact again.
+
+use super::Node;
+use ringleader_core::control::Holding;
+use ringleader_core::host::GroupId;
+use ringleader_item::TableId;
+use ringleader_platform::clock::{is_checked, unix_ms};
+use ringleader_platform::config::Config;
+use ringleader_platform::config::admission::AdmissionMode;
+use ringleader_platform::system::task::spawn;
+use ringleader_state::{NodeState, codec};
+use ringleader_table::request::Command;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+pub(super) struct Counting {
+    node: Node,
+    exact_items_max: u64,
+    /// The groups to which a command is on its way.
+    proposing: Rc<RefCell<BTreeSet<GroupId>>>,
+}
+
+impl Counting {
+    pub(super) fn new(node: &Node, config: &Config) -> Self {
+        // Under admission control every write reads the old item, for its size.
+        let is_off = config.exact_count_items == 0 || config.admission != AdmissionMode::Off;
+        let exact_items_max = if is_off { u64::MAX } else { config.exact_count_items };
+        Self { node: node.clone(), exact_items_max, proposing: Rc::default() }
+    }
+
+    /// Proposes what is due in a group that this node leads. Returns whether a recount will fall due later.
+    pub(super) fn review(&self, group: GroupId, state: &NodeState, holding: &Holding) -> bool {
+        let (table, now, level) =
+            (TableId(holding.extent.table), unix_ms(), self.node.cluster().identity().level);
+        if holding.extent.index.is_none()
+            && is_checked()
+            && let Some(operation) =
+                state.tables().counting_advice(table, self.exact_items_max, holding.writes, now)
+            && let Ok(entry) = codec::encode_command(Command::new(operation, now), level)
+            && self.proposing.borrow_mut().insert(group)
+        {
+            let (node, proposing) = (self.node.clone(), Rc::clone(&self.proposing));
+            spawn(async move {
+                node.write_here(group, entry).await;
+                proposing.borrow_mut().remove(&group);
+            });
+        }
+        state.tables().is_sampled(table)
+    }
+}

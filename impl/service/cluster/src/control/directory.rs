@@ -1,0 +1,77 @@
+//! Looks up the partitions of a table in the control plane's map, for routers.
+//!
+//! Look-ups of one table share one request and its recent answer, so that many requests on a cold router
+//! put the load of one on the control plane. An answer may be stale: a partition's own log is the truth.
+
+use super::Registry;
+use super::messages::{Request, Response};
+use ringleader_core::control::Route;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::TableId;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+/// How long a look-up waits for each page.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// For how long an answer is given again.
+const REUSE: Duration = Duration::from_millis(100);
+
+/// The routes of a table, with `None`, and of its global indexes, each in token order.
+pub(crate) type Routes = Rc<[(Option<String>, Route)]>;
+
+type LookUp = Rc<OnceCell<(Routes, Instant)>>;
+
+/// Clones share their look-ups.
+#[derive(Clone)]
+pub struct Directory {
+    registry: Registry,
+    recent: Rc<RefCell<BTreeMap<TableId, LookUp>>>,
+}
+
+impl Directory {
+    pub fn new(registry: Registry) -> Self {
+        Self { registry, recent: Rc::default() }
+    }
+
+    /// The nodes with a storage replica of a home group, if they are known.
+    pub(crate) fn nodes_of(&self, group: GroupId) -> Vec<NodeId> {
+        self.registry.nodes_of(group)
+    }
+
+    /// The partitions of a table. There are none if it is in its home group or the control plane is down.
+    pub(crate) async fn lookup(&self, table: TableId) -> Routes {
+        let look_up = {
+            let mut recent = self.recent.borrow_mut();
+            recent.retain(|_, it| {
+                it.get().map_or(Rc::strong_count(it) > 1, |it| it.1.elapsed() < REUSE)
+            });
+            Rc::clone(recent.entry(table).or_default())
+        };
+        let fetch = || async { (self.fetch(table).await, Instant::now()) };
+        Rc::clone(&look_up.get_or_init(fetch).await.0)
+    }
+
+    async fn fetch(&self, table: TableId) -> Routes {
+        let (mut all, mut next) = (Vec::new(), Some((None, Token(0))));
+        while let Some(from) = next.take() {
+            let answer =
+                self.registry.ask(&Request::Routes { table: table.0, from }, PAGE_TIMEOUT).await;
+            if let Some(Response::Routes { routes, next: rest }) = answer {
+                all.extend(routes);
+                next = rest;
+            }
+        }
+        let node = self.registry.node();
+        let mut nodes = all.iter().flat_map(|(_, route)| &route.nodes);
+        if nodes.any(|&it| it != node.id() && node.address(it).is_none()) {
+            self.registry.refresh().await;
+        }
+        all.into()
+    }
+}

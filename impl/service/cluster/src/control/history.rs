@@ -1,0 +1,111 @@
+//! The cluster's [`History`], and the outcome of its checks. Both are values of the control plane, in JSON.
+
+use super::messages::{Request, Response};
+use super::{ASK_TIMEOUT, Registry};
+use ringleader_core::history::{Era, History, Mark};
+use ringleader_wire::cluster::FeatureLevel;
+use serde::{Deserialize, Serialize};
+
+pub(super) const HISTORY: &str = "cluster/history";
+pub const CHECKED: &str = "cluster/checked";
+
+/// The value [`HISTORY`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Recorded {
+    pub history: History,
+    /// When the present era began, in milliseconds since 1970.
+    pub began_ms: u64,
+}
+
+impl Recorded {
+    /// A cluster of an earlier release has no such value.
+    pub(super) fn of(bytes: Option<&[u8]>) -> Self {
+        bytes.and_then(|it| serde_json::from_slice(it).ok()).unwrap_or_default()
+    }
+
+    /// Adds the run of a new control leader, and returns the value.
+    pub(super) fn begin_run(&mut self, id: u64, revision: u64, is_cold_start: bool) -> Vec<u8> {
+        self.history.begin_run(id, revision, is_cold_start);
+        if self.history.branch == id {
+            self.began_ms = ringleader_platform::clock::unix_ms();
+        }
+        serde_json::to_vec(self).expect("numbers are JSON")
+    }
+}
+
+/// What a check has compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Compared {
+    Replicas,
+    Index,
+    Region,
+}
+
+/// Differences that a check has found. Any client may read this, so it names no item.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    pub kind: Compared,
+    /// The name of the table, or the id of the group.
+    pub subject: String,
+    pub message: String,
+    pub is_mended: bool,
+}
+
+/// The value [`CHECKED`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Checked {
+    /// Indexes and regions have been compared since this era began, and since this cold start.
+    pub covers: (Era, u64),
+    /// When the last check of everything ended, in milliseconds since 1970.
+    pub finished_ms: u64,
+    pub findings: Vec<Finding>,
+}
+
+impl Registry {
+    /// The cluster's era, as far as the cache knows.
+    pub fn era(&self) -> Era {
+        Era::of(self.revision())
+    }
+
+    /// Whether every node takes part in noticing rollbacks, and can compare and mend data.
+    pub fn has_history(&self) -> bool {
+        self.node().cluster().identity().level >= FeatureLevel::SIXTH
+    }
+
+    pub fn checked(&self) -> Checked {
+        self.value(CHECKED).and_then(|it| serde_json::from_slice(&it.1).ok()).unwrap_or_default()
+    }
+
+    /// What [`Checked::covers`] should be.
+    pub fn to_be_covered(&self) -> (Era, u64) {
+        (self.era(), self.recorded().history.cold_start)
+    }
+
+    /// Whether indexes and regions have not been compared since the last rollback or stop of all nodes.
+    pub fn may_have_gone_back(&self) -> bool {
+        self.checked().covers != self.to_be_covered()
+    }
+
+    /// Whether the cluster has gone back, and its indexes and regions have not been rebuilt yet.
+    pub fn is_rebuilding(&self) -> bool {
+        self.has_history() && self.checked().covers.0 < self.era()
+    }
+
+    /// Has the control plane judge another cluster's mark of this one, and returns a mark of the present moment.
+    /// The cache is up to date afterwards.
+    pub async fn vouch(&self, mark: Option<Mark>) -> Option<Mark> {
+        let Response::Vouched(now) = self.ask(&Request::Vouch(mark), ASK_TIMEOUT).await? else {
+            return None;
+        };
+        self.refresh().await.then_some(now)
+    }
+
+    /// Ends an era in which something has gone back. Returns whether a later era has begun.
+    pub async fn end_era(&self, era: Era) -> bool {
+        self.has_history()
+            && matches!(self.ask(&Request::EndEra(era), ASK_TIMEOUT).await, Some(Response::Done))
+            && self.refresh().await
+    }
+}

@@ -1,0 +1,184 @@
+//! Reloads certificates, authorities, secrets and access keys when their files change.
+//!
+//! Files are compared by content, so it does not matter whether they are rewritten, renamed or reached through a new
+//! symbolic link. A change counts once two successive reads agree, which skips files that are being written.
+
+use ringleader_node::Cluster;
+use ringleader_platform::auth::signature::Verifier;
+use ringleader_platform::config::Config;
+use ringleader_platform::config::tls::{ApiTls, NodeTls};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::{Work, blocking, files};
+use std::cell::{Cell, RefCell};
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tokio_rustls::TlsAcceptor;
+
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Unusable files are tried, and reported, this often. A certificate may become valid.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// What checks signatures on all threads, if the server has credentials.
+#[derive(Clone)]
+pub struct SharedVerifier(Arc<RwLock<Option<Arc<Verifier>>>>);
+
+impl SharedVerifier {
+    pub fn get(&self) -> Option<Arc<Verifier>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set(&self, verifier: Option<Verifier>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = verifier.map(Arc::new);
+    }
+}
+
+/// The key material in use.
+pub struct Keys {
+    config: Config,
+    pub tls: RefCell<Option<TlsAcceptor>>,
+    pub verifier: SharedVerifier,
+    api_expiry: Cell<Option<u64>>,
+    peer_expiry: Cell<Option<u64>>,
+    /// The host that a new peer certificate must name, because the first one did.
+    peer_host: Option<String>,
+    failures: Cell<u64>,
+}
+
+/// The files of one setting, which are loaded together.
+struct Watched<'a> {
+    setting: &'static str,
+    paths: Vec<PathBuf>,
+    load: &'a dyn Fn() -> Result<(), Failure>,
+    /// What the files held at the last read, and at the last attempt to load them.
+    seen: Vec<Option<Vec<u8>>>,
+    tried: Vec<Option<Vec<u8>>>,
+    failed: Option<Instant>,
+}
+
+impl Keys {
+    pub fn load(config: &Config) -> Result<Self, Failure> {
+        let (peer_tls, is_router) = (config.peer_tls.as_ref(), config.replicas.is_empty());
+        Ok(Self {
+            tls: config.api_tls.as_ref().map(ApiTls::load).transpose()?.into(),
+            verifier: SharedVerifier(Arc::new(config.verifier()?.map(Arc::new).into())),
+            api_expiry: config.api_tls.as_ref().and_then(ApiTls::expiry).into(),
+            peer_expiry: peer_tls.and_then(NodeTls::expiry).into(),
+            peer_host: peer_tls
+                .filter(|_| !is_router)
+                .and_then(|it| it.named_host(&config.advertised())),
+            failures: Cell::new(0),
+            config: config.clone(),
+        })
+    }
+
+    /// Runs for as long as the process, unless it has no such files. `load_regions` reads those for other regions.
+    pub async fn watch(
+        self: Rc<Self>,
+        cluster: Cluster,
+        load_regions: impl Fn(&Config) -> Result<(), String>,
+    ) {
+        let config = &self.config;
+        let credentials = config.credentials.iter().chain(&config.access_secret_file).cloned();
+        let secrets = config.peer_secret_file.iter().cloned().chain(config.accepted_secrets_file());
+        let regions = config.replication_authority.iter().chain(&config.replication_secret_file);
+        let loads: [&dyn Fn() -> Result<(), Failure>; 5] = [
+            &|| self.load_credentials(),
+            &|| config.load_secrets(&cluster),
+            &|| self.load_api_tls(),
+            &|| self.load_peer_tls(&cluster),
+            &|| load_regions(config).map_err(Failure::Configuration),
+        ];
+        let files: [(_, Vec<_>); 5] = [
+            ("credentials", credentials.collect()),
+            ("peer_secret_file", secrets.collect()),
+            ("api_tls", config.api_tls.iter().flat_map(ApiTls::files).collect()),
+            ("peer_tls", config.peer_tls.iter().flat_map(NodeTls::files).collect()),
+            ("regions", regions.cloned().collect()),
+        ];
+        let watch = |((setting, paths), load)| Watched {
+            setting,
+            paths,
+            load,
+            seen: Vec::new(),
+            tried: Vec::new(),
+            failed: None,
+        };
+        let mut all: Vec<_> = files.into_iter().zip(loads).map(watch).collect();
+        all.retain(|it| !it.paths.is_empty());
+        while !all.is_empty() {
+            for watched in &mut all {
+                self.poll(watched).await;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn poll(&self, watched: &mut Watched<'_>) {
+        let (setting, paths) = (watched.setting, watched.paths.clone());
+        let read = move || paths.iter().map(|it| files().read(it).ok()).collect();
+        let before = std::mem::replace(&mut watched.seen, blocking(Work::Read, read).await);
+        let is_due = watched.failed.is_some_and(|it| it.elapsed() >= RETRY_INTERVAL);
+        if before != watched.seen || before == watched.tried && !is_due {
+            return;
+        }
+        // The files are loaded once in any case: they may have changed while the process started.
+        watched.tried = before;
+        watched.failed = None;
+        match (watched.load)() {
+            Ok(()) => tracing::info!(setting, "loaded the files"),
+            Err(error) => {
+                tracing::warn!(setting, %error, "cannot reload; the previous keys stay in use");
+                self.failures.update(|it| it + 1);
+                watched.failed = Some(Instant::now());
+            }
+        }
+    }
+
+    fn load_credentials(&self) -> Result<(), Failure> {
+        self.verifier.set(self.config.verifier()?);
+        Ok(())
+    }
+
+    fn load_api_tls(&self) -> Result<(), Failure> {
+        if let Some(tls) = &self.config.api_tls {
+            let loaded = tls.load()?;
+            tls.check_dates()?;
+            self.tls.replace(Some(loaded));
+            self.api_expiry.set(tls.expiry());
+        }
+        Ok(())
+    }
+
+    fn load_peer_tls(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if let Some(tls) = &self.config.peer_tls {
+            tls.check(self.peer_host.as_deref())?;
+            cluster.set_tls(tls.load()?);
+            self.peer_expiry.set(tls.expiry());
+        }
+        Ok(())
+    }
+
+    /// The metrics, in Prometheus's text format.
+    pub fn metrics(&self) -> String {
+        let (failures, expiry) =
+            ("ringleader_reload_failures_total", "ringleader_certificate_expiry_seconds");
+        let mut text = format!(
+            "# HELP {failures} Failed reloads of certificates, secrets or credentials.\n\
+             # TYPE {failures} counter\n{failures} {}\n\
+             # HELP {expiry} When the chain of certificates in use expires, in Unix time.\n# TYPE {expiry} gauge\n",
+            self.failures.get()
+        );
+        for (port, seconds) in [("api", &self.api_expiry), ("peer", &self.peer_expiry)] {
+            if let Some(seconds) = seconds.get() {
+                writeln!(text, "{expiry}{{port=\"{port}\"}} {seconds}")
+                    .expect("a string takes any text");
+            }
+        }
+        text
+    }
+}

@@ -1,0 +1,161 @@
+//! The request router: it finds the group that owns a key, sends it a command or a read, and retries.
+//!
+//! The router keeps nothing that it could not learn again. It sends a request to the table's home group
+//! until a redirect teaches it better, so it needs neither a local replica nor the control plane. Its decisions are
+//! those of [`ringleader_core::routing`].
+//!
+//! | module | holds |
+//! |---|---|
+//! | `home` | the home group of a table |
+//! | `map` | the cached owners of each partitioned table |
+//! | `directory` | filling that cache from the control plane |
+//! | `target` | which token a request is for |
+//! | `link` | the way to one group, and its client sessions |
+//! | `encoding`, `size` | commands and reads as bytes, and their lengths |
+//! | `retry` | waiting between attempts |
+//! | `write`, `read` | sending, and learning from the answer |
+//! | `monotonic` | eventual reads that do not go back in time |
+//! | `tracking` | reads under a session token |
+//! | `schema` | a table's schema, when the cached one must not decide |
+//! | `walk` | visiting every partition of a table |
+//! | `routed` | the interface for transactions and index feeds |
+
+pub(crate) mod directory;
+pub mod encoding;
+mod home;
+mod link;
+mod map;
+mod monotonic;
+mod read;
+mod retry;
+mod routed;
+mod schema;
+pub mod size;
+mod target;
+#[cfg(test)]
+mod tests;
+mod tracking;
+mod walk;
+mod write;
+
+pub(crate) use home::place;
+pub use read::Consistency;
+pub use retry::Retries;
+pub use target::{Key, Target};
+pub use tracking::{NamedItem, Tracker};
+pub use write::{Sent, Settled};
+
+use encoding::Encoder;
+use link::Link;
+use ringleader_core::history::Era;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_item::{TableId, TableName};
+use ringleader_node::Node;
+use ringleader_state::NodeState;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Routes the requests of one process. Clones are the same router. One may carry the tracker of a request.
+#[derive(Clone)]
+pub struct Router(Rc<State>, Option<Rc<Tracker>>);
+
+struct State {
+    node: Node<NodeState>,
+    /// How long global indexes lag on purpose.
+    index_lag: Duration,
+    era: Cell<Era>,
+    homes: Vec<Rc<Link>>,
+    maps: RefCell<map::Maps>,
+    directory: RefCell<Option<Box<dyn directory::Directory>>>,
+    /// The tables whose look-up is running or has just ended.
+    looking_up: RefCell<BTreeSet<TableId>>,
+    /// The last sequence number of any session.
+    sequence: Cell<u64>,
+    counters: Counters,
+}
+
+#[derive(Default)]
+struct Counters {
+    hits: Cell<u64>,
+    misses: Cell<u64>,
+    resends: Cell<u64>,
+    look_ups: Cell<u64>,
+}
+
+fn increment(counter: &Cell<u64>) {
+    counter.set(counter.get() + 1);
+}
+
+impl Router {
+    /// # Panics
+    /// Without a home group.
+    pub fn new(node: Node<NodeState>, home_groups: u32, index_lag: Duration) -> Self {
+        assert!(home_groups > 0, "a cluster has a home group");
+        let home = |group| Rc::new(Link::new(&node, GroupId(group), &[]));
+        let state = State {
+            homes: (0..u64::from(home_groups)).map(home).collect(),
+            node,
+            index_lag,
+            era: Cell::default(),
+            maps: RefCell::default(),
+            directory: RefCell::default(),
+            looking_up: RefCell::default(),
+            sequence: Cell::new(0),
+            counters: Counters::default(),
+        };
+        Self(Rc::new(state), None)
+    }
+
+    pub(crate) fn node(&self) -> &Node<NodeState> {
+        &self.0.node
+    }
+
+    pub fn encoder(&self) -> Encoder {
+        Encoder::new(self.0.node.cluster(), self.0.era.get(), self.0.index_lag)
+    }
+
+    /// Has the tables that this process creates from now on belong to an era, or to a later one.
+    pub(crate) fn enter_era(&self, era: Era) {
+        self.0.era.update(|it| it.max(era));
+    }
+
+    /// All home groups.
+    pub fn homes(&self) -> impl Iterator<Item = GroupId> {
+        self.0.homes.iter().map(|link| link.group)
+    }
+
+    /// The group that keeps a table's definition.
+    pub fn home(&self, table: &TableName) -> GroupId {
+        self.0.homes[place(table, self.0.homes.len())].group
+    }
+
+    /// The nodes that were last said to hold a group's replicas.
+    pub fn hints(&self, group: GroupId) -> Vec<NodeId> {
+        self.link(group).hints.borrow().clone()
+    }
+
+    /// Counts a request that the local replica has answered directly.
+    pub(crate) fn count_hit(&self) {
+        increment(&self.0.counters.hits);
+    }
+
+    /// The router's counters, in the text format of Prometheus.
+    pub fn metrics(&self) -> String {
+        let Counters { hits, misses, resends, look_ups } = &self.0.counters;
+        let all = [
+            ("map_hits", "Commands and reads that reached the owner of their keys.", hits),
+            ("map_misses", "Commands and reads that were redirected.", misses),
+            ("resends", "Commands that were sent again after an unknown outcome.", resends),
+            ("look_ups", "Requests to the control plane for the map of a table.", look_ups),
+        ];
+        all.iter().fold(ringleader_platform::clock::metrics(), |mut text, (name, help, counter)| {
+            let (name, count) = (format!("ringleader_router_{name}_total"), counter.get());
+            writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter\n{name} {count}\n")
+                .expect("a String takes every text");
+            text
+        })
+    }
+}

@@ -1,0 +1,91 @@
+//! Filling the cache from the control plane's map.
+//!
+//! No request waits for this: redirects alone lead to every owner. A look-up runs beside the first requests
+//! for a table and saves later ones the walk. It also tells where moved partitions are.
+
+use super::link::Link;
+use super::{Router, increment};
+use ringleader_core::control::Route;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_item::{IndexName, TableId, TableName};
+use ringleader_node::LocalBoxFuture;
+use ringleader_platform::system::task::spawn;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// A router begins a look-up of a table no sooner than this after its last one has ended.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The routes of a table, with `None`, and of its global indexes. Any may be missing or stale.
+pub(crate) type Routes = Rc<[(Option<String>, Route)]>;
+
+/// What the router asks of the control plane.
+pub trait Directory {
+    /// The partitions of a table; none if the control plane does not answer.
+    fn routes(&self, table: TableId) -> LocalBoxFuture<Routes>;
+
+    /// The nodes with a storage replica of a home group, as last heard.
+    fn home_nodes(&self, group: GroupId) -> Vec<NodeId>;
+}
+
+impl Directory for crate::control::Directory {
+    fn routes(&self, table: TableId) -> LocalBoxFuture<Routes> {
+        let directory = self.clone();
+        Box::pin(async move { directory.lookup(table).await })
+    }
+
+    fn home_nodes(&self, group: GroupId) -> Vec<NodeId> {
+        self.nodes_of(group)
+    }
+}
+
+impl Router {
+    /// Lets the router ask the control plane.
+    pub fn set_directory(&self, directory: impl Directory + 'static) {
+        self.0.directory.replace(Some(Box::new(directory)));
+    }
+
+    /// Changes where the node searches for a group that it has not reached. Hints may be stale and a search
+    /// among all peers may be long, so the two take turns for a home group.
+    pub(super) fn search_elsewhere(&self, link: &Link) {
+        let directory = self.0.directory.borrow();
+        let directory = directory.as_ref().filter(|_| link.group.is_home() && !link.has_hints());
+        link.set_hints(
+            self.node(),
+            &directory.map_or_else(Vec::new, |it| it.home_nodes(link.group)),
+        );
+    }
+
+    /// Begins a look-up of a cached table, unless one is running or has just ended.
+    pub(super) fn look_up(&self, table: &TableName) {
+        let directory = self.0.directory.borrow();
+        let Some((directory, schema)) = directory.as_ref().zip(self.cached_schema(table)) else {
+            return;
+        };
+        let id = schema.description.id;
+        if !self.0.looking_up.borrow_mut().insert(id) {
+            return;
+        }
+        increment(&self.0.counters.look_ups);
+        let (router, table, answer) = (self.clone(), table.clone(), directory.routes(id));
+        spawn(async move {
+            router.learn_routes(&table, id, &answer.await);
+            sleep(PAUSE).await;
+            router.0.looking_up.borrow_mut().remove(&id);
+        });
+    }
+
+    fn learn_routes(&self, table: &TableName, id: TableId, routes: &Routes) {
+        let named = routes.iter().filter_map(|(index, route)| {
+            Some((index.as_ref().map(IndexName::new).transpose().ok()?, route))
+        });
+        let named: Vec<_> = named.collect();
+        self.with_maps(|maps| {
+            maps.learn_routes((table, id.0), &named, |it| self.connect(it));
+            for (_, route) in named {
+                maps.partition(route.group).inspect(|it| it.1.set_hints(self.node(), &route.nodes));
+            }
+        });
+    }
+}

@@ -1,0 +1,87 @@
+//! The way to one group, and the router's client sessions in it.
+//!
+//! A session has one command outstanding. A link reuses the session that was freed last, so a group stores
+//! as many sessions of this router as it has had concurrent writes from it.
+
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::routing::Floor;
+use ringleader_node::{Handle, Node, Outcome, Reader};
+use ringleader_platform::system::Random;
+use ringleader_state::NodeState;
+use ringleader_wire::Command;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+pub(super) struct Link {
+    pub(super) group: GroupId,
+    pub(super) reader: Reader<NodeState>,
+    pub(super) hints: RefCell<Vec<NodeId>>,
+    pub(super) floor: Cell<Floor>,
+    handle: RefCell<Rc<Handle>>,
+    free_sessions: RefCell<Vec<u128>>,
+    /// The id of the newest session, once there is one.
+    last_session: Cell<Option<u128>>,
+}
+
+/// The use of a session, until it is dropped.
+pub(super) struct SessionGuard {
+    pub(super) link: Rc<Link>,
+    pub(super) session: u128,
+}
+
+impl Link {
+    /// Without `hints`, the node searches among all its peers.
+    pub(super) fn new(node: &Node<NodeState>, group: GroupId, hints: &[NodeId]) -> Self {
+        let hosted = node.group(group, hints);
+        Self {
+            group,
+            reader: hosted.reader,
+            hints: RefCell::new(hints.to_vec()),
+            floor: Cell::default(),
+            handle: RefCell::new(Rc::new(hosted.handle)),
+            free_sessions: RefCell::default(),
+            last_session: Cell::new(None),
+        }
+    }
+
+    pub(super) fn handle(&self) -> Rc<Handle> {
+        Rc::clone(&self.handle.borrow())
+    }
+
+    /// Sends a command to the group, once.
+    pub(super) async fn write(&self, entry: Command) -> Outcome {
+        #[cfg(test)]
+        if let Some(outcome) = super::tests::intercept(self.group, &entry).await {
+            return outcome;
+        }
+        self.handle().write(entry).await
+    }
+
+    pub(super) fn has_hints(&self) -> bool {
+        !self.hints.borrow().is_empty()
+    }
+
+    pub(super) fn set_hints(&self, node: &Node<NodeState>, hints: &[NodeId]) {
+        self.hints.replace(hints.to_vec());
+        self.handle.replace(Rc::new(node.group(self.group, hints).handle));
+    }
+
+    pub(super) fn borrow_session(self: Rc<Self>) -> SessionGuard {
+        let free = self.free_sessions.borrow_mut().pop();
+        let session = free.unwrap_or_else(|| {
+            let first = || u128::from_le_bytes(Random::secret());
+            let new = self.last_session.get().map_or_else(first, |last| last.wrapping_add(1));
+            self.last_session.set(Some(new));
+            new
+        });
+        SessionGuard { link: self, session }
+    }
+}
+
+impl Drop for SessionGuard {
+    /// The command may still be on its way. The session's next command has a higher number, so the group
+    /// applies this one before it or never.
+    fn drop(&mut self) {
+        self.link.free_sessions.borrow_mut().push(self.session);
+    }
+}

@@ -1,0 +1,116 @@
+//! Waits between the attempts of a request, for as long as [`ringleader_core::routing`] says.
+
+use super::Router;
+use super::encoding;
+use super::link::Link;
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::routing::{Attempts, Backoff, Elapsed, Miss, Next};
+use ringleader_node::RefusedBecause;
+use ringleader_platform::clock;
+use ringleader_platform::system::{Hint, loses, paced};
+use ringleader_replica::Refusal;
+use std::time::Duration;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep};
+
+/// Measures the time since it was first read.
+#[derive(Default)]
+pub(super) struct Stopwatch(Option<Instant>);
+
+impl Stopwatch {
+    pub(super) fn read(&mut self) -> Elapsed {
+        let waited = self.0.get_or_insert_with(Instant::now).elapsed();
+        Elapsed { waited, slack: paced(Duration::ZERO) }
+    }
+}
+
+/// Waits before an attempt. False if there is to be none.
+async fn pause(delay: Option<Duration>) -> bool {
+    match delay {
+        Some(Duration::ZERO) => yield_now().await,
+        Some(delay) => sleep(delay).await,
+        None => return false,
+    }
+    delay == Some(Duration::ZERO) || !loses(Hint::Retry)
+}
+
+/// The failed attempts of one request.
+#[derive(Default)]
+pub struct Retries(Backoff, Stopwatch);
+
+impl Retries {
+    /// Waits before the next attempt. False if there is to be none.
+    pub async fn wait(&mut self) -> bool {
+        pause(self.0.next(self.1.read())).await
+    }
+
+    /// Waits before the attempt that follows a redirect, unless the map has changed since the last one.
+    pub async fn redirected(&mut self, router: &Router) -> Result<(), ApiError> {
+        let delay = router.with_maps(|maps| self.0.redirected(maps, || self.1.read()));
+        let message = "no partition that owns the key was found";
+        let failure = || ApiError::new(ErrorKind::ServiceUnavailable, message);
+        pause(delay).await.then_some(()).ok_or_else(failure)
+    }
+}
+
+/// A refusal that will not pass by itself goes back to the client, which must slow down.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other refusals pass")]
+pub(super) fn miss_of(because: RefusedBecause) -> Miss {
+    match because {
+        RefusedBecause::NoReplica => Miss::NoReplica,
+        RefusedBecause::NoLeader => Miss::NoLeader,
+        RefusedBecause::Replica(Refusal::Overloaded | Refusal::TooLong)
+        | RefusedBecause::Overloaded
+        | RefusedBecause::Stalled
+        | RefusedBecause::Stopping
+        | RefusedBecause::Behind
+        | RefusedBecause::DiskFull(_) => Miss::Overloaded,
+        _ => Miss::Unavailable,
+    }
+}
+
+impl Router {
+    /// Waits until the node has compared its clock with a peer's. A command carries the time of its router, and so
+    /// does a shard iterator.
+    pub async fn await_clock(&self) -> Result<(), ApiError> {
+        let mut retries = Retries::default();
+        while !clock::is_checked() {
+            // Without a peer there is no leader either.
+            if !Box::pin(retries.wait()).await {
+                let disputed =
+                    clock::dispute().map(|it| ApiError::new(ErrorKind::ServiceUnavailable, it));
+                return Err(disputed.unwrap_or_else(|| encoding::refused(RefusedBecause::NoLeader)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what follows a miss at a group, once its delay has passed. `cause` is the node's refusal, if any.
+    pub(super) async fn after_miss(
+        &self,
+        link: &Link,
+        (attempts, stopwatch): &mut (Attempts, Stopwatch),
+        (miss, cause): (Miss, Option<RefusedBecause>),
+    ) -> Result<Next, ApiError> {
+        if miss.is_unreached() {
+            self.search_elsewhere(link);
+        }
+        if miss.casts_doubt(stopwatch.read())
+            && let Some(table) = self.with_maps(|it| Some(it.partition(link.group)?.0.clone()))
+        {
+            self.look_up(&table);
+            Box::pin(self.revalidate(&table)).await;
+        }
+        let next = self.with_maps(|it| attempts.after((link.group, miss), it, stopwatch.read()));
+        let busy = || ApiError::new(ErrorKind::ServiceUnavailable, "too many concurrent writes");
+        match next {
+            Next::Reroute => Ok(next),
+            Next::Resend(delay) | Next::Renumber(delay) if pause(Some(delay)).await => Ok(next),
+            Next::Resend(_) | Next::Renumber(_) | Next::Fail => Err(if attempts.is_unknown() {
+                ApiError::outcome_unknown()
+            } else {
+                cause.map_or_else(busy, encoding::refused)
+            }),
+        }
+    }
+}

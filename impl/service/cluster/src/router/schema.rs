@@ -1,0 +1,104 @@
+//! The schema of a table, for requests that the router validates itself.
+//!
+//! A cached schema may be that of an earlier table of its name, and may lack an index or have one too many. It may
+//! route a request, but only a schema that was read for the request may refuse it or let a part of it through.
+
+use super::encoding::not_understood;
+use super::{Consistency, Key, Router, Target};
+use ringleader_api::ApiError;
+use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::{Refusal, TableName};
+use ringleader_platform::system::paced_timeout;
+use ringleader_table::partition::{Redirect, Schema};
+use ringleader_table::request::{Found, Read};
+use std::time::Duration;
+
+/// How long a partition has to answer before the home group is asked.
+const PARTITION_MAX: Duration = Duration::from_secs(1);
+
+impl Router {
+    /// A schema that may be stale.
+    pub(crate) async fn likely_schema(&self, table: &TableName) -> Result<Schema, ApiError> {
+        if let Some(cached) = self.cached_schema(table) {
+            return Ok(Schema::clone(&cached));
+        }
+        match self.schema_at(self.home(table), table, Consistency::Eventual).await? {
+            Some(schema) => Ok(schema),
+            None => self.schema_at_home(table).await,
+        }
+    }
+
+    /// A schema with every change that was complete when the call began. The owner of `key` is asked first, so that
+    /// a partitioned table does not depend on its home group.
+    pub(crate) async fn current_schema(
+        &self,
+        table: &TableName,
+        key: Key<'_>,
+    ) -> Result<Schema, ApiError> {
+        let group = self.group_of(&Target::new(table, key));
+        match self.schema_at_partition(group, table, Consistency::Strong).await {
+            Some(schema) => Ok(schema),
+            None => self.schema_at_home(table).await,
+        }
+    }
+
+    /// The schema as the first partition of a table has it, if the cache knows one and it answers soon.
+    pub(crate) async fn schema_without_home(
+        &self,
+        table: &TableName,
+        consistency: Consistency,
+    ) -> Option<Schema> {
+        let group = self.group_of(&Target::new(table, Key::Token(Token(0))));
+        self.schema_at_partition(group, table, consistency).await
+    }
+
+    async fn schema_at_partition(
+        &self,
+        group: GroupId,
+        table: &TableName,
+        consistency: Consistency,
+    ) -> Option<Schema> {
+        if group.is_home() {
+            return None;
+        }
+        let schema = paced_timeout(PARTITION_MAX, self.schema_at(group, table, consistency)).await;
+        let schema = schema.ok()?.ok()?;
+        if schema.is_none() {
+            self.believes_missing(group, table);
+        }
+        schema
+    }
+
+    pub(super) async fn schema_at_home(&self, table: &TableName) -> Result<Schema, ApiError> {
+        let schema = self.schema_at(self.home(table), table, Consistency::Strong).await?;
+        schema.ok_or_else(|| Refusal::TableNotFound(table.clone()).into())
+    }
+
+    /// `None` if the group does not have the table, or is deleting it. The cache learns the group's children too.
+    async fn schema_at(
+        &self,
+        group: GroupId,
+        table: &TableName,
+        consistency: Consistency,
+    ) -> Result<Option<Schema>, ApiError> {
+        if !self.encoder().has_version_3() {
+            // No table has partitions yet.
+            let found = self.read_in(group, &Read::Table(table.clone()), consistency).await?;
+            let Some(Found::Table(it)) = found else {
+                return Err(not_understood());
+            };
+            return Ok(Some(Schema::new(it.report.description, it.options)));
+        }
+        let described = self.describe(group, (table.clone(), None), consistency).await?;
+        let Some((schema, info)) = described.filter(|(_, info)| !info.is_deleted) else {
+            return Ok(None);
+        };
+        let is_cached = self.cached_schema(table).is_some();
+        self.learn(group, Redirect::new(schema.clone(), info.placement));
+        if !is_cached {
+            self.look_up(table);
+        }
+        Ok(Some(schema))
+    }
+}

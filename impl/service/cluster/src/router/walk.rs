@@ -1,0 +1,289 @@
+//! Visiting every partition of a table, by following the tree of forks from its home group.
+//!
+//! Each partition names its children in the same answer in which it reports or changes itself. So a walk
+//! covers every token exactly once, whatever splits meanwhile.
+
+use super::encoding::{not_understood, refused};
+use super::link::Link;
+use super::read::{Consistency, Unread};
+use super::{Retries, Router};
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::{IndexName, Refusal, Rejection, TableId, TableName};
+use ringleader_node::Outcome;
+use ringleader_platform::clock::unix_ms;
+use ringleader_platform::system::paced_timeout;
+use ringleader_platform::system::task::concurrently;
+use ringleader_state::restore;
+use ringleader_table::changes;
+use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, SchemaChange};
+use ringleader_table::request::{Answer, Found, Read};
+use ringleader_table::restore::Restore;
+use std::time::Duration;
+
+/// Partitions that a walk asks at once.
+const FAN_OUT_MAX: usize = 32;
+
+/// A walk that only counts reads so many partitions at their leaders. Strong reads wake idle groups.
+const STRONG_READS_MAX: usize = 64;
+
+/// How long such a walk waits for one answer.
+const DESCRIBE_MAX: Duration = Duration::from_secs(2);
+
+/// How long the router waits for a home group that it only asks to check its map.
+const REVALIDATION_MAX: Duration = Duration::from_millis(500);
+
+impl Router {
+    /// What one group holds of a table or a global index. `None` if it does not have the table.
+    pub(super) async fn describe(
+        &self,
+        group: GroupId,
+        (table, index): (TableName, Option<IndexName>),
+        consistency: Consistency,
+    ) -> Result<Option<(Schema, PartitionInfo)>, ApiError> {
+        let read = partition::Read::Describe { table, index }.into();
+        match self.find(&self.link(group), &read, consistency).await {
+            Ok(Found::Partition(partition::Found::Described(described))) => Ok(Some(*described)),
+            Ok(Found::Rejected(Rejection::Refused(Refusal::TableNotFound(_))))
+            | Err(Unread::Gone) => Ok(None),
+            Ok(_) => Err(not_understood()),
+            Err(Unread::Failed(error)) => Err(error),
+        }
+    }
+
+    /// The groups that hold a table or one of its global indexes, with what each holds: the home group
+    /// alone if nothing was detached. Fills the cache on the way.
+    pub async fn partitions(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Result<Vec<(GroupId, PartitionInfo)>, ApiError> {
+        let (all, failure) = self.reachable_partitions(table, index).await;
+        failure.map_or(Ok(all), Err)
+    }
+
+    /// The same without the groups that do not answer and their descendants, and the first failure.
+    pub(crate) async fn reachable_partitions(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> (Vec<(GroupId, PartitionInfo)>, Option<ApiError>) {
+        let (mut left, mut all, mut failure) = (vec![self.home(table)], Vec::new(), None);
+        while !left.is_empty() {
+            let groups = left.split_off(left.len().saturating_sub(FAN_OUT_MAX));
+            let is_strong = all.len() < STRONG_READS_MAX;
+            let asking = groups.iter().map(|&group| {
+                let (router, source) = (self.clone(), (table.clone(), index.cloned()));
+                async move { router.describe_soon(group, source, is_strong).await }
+            });
+            for (group, described) in groups.iter().zip(concurrently(asking.collect()).await) {
+                match described {
+                    Ok((schema, info)) => {
+                        left.extend(info.placement.children.iter().map(|child| child.group));
+                        self.learn(*group, Redirect::new(schema, info.placement.clone()));
+                        all.extend(info.placement.owned.is_some().then_some((*group, info)));
+                    }
+                    Err(error) => drop(failure.get_or_insert(error)),
+                }
+            }
+        }
+        (all, failure)
+    }
+
+    /// Asks the leader if that is wanted and it answers soon, and otherwise any replica.
+    async fn describe_soon(
+        &self,
+        group: GroupId,
+        source: (TableName, Option<IndexName>),
+        is_strong: bool,
+    ) -> Result<(Schema, PartitionInfo), ApiError> {
+        let ask = |consistency| {
+            paced_timeout(DESCRIBE_MAX, self.describe(group, source.clone(), consistency))
+        };
+        let mut answer = ask(Consistency::of(is_strong)).await;
+        if is_strong && !matches!(answer, Ok(Ok(_))) {
+            answer = ask(Consistency::Eventual).await;
+        }
+        if answer.is_err() {
+            // The replicas may have moved, and the search for them may take longer than this waits.
+            self.look_up(&source.0);
+        }
+        let silent = || ApiError::new(ErrorKind::ServiceUnavailable, "a partition does not answer");
+        let (table, index) = source;
+        match answer.map_err(|_| silent())?? {
+            Some(described) => Ok(described),
+            // A partition without a leader counts as gone if another request has made the router forget its map.
+            None if self.with_maps(|it| it.lacks(group))
+                && !self.live_roots(&table, index.as_ref()).await?.is_empty() =>
+            {
+                Err(silent())
+            }
+            None => Err(Refusal::TableNotFound(table).into()),
+        }
+    }
+
+    /// A strong read of a deleted table's stream, which follows the forks from `child` to the owner of a token.
+    /// It caches nothing, because another table may have the name.
+    pub(crate) async fn read_deleted(
+        &self,
+        mut child: Child,
+        token: Token,
+        read: &Read,
+    ) -> Result<Found, ApiError> {
+        loop {
+            let found = self.read_child(&child, read).await?;
+            if let Found::Changes(changes::Found::Moved(next)) = found {
+                child = next;
+            } else if let Found::Moved(redirect) = found {
+                // This partition has not heard of the deletion yet.
+                let mut children = redirect.placement.children.into_iter();
+                child = children.find(|it| it.descriptor.owns(token)).ok_or_else(not_understood)?;
+            } else {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Returns a partition that has deleted a table or a global index which its home group still has. Only a rollback
+    /// of the home group leaves such a partition.
+    pub async fn deleted_partition(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Result<Option<GroupId>, ApiError> {
+        let roots = self.live_roots(table, index).await?;
+        let read = partition::Read::Describe { table: table.clone(), index: index.cloned() }.into();
+        let mut left = roots.clone();
+        while let Some(child) = left.pop() {
+            let found = self.read_child(&child, &read).await?;
+            if let Found::Partition(partition::Found::Described(described)) = found {
+                left.extend(described.1.placement.children);
+            } else if let Found::Rejected(Rejection::Refused(Refusal::TableNotFound(_))) = found {
+                // An ordinary deletion may have begun during the walk. The home group has it first.
+                return Ok((self.live_roots(table, index).await? == roots).then_some(child.group));
+            } else {
+                return Err(not_understood());
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the home group's children for a table or a global index, and none once its deletion has begun.
+    async fn live_roots(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Result<Vec<Child>, ApiError> {
+        let source = (table.clone(), index.cloned());
+        let described = self.describe(self.home(table), source, Consistency::Strong).await?;
+        let live = described.filter(|(schema, info)| {
+            let indexes = &schema.description.definition.global_indexes;
+            !info.is_deleted && index.is_none_or(|name| indexes.iter().any(|it| it.name == *name))
+        });
+        Ok(live.map(|(_, info)| info.placement.children).unwrap_or_default())
+    }
+
+    async fn read_child(&self, child: &Child, read: &Read) -> Result<Found, ApiError> {
+        let link = Link::new(self.node(), child.group, &child.nodes);
+        let mut retries = Retries::default();
+        loop {
+            match self.find(&link, read, Consistency::Strong).await {
+                Ok(found) => return Ok(found),
+                Err(Unread::Failed(error)) => return Err(error),
+                // A group that is not in the map counts as gone whenever it has moved or has no leader.
+                Err(Unread::Gone) => {}
+            }
+            if !retries.wait().await {
+                let message = "a partition of the table does not answer";
+                return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
+            }
+        }
+    }
+
+    /// Forgets a table if its home group says that the cached partitions are not its partitions any more.
+    pub(crate) async fn revalidate(&self, table: &TableName) {
+        let sources =
+            self.with_maps(|it| Some(it.table(table)?.sources().cloned().collect::<Vec<_>>()));
+        for index in sources.into_iter().flatten() {
+            let source = (table.clone(), index.clone());
+            let asking = self.describe(self.home(table), source, Consistency::Strong);
+            let Ok(Ok(described)) = paced_timeout(REVALIDATION_MAX, asking).await else { return };
+            let root = described.and_then(|(_, it)| Some(it.placement.children.first()?.group));
+            self.with_maps(|maps| maps.revalidate(table, index.as_ref(), root));
+        }
+    }
+
+    /// Sends the unconfirmed schema changes of a home group to the partitions, and confirms them: those of
+    /// one table, or all. Any router may do this, at any time.
+    pub async fn propagate_schemas(
+        &self,
+        home: GroupId,
+        table: Option<&TableName>,
+    ) -> Result<(), ApiError> {
+        let read = partition::Read::Unconfirmed(table.cloned()).into();
+        let found = self.read_in(home, &read, Consistency::Strong).await?;
+        let Some(Found::Partition(partition::Found::Unconfirmed(changes))) = found else {
+            return Err(not_understood());
+        };
+        let mut result = Ok(());
+        for (change, children) in changes {
+            let propagated = self.propagate(home, &change, children).await;
+            result = result.and(propagated);
+        }
+        result
+    }
+
+    /// Raises a partitioned table's schema version to at least `version`, so that its home group sends the schema again.
+    pub async fn raise_schema(
+        &self,
+        (name, id): (&TableName, TableId),
+        version: u64,
+    ) -> Result<(), ApiError> {
+        let entry = restore::entry(&Restore::RaiseSchema(id, version), unix_ms());
+        let entry = entry.expect("an id and a number fit in an entry");
+        match self.link(self.home(name)).write(entry).await {
+            Outcome::Done(_) => Ok(()),
+            Outcome::Unknown => Err(ApiError::outcome_unknown()),
+            Outcome::Refused(because) => Err(refused(because)),
+        }
+    }
+
+    async fn propagate(
+        &self,
+        home: GroupId,
+        change: &SchemaChange,
+        mut left: Vec<Child>,
+    ) -> Result<(), ApiError> {
+        // A partition that is down holds back only its own descendants, and the confirmation.
+        let mut failure = None;
+        while !left.is_empty() {
+            let children = left.split_off(left.len().saturating_sub(FAN_OUT_MAX));
+            let sending = children.into_iter().map(|child| {
+                let set = partition::Operation::SetSchema(Box::new(change.clone()));
+                let router = self.clone();
+                async move { router.write_in(child.group, set.into()).await }
+            });
+            for answer in concurrently(sending.collect()).await {
+                let unfinished = |message| ApiError::new(ErrorKind::ServiceUnavailable, message);
+                match answer {
+                    Ok(Some(Answer::Partition(partition::Answer::SchemaSet(more)))) => {
+                        left.extend(more);
+                    }
+                    Ok(Some(Answer::Partition(partition::Answer::Finishing(more)))) => {
+                        left.extend(more);
+                        failure = Some(unfinished("a transaction of the table is not finished"));
+                    }
+                    Ok(_) => failure = Some(unfinished("a partition of the table was not reached")),
+                    Err(error) => failure = Some(error),
+                }
+            }
+        }
+        if let Some(error) = failure {
+            return Err(error);
+        }
+        let SchemaChange { table, version, .. } = *change;
+        let confirm = partition::Operation::ConfirmSchema { table, version };
+        self.write_in(home, confirm.into()).await.map(drop)
+    }
+}

@@ -1,0 +1,24 @@
+//! How much of the disk a backlog may take while its receiver, a region or the archive, is away.
+
+use super::Service;
+
+/// A backlog of this size is always kept, because giving one up is costly.
+const ROOM_BYTES_MIN: u64 = 1 << 20;
+
+impl Service {
+    /// Returns the size beyond which one group's backlog is given up, so that clients can go on writing.
+    ///
+    /// It is half of the free space. However many groups have a backlog, they therefore leave some for the tables.
+    pub fn backlog_room(&self) -> u64 {
+        let node = &self.node;
+        let Some(disk) = node.disk_report() else { return u64::MAX };
+        let spare_bytes = disk.space.free_bytes.saturating_sub(disk.reserve_bytes);
+        let free_bytes = if node.shares_a_full_disk() { 0 } else { spare_bytes };
+        (free_bytes / 2).max(ROOM_BYTES_MIN)
+    }
+
+    /// Whether every node knows the commands of feature level 7.
+    pub fn has_level_7(&self) -> bool {
+        self.node.cluster().identity().level >= ringleader_wire::cluster::FeatureLevel::SEVENTH
+    }
+}

@@ -1,0 +1,151 @@
+//! What the comparisons of indexes and of regions share: reading one side, pacing, and counting differences.
+
+use crate::router::encoding::not_understood;
+use crate::router::{Consistency, Key, Retries, Router, Target};
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::{IndexName, TableDescription};
+use ringleader_table::check::{Extra, Found, Held, Moment, Read, Row, Side, Subject};
+use ringleader_table::partition::token_of;
+use ringleader_table::request;
+use std::cell::Cell;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How many differences of one comparison are named.
+const EXAMPLES_MAX: usize = 10;
+
+/// No group answers for more keys at once.
+pub const KEYS_MAX: usize = 32;
+
+/// The longest rest after one page.
+const REST_MAX: Duration = Duration::from_secs(1);
+
+/// How often a comparison looks whether the writes on their way have arrived.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub fn unavailable(cause: impl std::fmt::Display) -> ApiError {
+    ApiError::new(ErrorKind::ServiceUnavailable, cause.to_string())
+}
+
+/// Bounds the cost of a check. It has one read under way at a time, and rests after each page.
+pub struct Pace {
+    /// The rest is so many times as long as the work before it, so a busy cluster slows the check down.
+    rest: u32,
+    resumed: Cell<Instant>,
+    rows: Cell<u64>,
+}
+
+impl Pace {
+    pub fn new(rest: u32) -> Self {
+        Self { rest, resumed: Cell::new(Instant::now()), rows: Cell::new(0) }
+    }
+
+    /// How many items, index entries and records have been read.
+    pub fn rows(&self) -> u64 {
+        self.rows.get()
+    }
+
+    /// Counts a page, and rests.
+    pub async fn after_page(&self, rows: usize) {
+        self.rows.update(|it| it + rows as u64);
+        sleep((self.resumed.get().elapsed() * self.rest).min(REST_MAX)).await;
+        self.resumed.set(Instant::now());
+    }
+}
+
+/// What one comparison has found.
+#[derive(Debug, Default)]
+pub struct Differences {
+    pub count: u64,
+    pub examples: Vec<String>,
+}
+
+impl Differences {
+    pub fn add(&mut self, example: String) {
+        self.count += 1;
+        self.examples.extend((self.examples.len() < EXAMPLES_MAX).then_some(example));
+    }
+}
+
+/// Reads one side of a table at the leaders of its groups.
+pub struct Reader<'r> {
+    router: &'r Router,
+    pub subject: Subject,
+    /// The global index whose partitions hold the side, if it is one.
+    index: Option<IndexName>,
+}
+
+impl<'r> Reader<'r> {
+    pub fn new(router: &'r Router, table: &TableDescription, side: Side) -> Self {
+        let mut global = table.definition.global_indexes.iter().map(|it| &it.name);
+        let index = global.find(|name| matches!(&side, Side::Index(it) if it == *name)).cloned();
+        Self {
+            router,
+            subject: Subject { name: table.definition.name.clone(), table: table.id, side },
+            index,
+        }
+    }
+
+    pub fn target(&self, token: Token) -> Target<'_> {
+        Target { table: &self.subject.name, index: self.index.as_ref(), key: Key::Token(token) }
+    }
+
+    /// Reads from one group. `None` if the group does not own the keys.
+    pub async fn read_in(&self, group: GroupId, read: Read) -> Result<Option<Found>, ApiError> {
+        match Box::pin(self.router.read_in(
+            group,
+            &request::Read::Compare(read),
+            Consistency::Strong,
+        ))
+        .await?
+        {
+            Some(request::Found::Check(found)) => Ok(Some(found)),
+            Some(_) => Err(not_understood()),
+            None => Ok(None),
+        }
+    }
+
+    /// Reads from the owner of a token, and returns that group too.
+    pub async fn read_at(&self, token: Token, read: Read) -> Result<(GroupId, Found), ApiError> {
+        let mut retries = Retries::default();
+        loop {
+            let group = self.router.group_of(&self.target(token));
+            if let Some(found) = self.read_in(group, read.clone()).await? {
+                return Ok((group, found));
+            }
+            retries.redirected(self.router).await?;
+        }
+    }
+
+    /// Returns the first rows from a key on, and the key at which the side goes on.
+    pub async fn page(&self, from: &[u8]) -> Result<(Vec<Row>, Option<Vec<u8>>), ApiError> {
+        let (_, found) =
+            self.read_at(token_of(from), Read::Page(self.subject.clone(), from.to_vec())).await?;
+        if let Found::Page(rows, next) = found { Ok((rows, next)) } else { Err(not_understood()) }
+    }
+
+    /// Returns what the side holds for the first of these keys, and where and when that was read.
+    pub async fn first_held(
+        &self,
+        keys: &[Vec<u8>],
+        extra: Extra,
+    ) -> Result<(Vec<Held>, GroupId, Moment), ApiError> {
+        let keys = keys[..keys.len().min(KEYS_MAX)].to_vec();
+        let token = token_of(keys.first().map_or(&[], Vec::as_slice));
+        match self.read_at(token, Read::Keys(self.subject.clone(), keys, extra)).await? {
+            (group, Found::Keys(held, moment)) if !held.is_empty() => Ok((held, group, moment)),
+            _ => Err(not_understood()),
+        }
+    }
+
+    /// Returns what the side holds for all of these keys. It takes fewer reads if they are in order.
+    pub async fn held(&self, keys: &[Vec<u8>]) -> Result<Vec<Held>, ApiError> {
+        let mut all = Vec::new();
+        while all.len() < keys.len() {
+            all.extend(self.first_held(&keys[all.len()..], Extra::None).await?.0);
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,203 @@
+//! The leaders' background work: propagating the outbox to global indexes, advancing tasks, removing expired
+//! items, and finishing schema changes whose requester has died.
+//!
+//! The state machine says what is next, and this has it committed. However often they are proposed, the
+//! commands have no effect beyond what is due. One timer serves all groups of the node: a group is looked
+//! at only when the [`WorkSchedule`] names it, so idle groups stay asleep.
+
+use super::changes;
+use super::redating::{may_redate, next_redating, redate};
+use crate::router::Router;
+use crate::router::encoding;
+use ringleader_core::host::GroupId;
+use ringleader_node::{LocalBoxFuture, Node, Outcome};
+use ringleader_platform::clock::{expiry_ms, unix_ms};
+use ringleader_platform::limits::MAINTENANCE_INTERVAL;
+use ringleader_platform::system::task::spawn;
+use ringleader_state::{NodeState, WorkSchedule};
+use ringleader_table::check::AHEAD_MAX_MS;
+use ringleader_table::partition;
+use ringleader_table::request::{Answer, Found, Read};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Groups whose background work runs at the same time.
+const BUSY_GROUPS_MAX: usize = 64;
+
+/// Commands after which a group goes to the back of the queue.
+const STEPS_MAX: usize = 256;
+
+/// Groups that one tick looks at. After a start every group is due.
+const TICK_GROUPS_MAX: usize = 1_024;
+
+/// How long a schema change is left to its requester.
+const RECONCILE_DELAY: Duration = Duration::from_millis(500);
+
+/// The pause after a failed attempt to finish a schema change. Each attempt writes to every partition.
+const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
+
+/// The pause after an attempt to undo a wrong time.
+const REDATING_RETRY_MS: u64 = 500;
+
+/// How often a leader looks for times from the future. Another node's wrong clock leaves them without making work due.
+const MISDATING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Proposes what is due in the groups that this node leads, for ever. `also` hears of each such group too.
+/// An expired item stays for `ttl_delay_ms`.
+pub async fn run(
+    router: Router,
+    schedule: WorkSchedule,
+    ttl_delay_ms: u64,
+    also: impl Fn(GroupId),
+) {
+    let node = router.node().clone();
+    // A follower drops its notes, so a new leader must look for itself.
+    let notes = schedule.clone();
+    node.on_change(move |group| notes.note(group, 0));
+    let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
+    let backfill_turn = changes::BackfillTurn::default();
+    let (recovering, redating) = (Busy::default(), Busy::default());
+    // What has expired depends on the clock.
+    while router.await_clock().await.is_err() {}
+    let (mut previous_ms, mut could_redate) = (0_u64, may_redate(&node));
+    let mut searched = Instant::now();
+    loop {
+        // A dispute about the time can also begin later.
+        while router.await_clock().await.is_err() {}
+        let now_ms = unix_ms();
+        // What the last tick put off is due also if the clock has been set back since.
+        let until_ms = if now_ms < previous_ms { previous_ms + 1 } else { now_ms };
+        previous_ms = now_ms;
+        let is_set_back = now_ms + AHEAD_MAX_MS < until_ms;
+        if std::mem::replace(&mut could_redate, may_redate(&node)) != could_redate || is_set_back {
+            node.groups().into_iter().for_each(|group| schedule.note(group, 0));
+        }
+        if searched.elapsed() >= MISDATING_INTERVAL {
+            searched = Instant::now();
+            let led = node.groups().into_iter().filter(|&group| leads(&node, group));
+            led.filter(|&group| next_redating(&router, group).is_some())
+                .for_each(|group| schedule.note(group, 0));
+        }
+        let due = std::iter::from_fn(|| schedule.take_due(until_ms)).take(TICK_GROUPS_MAX);
+        let due: Vec<_> = due.collect();
+        for group in due {
+            if !leads(&node, group) {
+                continue;
+            }
+            also(group);
+            if next_redating(&router, group).is_some() {
+                schedule.note(group, now_ms + REDATING_RETRY_MS);
+                redating.spawn(group, Box::pin(redate(router.clone(), group)));
+            }
+            let is_open = |state: &NodeState| state.tables().has_unfinished_transactions();
+            if node.reader(group).read_eventual(is_open) == Some(true) {
+                recovering.spawn(
+                    group,
+                    Box::pin(super::transactions::recovery::run(router.clone(), group)),
+                );
+            }
+            let look = |state: &NodeState| state.tables().next_maintenance(now_ms);
+            match node.reader(group).read_eventual(look) {
+                Some(Ok(None)) => continue,
+                Some(Ok(Some(due_ms))) if due_ms > now_ms => {
+                    schedule.note(group, due_ms);
+                    continue;
+                }
+                // Due, or the answer has to come from the disk first.
+                Some(Ok(Some(_)) | Err(_)) | None => schedule.note(group, now_ms + 1),
+            }
+            busy.spawn(group, Box::pin(work(router.clone(), group, ttl_delay_ms)));
+            if changes::is_due(&router, group) {
+                feeding.spawn(
+                    group,
+                    Box::pin(changes::work(router.clone(), group, backfill_turn.clone())),
+                );
+            }
+            if has_unconfirmed_schema(&node, group) {
+                reconciling.spawn(group, Box::pin(reconcile(router.clone(), group)));
+            }
+        }
+        yield_now().await;
+        // Either end of the wait is a reason to look.
+        let _ = timeout(MAINTENANCE_INTERVAL, schedule.urgent()).await;
+    }
+}
+
+/// The groups whose task runs or waits. Tasks get their turn in the order in which they came.
+struct Busy {
+    groups: Rc<RefCell<BTreeSet<GroupId>>>,
+    turns: Rc<Semaphore>,
+}
+
+impl Default for Busy {
+    fn default() -> Self {
+        Self { groups: Rc::default(), turns: Rc::new(Semaphore::new(BUSY_GROUPS_MAX)) }
+    }
+}
+
+impl Busy {
+    /// Queues a task, unless the group has one.
+    fn spawn(&self, group: GroupId, task: LocalBoxFuture<()>) {
+        if self.groups.borrow_mut().insert(group) {
+            let (groups, turns) = (Rc::clone(&self.groups), Rc::clone(&self.turns));
+            spawn(async move {
+                let _turn = turns.acquire().await;
+                task.await;
+                groups.borrow_mut().remove(&group);
+            });
+        }
+    }
+}
+
+fn leads(node: &Node<NodeState>, group: GroupId) -> bool {
+    node.leader(group) == Some(node.id())
+}
+
+fn has_unconfirmed_schema(node: &Node<NodeState>, group: GroupId) -> bool {
+    let read = partition::Read::Unconfirmed(None).into();
+    let found = node.reader(group).read_eventual(|state| state.tables().lookup(&read));
+    matches!(found, Some(Ok(Found::Partition(partition::Found::Unconfirmed(all)))) if !all.is_empty())
+}
+
+async fn reconcile(router: Router, home: GroupId) {
+    sleep(RECONCILE_DELAY).await;
+    if let Err(error) = router.propagate_schemas(home, None).await {
+        let cause = error.message();
+        tracing::warn!(group = home.0, cause, "a schema change has not reached every partition");
+        sleep(RECONCILE_PAUSE).await;
+    }
+}
+
+async fn work(router: Router, group: GroupId, ttl_delay_ms: u64) {
+    for _ in 0..STEPS_MAX {
+        if !leads(router.node(), group) || step(&router, group, ttl_delay_ms).await.is_none() {
+            return;
+        }
+    }
+}
+
+/// Has the next command committed. `None` if there was nothing to do, or it did not work.
+async fn step(router: &Router, group: GroupId, ttl_delay_ms: u64) -> Option<()> {
+    let (node, encoder) = (router.node(), router.encoder());
+    let now_unix_ms = expiry_ms().min(encoder.now_unix_ms()).saturating_sub(ttl_delay_ms);
+    let read = Read::Maintenance { now_unix_ms };
+    let Outcome::Done(found) = node.read_eventual(group, &[], encoder.read(&read).ok()?).await
+    else {
+        return None;
+    };
+    let Found::Maintenance(operation) = encoding::found(&found).ok()? else {
+        return None;
+    };
+    // Updates of indexes do not wait while the time is in doubt, because they delete nothing.
+    let propagation = |state: &NodeState| state.tables().due_propagation(encoder.now_unix_ms());
+    let operation = operation.or_else(|| node.reader(group).read_eventual(propagation)?);
+    let entry = encoder.command(operation?).ok()?;
+    let Outcome::Done(answer) = node.write_here(group, entry).await else { return None };
+    let answer = encoding::answer(&answer).ok()?;
+    (!matches!(answer, Answer::Rejected(_) | Answer::Moved(_))).then_some(())
+}

@@ -1,0 +1,95 @@
+//! Conditions that a task of this node has found, and that the health report shows while they last.
+
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+
+/// The names are sent to other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Condition {
+    ClockStep,
+    ClockDoubted,
+    ClocksDisagree,
+    ClockDeviates,
+    ReplicaLost,
+    StoreKept,
+    ArchiveShared,
+    ArchiveFailing,
+    ArchiveGap,
+    ReplicationFailing,
+    AuditFull,
+    BackupLost,
+    KeysDiffer,
+    StartFails,
+    Expiring,
+    /// One that only a later release knows.
+    #[serde(other)]
+    Other,
+}
+
+type Described = (Condition, String);
+
+/// Keeps a condition in the report until it is dropped.
+#[derive(Debug)]
+pub struct Notice(
+    #[expect(dead_code, reason = "the list holds only a weak reference")] Rc<Described>,
+);
+
+/// Clones are the same list.
+#[derive(Clone, Default)]
+pub struct Notices {
+    posted: Rc<RefCell<Vec<Weak<Described>>>>,
+    watched: Rc<RefCell<Vec<(Condition, Look)>>>,
+}
+
+/// Describes a condition if it holds now.
+type Look = Box<dyn Fn() -> Option<String>>;
+
+impl Notices {
+    pub fn post(&self, condition: Condition, message: String) -> Notice {
+        let (described, mut all) = (Rc::new((condition, message)), self.posted.borrow_mut());
+        all.retain(|it| it.strong_count() > 0);
+        all.push(Rc::downgrade(&described));
+        Notice(described)
+    }
+
+    /// Has each report ask `look` about a condition, for as long as `owner` exists.
+    pub fn watch<T: 'static>(
+        &self,
+        condition: Condition,
+        owner: &Rc<T>,
+        look: fn(&T) -> Option<String>,
+    ) {
+        let owner = Rc::downgrade(owner);
+        self.watched.borrow_mut().push((condition, Box::new(move || look(&*owner.upgrade()?))));
+    }
+
+    /// Returns the first notice of each condition, and what the clock reports.
+    pub fn current(&self) -> Vec<Described> {
+        let mut current = Vec::from_iter(
+            ringleader_platform::clock::pending_step().map(|it| (Condition::ClockStep, it)),
+        );
+        current.extend(
+            ringleader_platform::clock::doubted_gap().map(|it| (Condition::ClockDoubted, it)),
+        );
+        current.extend(
+            ringleader_platform::clock::dispute().map(|it| (Condition::ClocksDisagree, it)),
+        );
+        current.extend(
+            ringleader_platform::clock::deviation().map(|it| (Condition::ClockDeviates, it)),
+        );
+        current.extend(
+            self.watched
+                .borrow()
+                .iter()
+                .filter_map(|(condition, look)| Some((*condition, look()?))),
+        );
+        for described in self.posted.borrow().iter().filter_map(Weak::upgrade) {
+            if current.iter().all(|it| it.0 != described.0) {
+                current.push(Described::clone(&described));
+            }
+        }
+        current
+    }
+}

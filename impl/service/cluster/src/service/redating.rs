@@ -1,0 +1,40 @@
+//! A leader's work after a clock has been ahead: it gives the present time to what that clock has dated.
+
+use crate::router::{Router, encoding};
+use ringleader_core::host::GroupId;
+use ringleader_node::{Node, Outcome};
+use ringleader_platform::clock;
+use ringleader_state::NodeState;
+use ringleader_table::{check, request};
+use ringleader_wire::cluster::FeatureLevel;
+
+/// Whether this node is sure enough of the time to call a stored one wrong, and the cluster can undo it.
+pub fn may_redate(node: &Node<NodeState>) -> bool {
+    clock::is_settled() && node.cluster().identity().level >= FeatureLevel::SIXTH
+}
+
+/// Returns the first command that a group needs, if it holds a time from the future.
+pub(super) fn next_redating(router: &Router, group: GroupId) -> Option<check::Operation> {
+    let (node, encoder) = (router.node(), router.encoder());
+    let look = |state: &NodeState| {
+        state.tables().next_redating(encoder.now_unix_ms(), encoder.index_lag_ms())
+    };
+    may_redate(node).then(|| node.reader(group).read_eventual(look))??
+}
+
+/// Commits such commands until none is left, or one fails.
+pub(super) async fn redate(router: Router, group: GroupId) {
+    tracing::warn!(group = group.0, "a clock has been ahead: undoing the times that it has left");
+    let mut next = None;
+    while let Some(operation) = next.take().or_else(|| next_redating(&router, group)) {
+        let Ok(entry) = router.encoder().command(request::Operation::Check(operation)) else {
+            return;
+        };
+        let Outcome::Done(answer) = router.node().write_here(group, entry).await else { return };
+        match encoding::answer(&answer) {
+            Ok(request::Answer::Check(check::Answer::Continue(rest))) => next = Some(rest),
+            Ok(request::Answer::Check(_)) => {}
+            Ok(_) | Err(_) => return,
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! The cluster's master key: how it is recorded, and which nodes it keeps out.
+//!
+//! | from when | the cluster refuses |
+//! |---|---|
+//! | one node has a key | a new or emptied node without that key, and a conversion with another key |
+//! | every node has a key | every node without one |
+//!
+//! A rotation ends when every living node has the same new key on its first line. Only ids leave a node.
+
+use super::{ClusterSettings, FIRST_INTERVAL, INTERVAL, Report};
+use ringleader_core::control::NodeState;
+use ringleader_core::host::NodeId;
+use ringleader_platform::config::Config;
+use ringleader_platform::config::agreed::{Agreed, FILE};
+use ringleader_platform::system::{MasterKeys, files};
+use std::collections::BTreeMap;
+use tokio::time::sleep;
+
+/// The ids in each node's key file, the current one first.
+pub(super) type Held = BTreeMap<NodeId, Vec<String>>;
+
+/// Those of one node. It has none without a key file.
+pub(super) fn ids(config: &Config) -> Vec<String> {
+    let keys = MasterKeys::read(config.encryption_key_file.as_deref()).ok().flatten();
+    keys.as_ref().map(MasterKeys::ids).unwrap_or_default()
+}
+
+/// The ids of the nodes that have a key.
+fn key_files(reports: &BTreeMap<NodeId, Report>) -> impl Iterator<Item = &Vec<String>> {
+    reports.values().map(|it| &it.master_keys).filter(|it| !it.is_empty())
+}
+
+/// The key that the most nodes hold. Among those, it is the one that the most have as their current key.
+pub(super) fn most_held(reports: &BTreeMap<NodeId, Report>) -> Option<String> {
+    let support = |key: &&String| {
+        let holders = key_files(reports).filter(|it| it.contains(key));
+        holders.fold((0, 0), |(all, current), it| (all + 1, current + usize::from(it[0] == **key)))
+    };
+    key_files(reports).flatten().max_by_key(support).cloned()
+}
+
+/// The current key of the nodes that have one, if it is the same for all.
+fn common_current(reports: &BTreeMap<NodeId, Report>) -> Option<&String> {
+    let key = &key_files(reports).next()?[0];
+    key_files(reports).all(|it| it[0] == *key).then_some(key)
+}
+
+/// Says which nodes have which current key, unless all have the same.
+fn describe(held: &Held) -> Option<String> {
+    let mut nodes = BTreeMap::<_, Vec<_>>::new();
+    for (node, ids) in held {
+        nodes.entry(ids.first()).or_default().push(node.to_string());
+    }
+    let part = |(key, nodes): (Option<&String>, Vec<String>)| {
+        let key = key.map_or("no encryption".to_owned(), |it| format!("the master key {it}"));
+        format!("{key} on node {}", nodes.join(", "))
+    };
+    (nodes.len() > 1).then(|| {
+        let parts: Vec<_> = nodes.into_iter().map(part).collect();
+        format!("the nodes are not encrypted alike: {}", parts.join("; "))
+    })
+}
+
+/// The key that a node with the keys `own` needs to begin encrypting. Before the cluster has recorded one, the current
+/// key of any peer will do, because an earlier release let each node have a key of its own.
+fn needed_key<'a>(peers: &'a [Report], own: &[String]) -> Option<&'a String> {
+    let latest = peers.iter().map(|it| &it.agreed).max_by_key(|it| it.generation)?;
+    let current = peers.iter().filter_map(|it| it.master_keys.first());
+    latest.master_key.as_ref().or(current.max_by_key(|it| own.contains(it)))
+}
+
+impl Report {
+    /// Refuses a node that is about to encrypt for the first time, if it lacks the key of these peers.
+    pub fn check_first_key(peers: &[Self], config: &Config) -> Result<(), String> {
+        let own = ids(config);
+        let master_key = needed_key(peers, &own).cloned();
+        Agreed { master_key, ..Agreed::default() }.check_master_key(&own)
+    }
+
+    /// Refuses a node that is about to get a new store, if it lacks the key of this peer's cluster.
+    pub fn check_new_store(&self, config: &Config) -> Result<(), String> {
+        let (agreed, own) = (&self.agreed, ids(config));
+        if config.encryption_key_file.is_some() {
+            // Before the first record, the peer's key stands for the cluster's.
+            let of_peer = self.master_keys.first().filter(|_| agreed.generation == 0);
+            let master_key = agreed.master_key.as_ref().or(of_peer).cloned();
+            return Agreed { master_key, ..Agreed::default() }.check_master_key(&own);
+        }
+        let has_begun = agreed.master_key.is_some() || !self.master_keys.is_empty();
+        // A member that awaits its conversion may still be repaired.
+        let is_member = files().exists(&config.data_dir.join(FILE));
+        if has_begun && agreed.encrypted != Some(false) && !is_member {
+            return Err(agreed.lacks_key_file());
+        }
+        agreed.check_encryption(config)
+    }
+}
+
+impl ClusterSettings {
+    /// Describes how the keys of this node and its peers differ, if they do.
+    pub fn differing_keys(&self) -> Option<String> {
+        let (node, mut held) = (self.registry.node(), self.peer_keys.borrow().clone());
+        held.insert(node.id(), self.master_keys.clone());
+        describe(&held).filter(|_| !node.is_client())
+    }
+
+    /// Ends, with the cause, if this node learns that it lacks the cluster's key.
+    pub async fn lacks_key(&self) -> String {
+        loop {
+            if let Err(cause) = self.check_own_key() {
+                return cause;
+            }
+            sleep(if self.is_known() { INTERVAL } else { FIRST_INTERVAL }).await;
+        }
+    }
+
+    /// The record may be older than a rotation, so it counts only if most peers do not know this node's key.
+    fn check_own_key(&self) -> Result<(), String> {
+        let (agreed, peers) = (self.agreed.borrow(), self.peer_keys.borrow());
+        let Some((own, recorded)) = self.master_keys.first().zip(agreed.master_key.as_ref()) else {
+            return agreed.check_encryption(&self.config);
+        };
+        let sharing = peers.values().filter(|it| it.contains(own)).count();
+        let others = peers.values().filter(|it| !it.contains(own) && it.contains(recorded)).count();
+        if others > sharing { agreed.check_master_key(&self.master_keys) } else { Ok(()) }
+    }
+
+    /// Whether these reports are from all nodes, including founders that have never run.
+    pub(super) fn is_everyone(&self, reports: &BTreeMap<NodeId, Report>) -> bool {
+        let records = self.registry.nodes();
+        let is_removed =
+            |id: &NodeId| records.iter().any(|it| it.id == *id && it.state == NodeState::Removed);
+        let mut all = records.iter().map(|it| it.id).chain(self.registry.node().peers());
+        all.all(|it| reports.contains_key(&it) || is_removed(&it))
+    }
+
+    /// Whether these reports are from all nodes that are not dead. A node that has lost its disk leaves a dead one behind.
+    async fn is_all_living(&self, reports: &BTreeMap<NodeId, Report>) -> bool {
+        self.living().await.is_some_and(|all| all.iter().all(|it| reports.contains_key(it)))
+    }
+
+    /// Whether the cluster's settings name a master key.
+    fn has_master_key(&self) -> bool {
+        self.agreed.borrow().master_key.is_some()
+    }
+
+    /// Whether an operator has switched encryption off, and some node still has the master key.
+    pub fn is_dropping_key(&self) -> bool {
+        self.has_master_key() && self.agreed.borrow().encrypted == Some(false)
+    }
+
+    /// Whether neither the settings nor a living node has a master key. The first node with a key may write encrypted
+    /// files before the settings name that key.
+    pub async fn is_keyless(&self) -> bool {
+        if self.has_master_key() {
+            return false;
+        }
+        let reports = self.ask_all().await.1;
+        key_files(&reports).next().is_none() && self.is_all_living(&reports).await
+    }
+
+    /// The next record, if the nodes' keys call for one.
+    pub(super) async fn after_key_change(&self, recorded: &Agreed) -> Option<Agreed> {
+        // This node's own keys rule out a change, which saves asking the others.
+        let is_settled = self.master_keys.first() == recorded.master_key.as_ref()
+            && match recorded.encrypted {
+                None => recorded.master_key.is_none() && self.differing_keys().is_none(),
+                Some(_) => recorded.master_key.is_some(),
+            };
+        if is_settled {
+            return None;
+        }
+        let (reports, mut next) = (self.ask_all().await.1, recorded.clone());
+        let (is_everyone, keyed) = (self.is_everyone(&reports), key_files(&reports).count());
+        let is_off = recorded.encrypted == Some(false);
+        if keyed == 0 && (is_everyone || is_off && self.is_all_living(&reports).await) {
+            (next.master_key, next.encrypted) = (None, None);
+        } else if is_everyone && keyed == reports.len() {
+            next.encrypted.get_or_insert(true);
+        }
+        if recorded.master_key.is_none() {
+            // An earlier release let each node have a key of its own. Such nodes keep running.
+            let is_shared = |key: &String| key_files(&reports).all(|it| it.contains(key));
+            if let Some(key) = most_held(&reports).filter(is_shared)
+                && (is_everyone || self.is_all_living(&reports).await)
+            {
+                next.master_key = Some(key);
+            }
+        } else if let Some(key) = common_current(&reports)
+            && recorded.master_key.as_ref() != Some(key)
+            && self.is_all_living(&reports).await
+        {
+            next.master_key = Some(key.clone());
+        }
+        (next != *recorded).then_some(Agreed { generation: recorded.generation + 1, ..next })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a node's key file, with a letter for each key.
+    fn reports(files: &str) -> BTreeMap<NodeId, Report> {
+        let report = |file: &str| Report {
+            master_keys: file.matches(char::is_alphabetic).map(str::to_owned).collect(),
+            ..Report::default()
+        };
+        (0..).map(NodeId).zip(files.split(' ').map(report)).collect()
+    }
+
+    #[test]
+    fn a_conversion_needs_the_recorded_key_or_else_that_of_a_peer() {
+        for (files, recorded, needed) in [
+            ("- -", None, None),
+            ("- a", None, Some("a")),
+            ("a b c", None, Some("b")),
+            ("a b", Some("a"), Some("a")),
+        ] {
+            let mut peers: Vec<_> = reports(files).into_values().collect();
+            peers[0].agreed.generation = 1;
+            peers[0].agreed.master_key = recorded.map(str::to_owned);
+            let found = needed_key(&peers, &["b".to_owned()]);
+            assert_eq!(found.map(String::as_str), needed, "{files}");
+        }
+    }
+
+    #[test]
+    fn the_old_key_is_the_clusters_until_every_node_has_the_new_one() {
+        for (files, held, current) in [
+            ("- -", None, None),
+            ("- a -", Some("a"), Some("a")),
+            ("ba ba a", Some("a"), None),
+            ("ba ba ba", Some("b"), Some("b")),
+            ("a a b", Some("a"), None),
+        ] {
+            assert_eq!(most_held(&reports(files)).as_deref(), held, "{files}");
+            assert_eq!(common_current(&reports(files)).map(String::as_str), current, "{files}");
+        }
+    }
+}

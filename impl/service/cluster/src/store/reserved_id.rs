@@ -1,0 +1,50 @@
+//! The id that a joining node gives its store before it makes it.
+//!
+//! The cluster registers a node with the id of its store, and takes another id for a loss of data. So the id of the
+//! request must outlast a restart, so that the node gets the same node id again. It must also be the id of at most one
+//! store that serves. A process that finds a reservation cannot know whether its directory is an old copy, whose
+//! original has used that id since. So only the process that has made a reservation may give that id to a store.
+
+use super::{Directory, write_durably};
+use ringleader_platform::exit::Failure;
+use ringleader_platform::system::{Random, files};
+use std::path::Path;
+
+const FILE: &str = "joining.txt";
+
+/// The id that the next store in this directory gets.
+pub fn reserve_id(data_dir: &Path) -> Result<u64, Failure> {
+    if let Some(id) = reserved(data_dir) {
+        return Ok(id);
+    }
+    let id = Random::seeded().next();
+    let written = write_durably(data_dir, FILE, &id.to_string());
+    written.map(|()| id).map_err(|it| Directory(data_dir).failed("write joining.txt:", it))
+}
+
+/// Returns the id that is reserved in this directory.
+pub fn reserved(data_dir: &Path) -> Option<u64> {
+    files().read_text(&data_dir.join(FILE)).ok()?.parse().ok()
+}
+
+/// Ends a reservation. A store that is made afterwards gets a new id.
+pub fn release(data_dir: &Path) -> Result<(), Failure> {
+    let path = data_dir.join(FILE);
+    if !files().exists(&path) {
+        return Ok(());
+    }
+    let removed = files().remove_file(&path).and_then(|()| files().sync_directory(data_dir));
+    removed.map_err(|it| Directory(data_dir).failed("remove joining.txt:", it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_of_version_1_is_read() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("joining.txt"), "18446744073709551615").unwrap();
+        assert_eq!(reserved(directory.path()), Some(u64::MAX));
+    }
+}

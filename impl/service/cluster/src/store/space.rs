@@ -1,0 +1,84 @@
+//! How a node divides the space of its disks.
+//!
+//! Deleting data first takes space: in the log, in a flush, and in the compaction that frees it. The reserve
+//! covers that. On a small disk the files and the checkpoint interval shrink, so that the reserve can too.
+
+use super::Directory;
+use ringleader_platform::config::Config;
+use ringleader_platform::faults::Injected;
+use ringleader_platform::system::files;
+use ringleader_storage::disk::Volume;
+
+/// A file of the store, and the commands between two checkpoints, take at most one part in this many of a disk.
+const PARTS: u64 = 64;
+const PART_BYTES_MIN: u64 = 1 << 20;
+const FILE_BYTES_MAX: u64 = 32 << 20;
+
+/// The segment that the log prepares ahead, and the next one.
+const SEGMENTS_BYTES: u64 = 32 << 20;
+
+/// The log grows by this many checkpoint intervals before it is trimmed.
+const RESERVED_INTERVALS: u64 = 4;
+
+/// A compaction writes about this many files before it removes any.
+const RESERVED_FILES: u64 = 8;
+
+/// The default reserve is at most one part in this many of a disk.
+const RESERVE_PARTS: u64 = 3;
+
+/// Compaction leaves room for one segment of the log and a small flush.
+const SPARE_BYTES: u64 = 20 << 20;
+
+/// On a smaller disk, the segments that the log is using can leave less than the reserve.
+const LOG_DISK_BYTES_MIN: u64 = 128 << 20;
+
+/// The sizes that follow from a node's disks and its configuration.
+pub struct Space {
+    pub(super) volume: Volume,
+    /// The disks to watch, each with its reserve.
+    pub reserves: Vec<(Volume, u64)>,
+    pub checkpoint_bytes: usize,
+    /// The most commands that the log keeps for a peer that is down. Deleting data cannot free them.
+    pub held_back_bytes: usize,
+    pub(super) file_bytes: u64,
+    pub(super) spare_bytes: u64,
+}
+
+impl Space {
+    pub(super) fn of(config: &Config, faults: Option<&Injected>) -> Self {
+        let volume = files().volume(&config.data_dir);
+        let volume =
+            faults.into_iter().fold(volume, |it, faults| it.with_faults(faults.disk.clone()));
+        let log = Directory(&config.data_dir).log();
+        let is_apart = files().device(&log) != files().device(&config.data_dir);
+        let log = is_apart.then(|| files().volume(&log));
+        let size = |volume: &Volume| volume.space().map_or(u64::MAX, |it| it.total_bytes);
+        let part = |volume: &Volume| (size(volume) / PARTS).max(PART_BYTES_MIN);
+        let file_bytes = part(&volume).min(FILE_BYTES_MAX);
+        let log_part = usize::try_from(part(log.as_ref().unwrap_or(&volume))).unwrap_or(usize::MAX);
+        let log_disk_bytes = size(log.as_ref().unwrap_or(&volume));
+        if log_disk_bytes < LOG_DISK_BYTES_MIN {
+            tracing::warn!(
+                disk_mib = log_disk_bytes >> 20,
+                needed_mib = LOG_DISK_BYTES_MIN >> 20,
+                "the disk is too small for the log: it may stay full after all data is deleted"
+            );
+        }
+        let checkpoint_bytes = config.checkpoint_bytes.min(log_part);
+        let for_log = SEGMENTS_BYTES + RESERVED_INTERVALS * checkpoint_bytes as u64;
+        let usual = (for_log + RESERVED_FILES * file_bytes).min(size(&volume) / RESERVE_PARTS);
+        let reserve = config.disk_reserve_bytes.unwrap_or(usual);
+        let mut reserves = vec![(volume.clone(), reserve)];
+        reserves.extend(
+            log.map(|log| (log.clone(), for_log.min(reserve).min(size(&log) / RESERVE_PARTS))),
+        );
+        Self {
+            volume,
+            reserves,
+            checkpoint_bytes,
+            held_back_bytes: log_part.saturating_mul(2),
+            file_bytes,
+            spare_bytes: SPARE_BYTES.min(reserve / 2),
+        }
+    }
+}

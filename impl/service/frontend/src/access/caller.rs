@@ -1,0 +1,145 @@
+//! Who makes one request, and the check of its needs.
+
+use super::Access;
+use super::decision::Circumstances;
+use super::directory::Snapshot;
+use super::need::{Need, Part, Resource};
+use super::precheck::Verdict;
+use super::record::Record;
+use super::requester::Requester;
+use super::tables::Facts;
+use crate::policy::{Action, Budget};
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_cluster::router::Tracker;
+use ringleader_item::Refusal;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+pub(crate) struct Caller {
+    pub(super) access: Rc<Access>,
+    pub(crate) from: Requester,
+    pub(crate) operation: Cell<&'static str>,
+    pub(super) budget: Budget,
+    /// Present if the request comes from a front-end thread.
+    pub(crate) verdict: Option<Verdict>,
+    /// Present if the request has a session token.
+    pub(crate) session: Option<Rc<Tracker>>,
+    /// Present once it is certain that the request is audited.
+    pub(super) record: RefCell<Option<Box<Record>>>,
+}
+
+/// Whether a need is for a change of something other than items.
+fn changes_table(need: &Need<'_>) -> bool {
+    Action::named(need.action).is_some_and(|it| !it.is_data_access() && !it.is_read_only())
+}
+
+impl Caller {
+    pub(crate) fn new(access: &Rc<Access>, from: Requester) -> Self {
+        Self {
+            access: Rc::clone(access),
+            from,
+            operation: Cell::new("Unknown"),
+            budget: Budget::default(),
+            verdict: None,
+            session: None,
+            record: RefCell::default(),
+        }
+    }
+
+    pub(super) fn circumstances(&self) -> Circumstances<'_> {
+        Circumstances { site: &self.access.site, from: &self.from, budget: &self.budget }
+    }
+
+    fn decide(
+        &self,
+        snapshot: &Arc<Snapshot>,
+        need: &Need<'_>,
+        facts: Option<&Arc<Facts>>,
+    ) -> Result<(), ApiError> {
+        if let Some((verdict, facts)) = self.verdict.as_ref().zip(facts)
+            && (self.from.is_user() || !facts.policies.is_empty())
+            && verdict.stands(snapshot, facts)
+        {
+            return Ok(());
+        }
+        self.circumstances().decide(snapshot, need, facts.map(|it| &**it))
+    }
+
+    /// Whether a request on one item is allowed by what is cached, and needs no record. Otherwise
+    /// [`Self::authorize`] decides.
+    pub(crate) fn passes_at_once(&self, need: &Need<'_>, now: Instant) -> bool {
+        let (Access { directory, tables, .. }, is_user) = (&*self.access, self.from.is_user());
+        let snapshot = directory.snapshot();
+        let Some(facts) = need.resource.table().and_then(|it| tables.peek(it, is_user, now)) else {
+            return false;
+        };
+        if self.is_audited(&snapshot, &need.resource)
+            || is_user && directory.confirmation.peek(now).is_none()
+        {
+            return false;
+        }
+        let is_unrestricted =
+            self.from.key.get().is_some() && !is_user && facts.policies.is_empty();
+        is_unrestricted || self.decide(&snapshot, need, Some(&facts)).is_ok()
+    }
+
+    /// Checks needs before their request has any effect.
+    pub(crate) async fn authorize(&self, needs: &[Need<'_>]) -> Result<(), ApiError> {
+        let result = match self.check(needs, false).await {
+            // Only what was read for this request may deny it, so a new key or permission works at once.
+            Err(error) if error.status() < 500 => self.check(needs, true).await,
+            result => result,
+        };
+        self.note(needs, result)
+    }
+
+    async fn check(&self, needs: &[Need<'_>], reads_again: bool) -> Result<(), ApiError> {
+        let (Access { directory, tables, .. }, is_user) = (&*self.access, self.from.is_user());
+        // A body may take long to arrive.
+        let now = Instant::now();
+        let since = if (now - self.from.begun).as_secs() == 0 { self.from.begun } else { now };
+        if is_user && (reads_again || directory.confirmation.peek(now).is_none()) {
+            directory.confirmation.read_since(since, |()| true).await?;
+        }
+        let (snapshot, mut known, mut missing) = (directory.snapshot(), BTreeMap::new(), None);
+        self.from.user(&snapshot)?;
+        // A replica that has just started may lack a policy. A change of a table needs a leader anyway, so asking that
+        // leader for the policy costs the root no availability.
+        let asks_leader = is_user || needs.iter().any(changes_table);
+        for need in needs {
+            let table = need.resource.table();
+            if let Some(name) = table.filter(|it| !known.contains_key(it)) {
+                let facts = match tables.peek(name, asks_leader, now).filter(|_| !reads_again) {
+                    None => tables.read_since(name, asks_leader, since).await?,
+                    cached => cached,
+                };
+                known.insert(name, facts);
+            }
+            let facts = table.and_then(|it| known[it].as_ref());
+            self.decide(&snapshot, need, facts)?;
+            if is_user
+                && facts.is_none()
+                && matches!(need.resource, Resource::Table(_, Part::Itself | Part::Index(_)))
+            {
+                missing = missing.or(table.zip(Action::named(need.action)));
+            }
+        }
+        // If the request went on, it might meet a new table whose policy nobody has checked.
+        let Some((name, action)) = missing else { return Ok(()) };
+        let error = ApiError::from(Refusal::TableNotFound(name.clone()));
+        Err(match action.name() {
+            _ if action.is_data_access() => error,
+            "ExportTableToPointInTime" => {
+                let arn = self.access.service.place.table(name);
+                ApiError::new(ErrorKind::TableNotFound, format!("Table not found: {arn}"))
+            }
+            it if it.contains("Backup") || it.ends_with("PointInTime") => {
+                ApiError::new(ErrorKind::TableNotFound, format!("Table not found: {name}"))
+            }
+            _ => error.of_table(),
+        })
+    }
+}

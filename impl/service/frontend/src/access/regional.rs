@@ -1,0 +1,243 @@
+//! Authorizes and audits what another region's clients, and replication itself, do to the tables of this region.
+//!
+//! Each region has its own users. So the asking region sends the user's policies along, and this one evaluates them for
+//! its own ARN, with the table's policy and tags. The rights are those that AWS lists for global tables.
+
+use super::decision::{Case, Circumstances, Scanned};
+use super::directory::{Snapshot, User};
+use super::need::{Need, Part, Resource};
+use super::tables::Facts;
+use super::{Access, Caller, Requester, Site, unavailable};
+use crate::audit::{Author, RecordKind};
+use crate::policy::{Action, Budget};
+use hyper::header::HeaderValue;
+use ringleader_api::ApiError;
+use ringleader_api::replicas::ReplicaUpdates;
+use ringleader_archive::time_text;
+use ringleader_item::{TableId, TableName};
+use ringleader_platform::clock::unix_ms;
+use ringleader_subsystems::global::{Asker, Petition, Purpose};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+/// The name under which AWS's audit log shows replication.
+const REPLICATION: &str = "replication.dynamodb.amazonaws.com";
+
+/// The JSON in [`Asker::user`].
+#[derive(Serialize, Deserialize)]
+struct Guest {
+    user: User,
+    /// The texts of its policies.
+    policies: BTreeMap<String, String>,
+}
+
+/// The actions that a purpose needs in the region that it affects. The first names the audit record.
+fn actions(purpose: Purpose) -> &'static [&'static str] {
+    match purpose {
+        Purpose::Create => &[
+            "CreateTableReplica",
+            "CreateTable",
+            "Scan",
+            "Query",
+            "GetItem",
+            "PutItem",
+            "UpdateItem",
+            "DeleteItem",
+            "BatchWriteItem",
+        ],
+        Purpose::Delete(_) => &["DeleteTableReplica", "DeleteTable"],
+        Purpose::UpdateTimeToLive => &["UpdateTimeToLive"],
+    }
+}
+
+fn need<'a>(action: &'static str, table: &'a TableName) -> Need<'a> {
+    Need::new(action, Resource::Table(Cow::Borrowed(table), Part::Itself))
+}
+
+fn case<'a>(
+    request: Circumstances<'a>,
+    (snapshot, user): (&'a Snapshot, Option<&'a User>),
+    need: &'a Need<'a>,
+    facts: Option<&'a Facts>,
+) -> Case<'a> {
+    let action = Action::named(need.action).expect("the actions of replicas have names");
+    Case { request, snapshot, user, action, need, facts, scanned: Scanned::default() }
+}
+
+/// A snapshot that holds only the asker, or nobody for the root.
+fn snapshot_of(asker: &Asker) -> Result<Snapshot, ApiError> {
+    let Some(text) = &asker.user else { return Ok(Snapshot::default()) };
+    let Guest { user, policies } = serde_json::from_str(text).map_err(|it| {
+        unavailable(format!("this release cannot read the other region's user: {it}"))
+    })?;
+    Ok(Snapshot::of_user(user, policies))
+}
+
+impl Caller {
+    /// Describes the client for other regions.
+    pub(crate) fn asker(&self) -> Result<Asker, ApiError> {
+        let (snapshot, site) = (self.access.directory.snapshot(), &self.access.site);
+        let user = self.from.user(&snapshot)?.map(|user| {
+            let text =
+                |name: &String| Some((name.clone(), snapshot.all.policies.get(name)?.clone()));
+            json!(Guest {
+                user: user.clone(),
+                policies: user.policies.iter().filter_map(text).collect()
+            })
+            .to_string()
+        });
+        Ok(Asker {
+            region: site.place.region.clone(),
+            user,
+            access_key: self.from.key.get().and_then(|it| it.as_deref().map(str::to_owned)),
+            address: self.from.address,
+            user_agent: self.from.user_agent().map(Cow::into_owned),
+            is_secure: site.is_secure,
+            request_id: String::from_utf8_lossy(&self.from.request_id()).into_owned(),
+        })
+    }
+
+    /// Honors a policy that denies `CreateTableReplica` or `DeleteTableReplica` on the local table. An Allow is needed
+    /// only in the other region.
+    pub(crate) async fn check_replica_denials(
+        &self,
+        updates: &ReplicaUpdates,
+    ) -> Result<(), ApiError> {
+        let facts = self.access.tables.read_since(&updates.table, true, self.from.begun).await?;
+        let snapshot = self.access.directory.snapshot();
+        let user = self.from.user(&snapshot)?;
+        for (region, is_created) in &updates.regions {
+            let mut site = self.access.site.clone();
+            site.place.region.clone_from(region);
+            let need = need(
+                if *is_created { "CreateTableReplica" } else { "DeleteTableReplica" },
+                &updates.table,
+            );
+            let request = Circumstances { site: &site, ..self.circumstances() };
+            case(request, (&snapshot, user), &need, facts.as_deref()).check_denials()?;
+        }
+        Ok(())
+    }
+}
+
+impl Access {
+    /// Evaluates a petition as if it had been sent to `region`. `local` holds this region's users: one with the asker's
+    /// name has the same ARN, so its denials count too.
+    fn evaluate(
+        &self,
+        region: &str,
+        Petition { asker, table, purpose, .. }: &Petition,
+        guests: &Snapshot,
+        (local, facts): (&Snapshot, Option<&Facts>),
+    ) -> Result<(), ApiError> {
+        let mut site = Site { is_secure: asker.is_secure, ..self.site.clone() };
+        region.clone_into(&mut site.place.region);
+        let user_agent =
+            asker.user_agent.as_deref().and_then(|it| HeaderValue::from_bytes(it.as_bytes()).ok());
+        let from = Requester::new(asker.address, user_agent, &self.service.random, Instant::now());
+        let request = Circumstances { site: &site, from: &from, budget: &Budget::default() };
+        let guest = guests.all.users.values().next().map(|it| &**it);
+        for &action in actions(*purpose) {
+            let need = need(action, table);
+            let asked = case(request, (guests, guest), &need, facts);
+            asked.decide(&asked)?;
+            if let Some(namesake) = guest.and_then(|it| local.all.users.get(&it.name)) {
+                case(request, (local, Some(namesake)), &need, facts).check_denials()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// See [`Host::judge_for`](ringleader_subsystems::global::Host::judge_for).
+    pub(crate) fn judge_for(&self, region: &str, petition: &Petition) -> Result<(), ApiError> {
+        self.evaluate(
+            region,
+            petition,
+            &snapshot_of(&petition.asker)?,
+            (&Snapshot::default(), None),
+        )
+    }
+
+    /// See [`Host::judge`](ringleader_subsystems::global::Host::judge).
+    pub(crate) async fn judge(&self, petition: &Petition) -> Result<(), ApiError> {
+        let (asker, guests) = (&petition.asker, snapshot_of(&petition.asker)?);
+        let user = guests.all.users.values().next();
+        let local =
+            if user.is_some() { self.directory.latest().await? } else { self.directory.snapshot() };
+        let facts = self.tables.read_since(&petition.table, true, Instant::now()).await?;
+        let result =
+            self.evaluate(&self.site.place.region, petition, &guests, (&local, facts.as_deref()));
+        let author = user.map_or(Author::Root, |it| Author::User(it.name.clone()));
+        let kind = if result.is_ok() {
+            self.log.check_room(&author)?;
+            petition.is_final.then_some(RecordKind::Other)
+        } else {
+            self.denials.update(|it| it + 1);
+            self.log.admits_denial(&author).then_some(RecordKind::Denial)
+        };
+        let Some(kind) = kind else { return result };
+        let account = &self.site.place.account;
+        let mut identity = json!({
+            "type": user.map_or("Root", |_| "IAMUser"),
+            "principalId": user.map_or(account, |it| &it.id),
+            "arn": self.site.principal_arn(user.map(|it| &*it.name)),
+            "accountId": account,
+            "accessKeyId": asker.access_key,
+            "userName": user.map(|it| &it.name),
+            "invokedBy": REPLICATION,
+        });
+        if let Some(members) = identity.as_object_mut() {
+            members.retain(|_, it| !it.is_null());
+        }
+        let mut event = self.event(actions(petition.purpose)[0], &petition.table, identity);
+        event["sourceIPAddress"] = json!(asker.address);
+        event["userAgent"] = json!(asker.user_agent.as_deref().map(super::record::shortened));
+        event["requestID"] = json!(asker.request_id);
+        event["additionalEventData"] = json!({ "sourceRegion": asker.region });
+        if let Err(denial) = &result {
+            (event["errorCode"], event["errorMessage"]) =
+                (json!("AccessDenied"), json!(denial.message()));
+        }
+        self.log.append(&event, author, kind);
+        if self.log.refuses() {
+            Box::pin(self.log.flush()).await;
+        }
+        result
+    }
+
+    /// See [`Host::record`](ringleader_subsystems::global::Host::record).
+    pub(crate) fn record_replication(&self, operation: &str, table: &TableName) {
+        self.tables.changed(table, false);
+        let event =
+            self.event(operation, table, json!({ "type": "AWSService", "invokedBy": REPLICATION }));
+        self.log.append(&event, Author::Root, RecordKind::Other);
+    }
+
+    fn event(&self, operation: &str, table: &TableName, identity: Value) -> Value {
+        let place = &self.site.place;
+        let mut event = json!({
+            "eventVersion": "1.08",
+            "eventTime": time_text(unix_ms()),
+            "eventSource": "dynamodb.amazonaws.com",
+            "eventName": operation,
+            "eventType": "AwsApiCall",
+            "eventCategory": "Management",
+            "eventID": TableId(u128::from_le_bytes(self.service.random.bytes())).to_string(),
+            "managementEvent": true,
+            "readOnly": false,
+            "awsRegion": place.region,
+            "recipientAccountId": place.account,
+            "sourceIPAddress": REPLICATION,
+            "userAgent": REPLICATION,
+            "requestID": null,
+            "requestParameters": { "tableName": table.as_str() },
+            "responseElements": null,
+            "resources": [{ "accountId": place.account, "type": "AWS::DynamoDB::Table", "ARN": place.table(table) }],
+        });
+        event["userIdentity"] = identity;
+        event
+    }
+}

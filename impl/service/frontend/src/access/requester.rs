@@ -1,0 +1,68 @@
+//! What the transport knows about the sender of one request. Unlike a [`Caller`](super::Caller), it may cross threads.
+
+use super::directory::{Snapshot, User};
+use hyper::header::HeaderValue;
+use ringleader_api::ApiError;
+use ringleader_api::header::{REQUEST_ID_SEED_LENGTH, request_id};
+use ringleader_platform::auth::issuer::is_issued;
+use ringleader_platform::auth::signature::unknown_key;
+use ringleader_platform::system::Random;
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+pub(crate) struct Requester {
+    pub(super) address: IpAddr,
+    user_agent: Option<HeaderValue>,
+    id: [u64; REQUEST_ID_SEED_LENGTH],
+    pub(crate) begun: Instant,
+    /// Is set once the client is authenticated. It holds no key if the server checks no signatures.
+    pub(super) key: OnceCell<Option<Arc<str>>>,
+}
+
+impl Requester {
+    pub(crate) fn new(
+        address: IpAddr,
+        user_agent: Option<HeaderValue>,
+        random: &Random,
+        begun: Instant,
+    ) -> Self {
+        Self {
+            address: address.to_canonical(),
+            user_agent,
+            id: random.numbers(),
+            begun,
+            key: OnceCell::new(),
+        }
+    }
+
+    pub(crate) fn request_id(&self) -> [u8; 52] {
+        request_id(self.id)
+    }
+
+    pub(super) fn user_agent(&self) -> Option<Cow<'_, str>> {
+        self.user_agent.as_ref().map(|it| String::from_utf8_lossy(it.as_bytes()))
+    }
+
+    /// Notes whose signature was verified. Until then no need is met.
+    pub(crate) fn signed_by(&self, key: Option<impl Into<Arc<str>>>) {
+        assert!(self.key.set(key.map(Into::into)).is_ok(), "a request is authenticated once");
+    }
+
+    pub(crate) fn is_user(&self) -> bool {
+        self.key.get().is_some_and(|it| it.as_deref().is_some_and(is_issued))
+    }
+
+    /// The key that has signed the request, if it is a user's.
+    pub(crate) fn user_key(&self) -> Option<Arc<str>> {
+        self.key.get()?.as_ref().filter(|it| is_issued(it)).cloned()
+    }
+
+    /// `None` for the root.
+    pub(super) fn user<'s>(&self, snapshot: &'s Snapshot) -> Result<Option<&'s User>, ApiError> {
+        let key = self.key.get().ok_or_else(unknown_key)?.as_deref().filter(|it| is_issued(it));
+        key.map(|key| snapshot.by_key.get(key).map(|it| &**it).ok_or_else(unknown_key)).transpose()
+    }
+}

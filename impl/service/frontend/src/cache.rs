@@ -1,0 +1,212 @@
+//! A router's write-through cache of items and query results, by the rules of [`ringleader_core::cache`].
+//!
+//! It stands between access control and admission control, so a hit is authorized and consumes no capacity. A read that
+//! misses is answered by a fill at the partition's leader. A write goes to its table, and then updates the cache.
+//!
+//! Each key begins with a *generation* of its table. A table gets a new one when it is changed or replaced, and after
+//! a write whose key is not known. The entries of earlier generations are then out of reach, and are evicted in time.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `store` | the entries, their sizes and their eviction |
+//! | `fill` | hits, and the reads that concurrent misses share |
+//! | `read`, `batch` | `GetItem` and `Query`; `BatchGetItem` |
+//! | `write` | writes and their outcomes |
+
+mod batch;
+mod fill;
+mod read;
+mod store;
+mod write;
+
+use crate::access::Caller;
+use fill::Fill;
+use ringleader_api::{Answer, ApiError, Request};
+use ringleader_cluster::router::{NamedItem, Router, Tracker};
+use ringleader_cluster::service::Service;
+use ringleader_core::cache::Cache as Rules;
+use ringleader_core::history::Era;
+use ringleader_core::ids::Tick;
+use ringleader_item::{TableId, TableName};
+use ringleader_platform::config::cache::Settings;
+use ringleader_subsystems::admission::{self, Admission};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::rc::Rc;
+use store::{Hasher, Key, Kind, Store};
+use tokio::time::Instant;
+
+/// Tables that have a generation. One more takes that of another.
+const TABLES_MAX: usize = 4_096;
+
+/// The stripes take a 128th of the memory, and at most 8 MiB.
+const BYTES_PER_STRIPE: u64 = 1_024;
+const STRIPES_MAX: u64 = 1 << 20;
+
+pub(crate) struct Cache {
+    service: Rc<Service>,
+    admission: Option<Rc<Admission>>,
+    rules: RefCell<Rules<Store>>,
+    hasher: Hasher,
+    generations: RefCell<BTreeMap<TableName, (TableId, u64)>>,
+    /// The era of the cluster to which the generations belong.
+    era: Cell<Era>,
+    /// The latest fill of each key. A request waits for each, so the requests in progress bound them.
+    fills: RefCell<BTreeMap<Key, Fill>>,
+    /// Numbers generations and fills.
+    last_number: Cell<u64>,
+    started: Instant,
+    settings: Settings,
+    /// For items, and for queries.
+    counters: [Counters; 2],
+}
+
+#[derive(Default)]
+struct Counters {
+    hits: Cell<u64>,
+    misses: Cell<u64>,
+    fills: Cell<u64>,
+}
+
+impl Cache {
+    pub(crate) fn new(
+        settings: Settings,
+        service: &Rc<Service>,
+        admission: Option<Rc<Admission>>,
+    ) -> Rc<Self> {
+        let stripes = (settings.bytes / BYTES_PER_STRIPE).clamp(1, STRIPES_MAX);
+        let store = Store::new(settings.bytes - stripes * size_of::<u64>() as u64);
+        let stripes = usize::try_from(stripes).expect("it is at most STRIPES_MAX");
+        Rc::new(Self {
+            service: Rc::clone(service),
+            admission,
+            rules: RefCell::new(Rules::new(store, stripes, Tick(settings.ttl_seconds * 1_000_000))),
+            hasher: Hasher::new(),
+            generations: RefCell::default(),
+            era: Cell::default(),
+            fills: RefCell::default(),
+            last_number: Cell::new(0),
+            started: Instant::now(),
+            settings,
+            counters: Default::default(),
+        })
+    }
+
+    /// Executes an authorized request. `items` are those of [`Caller::items_of`].
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the other requests have nothing to do with items"
+    )]
+    pub(crate) async fn execute(
+        self: &Rc<Self>,
+        request: Request,
+        caller: &Caller,
+        items: &[NamedItem],
+    ) -> Result<Answer, ApiError> {
+        match request {
+            Request::GetItem(get) if !get.consistent_read => self.get(get, caller).await,
+            Request::Query(query) if !query.consistent_read => self.query(query, caller).await,
+            Request::BatchGetItem(batch) => Box::pin(self.batch_get(batch, caller)).await,
+            Request::GetItem(_) | Request::Query(_) | Request::Scan(_) => {
+                self.bypass(request, caller).await
+            }
+            Request::PutItem(_)
+            | Request::UpdateItem(_)
+            | Request::DeleteItem(_)
+            | Request::BatchWriteItem(_)
+            | Request::TransactWriteItems(_) => self.write(request, items).await,
+            _ => self.at_tables(&self.service.router, request).await,
+        }
+    }
+
+    /// Makes all entries of a table invalid.
+    pub(crate) fn forget(&self, table: &TableName) {
+        self.generations.borrow_mut().remove(table);
+    }
+
+    /// Reads without the cache. The leaders answer, so that the client still finds its own writes.
+    async fn bypass(&self, request: Request, caller: &Caller) -> Result<Answer, ApiError> {
+        let tracker = Tracker::at_leaders();
+        let answer = self.at_tables(&self.service.router.tracking(&tracker), request).await;
+        if let Some(session) = &caller.session {
+            session.see_all(&tracker.seen());
+        }
+        answer
+    }
+
+    async fn at_tables(&self, router: &Router, request: Request) -> Result<Answer, ApiError> {
+        Box::pin(admission::execute(self.admission.as_ref(), &self.service, router, request)).await
+    }
+
+    /// The generation for a request that was authorized for this table.
+    fn generation(&self, name: &TableName, id: TableId) -> u64 {
+        let mut all = self.generations.borrow_mut();
+        let era = self.service.registry.era();
+        if self.era.replace(era) != era {
+            all.clear();
+        }
+        if let Some(&(_, generation)) = all.get(name).filter(|it| it.0 == id) {
+            return generation;
+        }
+        if all.len() >= TABLES_MAX {
+            all.retain(|_, _| !self.service.random.next().is_multiple_of(8));
+        }
+        let generation = self.next_number();
+        all.insert(name.clone(), (id, generation));
+        generation
+    }
+
+    fn next_number(&self) -> u64 {
+        self.last_number.update(|it| it + 1);
+        self.last_number.get()
+    }
+
+    fn now(&self) -> Tick {
+        Tick(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))
+    }
+
+    fn counters(&self, kind: Kind) -> &Counters {
+        &self.counters[kind as usize]
+    }
+
+    /// In Prometheus's text format.
+    pub(crate) fn metrics(&self) -> String {
+        let (mut text, rules) = (String::new(), self.rules.borrow());
+        let mut add = |name: &str, kind: &str, help: &str, samples: &[(&str, u64)]| {
+            let name = format!("ringleader_cache_{name}");
+            let mut written = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+            for (labels, value) in samples {
+                written = written.and(writeln!(text, "{name}{labels} {value}"));
+            }
+            written.expect("a String takes every text");
+        };
+        let by_kind = |count: fn(&Counters) -> &Cell<u64>| {
+            [("{kind=\"item\"}", Kind::Item), ("{kind=\"query\"}", Kind::Query)]
+                .map(|(label, kind)| (label, count(self.counters(kind)).get()))
+        };
+        add(
+            "hits_total",
+            "counter",
+            "Reads that the cache answered at once.",
+            &by_kind(|it| &it.hits),
+        );
+        add("misses_total", "counter", "Reads that waited for a fill.", &by_kind(|it| &it.misses));
+        add(
+            "fills_total",
+            "counter",
+            "Reads of tables that misses have made.",
+            &by_kind(|it| &it.fills),
+        );
+        let (entries, bytes) = rules.entries().size();
+        add(
+            "entries",
+            "gauge",
+            "Entries, including those that are no longer valid.",
+            &[("", entries)],
+        );
+        add("bytes", "gauge", "The memory that the router's cache takes.", &[("", bytes)]);
+        add("limit_bytes", "gauge", "The setting cache_bytes.", &[("", self.settings.bytes)]);
+        text
+    }
+}

@@ -1,0 +1,173 @@
+//! The routes for operators and their tools.
+//!
+//! Health, status, partitions and metrics are open to every client: they name tables and show no item. The flight
+//! recording, backups, drains and changes of members are administrative: they are served to clients on the node's own
+//! machine, never to a web page, and with `credentials` only if they are signed with a key that has their action.
+
+mod backups;
+mod capacity;
+mod check;
+mod clock;
+mod drain;
+mod flight;
+mod health;
+mod members;
+mod page;
+mod partitions;
+mod query;
+mod recover;
+mod regions;
+mod routes;
+mod settings;
+mod status;
+mod table_metrics;
+
+use super::connections::Activity;
+use super::response::{HttpResponse, line, plain};
+use super::state::Server;
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use query::Query;
+use ringleader_cluster::service::Service;
+use ringleader_core::host::GroupId;
+
+/// The route of `ringleader access`, the only one with a body.
+pub(super) const ACCESS: &str = "/ringleader/access";
+
+impl Server {
+    /// Whether an evacuation fails the `/readyz` with this query. A load balancer must send clients elsewhere, but
+    /// replication and rollouts go on.
+    fn is_evacuated_for(&self, query: Option<&str>) -> bool {
+        self.global.is_evacuated() && query != Some("exclude=evacuation")
+    }
+
+    #[expect(clippy::too_many_lines, reason = "it has one arm for each route")]
+    async fn answer_route(
+        &self,
+        (request, query): (&Parts, &Query),
+        authorized: Result<(), String>,
+        activity: &Activity,
+    ) -> Option<HttpResponse> {
+        let service = &self.service;
+        Some(match (&request.method, request.uri.path()) {
+            (&Method::GET, "/ringleader/status") => plain(
+                StatusCode::OK,
+                "application/json",
+                status::of(&self.service, self.has_credentials()),
+            ),
+            (&Method::GET, "/readyz") if self.settings.lacks_credentials() => {
+                line((StatusCode::SERVICE_UNAVAILABLE, super::access::NO_CREDENTIALS))
+            }
+            (&Method::GET, "/readyz") if self.is_evacuated_for(request.uri.query()) => {
+                line((StatusCode::SERVICE_UNAVAILABLE, "this region is evacuated"))
+            }
+            (&Method::GET, "/ringleader/settings") => plain(
+                StatusCode::OK,
+                "application/json",
+                self.settings.document().await.to_string(),
+            ),
+            (&Method::POST, "/ringleader/settings") => {
+                let (status, text) = settings::answer(&self.settings, query, authorized).await;
+                plain(status, "application/json", text)
+            }
+            (&Method::GET, "/ringleader/kv") => {
+                plain(StatusCode::OK, "application/json", self.kv.status()?.to_string())
+            }
+            (&Method::GET, "/metrics") => {
+                let mut text = self
+                    .metrics
+                    .text(&service.home_statuses(), health::has_halted_partition(service))
+                    + &service.router.metrics();
+                text += &self.health.metrics(self.settings.lacks_credentials());
+                text += &self.backups.metrics();
+                text += &self.keys.metrics();
+                text += &self.global.metrics();
+                text += &self.access.metrics();
+                text.extend(self.cache.as_ref().map(|it| it.metrics()));
+                text += &table_metrics::text(&service.node);
+                text += &self.metrics.usage(&service.node);
+                text += &ringleader_platform::metrics::waits::text(
+                    &service.node.waits(),
+                    !service.node.is_client(),
+                );
+                text += &ringleader_platform::metrics::written::text(&service.node);
+                text.extend(self.service.node.store().map(|it| {
+                    ringleader_cluster::store::metrics::text(
+                        &it.stats(),
+                        service.node.disk_report(),
+                    )
+                }));
+                let capacity = self.admission.as_ref().map(|it| it.metrics());
+                let text = text + &capacity.unwrap_or_default();
+                plain(StatusCode::OK, "text/plain; version=0.0.4", text)
+            }
+            (method, path) if let Some(route) = backups::Route::of(method, path) => {
+                Box::pin(self.answer_backups(route, query, authorized, activity)).await
+            }
+            (_, "/ringleader/regions") => {
+                regions::answer(&self.global, (&request.method, query), authorized).await
+            }
+            (&Method::GET, "/livez") => line(health::of_life(service)),
+            (&Method::GET, "/ringleader/capacity") => {
+                let shows_keys = authorized.is_ok();
+                plain(
+                    StatusCode::OK,
+                    "application/json",
+                    capacity::document(self.admission.as_ref(), shows_keys).await,
+                )
+            }
+            (&Method::GET, "/readyz") => health::of_readiness(&self.health).await,
+            (&Method::GET, "/ringleader/health") => {
+                let document = self.health.survey().await.document();
+                plain(StatusCode::OK, "application/json", document.to_string())
+            }
+            (&Method::GET, "/ringleader/safe-to-stop") => {
+                health::safe_to_stop(service, &self.health, request.uri.query()).await
+            }
+            (&Method::GET, "/ringleader/flight") => match authorized {
+                Ok(()) => flight::answer(service, query).await,
+                Err(reason) => line((StatusCode::FORBIDDEN, &reason)),
+            },
+            (&Method::POST, "/ringleader/members") => {
+                activity.set_busy(authorized.is_ok());
+                let (status, text) = members::answer(service, query, authorized).await;
+                activity.set_busy(false);
+                plain(status, "application/json", text)
+            }
+            (&Method::GET | &Method::POST, "/ringleader/recover") => {
+                activity.set_busy(authorized.is_ok());
+                let (status, text) = Box::pin(recover::answer(
+                    &service.registry,
+                    (&request.method, query),
+                    authorized,
+                ))
+                .await;
+                activity.set_busy(false);
+                plain(status, "application/json", text)
+            }
+            (&Method::GET | &Method::POST, "/ringleader/check") => {
+                let (status, text) =
+                    Box::pin(check::answer(service, (&request.method, query), authorized)).await;
+                plain(status, "application/json", text)
+            }
+            (method @ (&Method::GET | &Method::POST), "/ringleader/clock") => {
+                let (status, text) = Box::pin(clock::answer(service, method, authorized)).await;
+                plain(status, "application/json", text)
+            }
+            (&Method::POST, "/ringleader/drain") => {
+                let (status, text) = drain::answer(&service.registry, query, authorized).await;
+                plain(status, "application/json", text)
+            }
+            (&Method::GET, path @ ("/ringleader/partitions" | "/ringleader/cluster")) => {
+                let (status, text) =
+                    partitions::answer(&service.registry, path.ends_with("cluster")).await;
+                plain(status, "application/json", text)
+            }
+            _ => return None,
+        })
+    }
+}
+
+fn homes(service: &Service) -> impl Iterator<Item = GroupId> {
+    service.router.homes()
+}

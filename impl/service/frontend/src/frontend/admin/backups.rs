@@ -1,0 +1,122 @@
+//! `/ringleader/backups` and the routes below it, which `ringleader backup` uses. All are administrative, and none
+//! names a location: they work on the cluster's own archive.
+
+use super::query::Query;
+use crate::frontend::connections::Activity;
+use crate::frontend::response::{HttpResponse, plain};
+use crate::frontend::state::Server;
+use hyper::{Method, StatusCode};
+use ringleader_item::TableName;
+use ringleader_subsystems::backup::{Refusal, Revival};
+use serde_json::{Value, json};
+use std::str::FromStr;
+
+#[derive(Clone, Copy)]
+pub(super) enum Route {
+    Report,
+    Create,
+    Restore,
+    CreateKv,
+    RestoreKv,
+}
+
+impl Route {
+    pub(super) fn of(method: &Method, path: &str) -> Option<Self> {
+        Some(match (method, path.strip_prefix("/ringleader/backups")?) {
+            (&Method::GET, "") => Self::Report,
+            (&Method::POST, "/create") => Self::Create,
+            (&Method::POST, "/restore") => Self::Restore,
+            (&Method::POST, "/kv/create") => Self::CreateKv,
+            (&Method::POST, "/kv/restore") => Self::RestoreKv,
+            _ => return None,
+        })
+    }
+
+    /// The names of the parameters that it reads.
+    pub(super) fn parameters(self) -> &'static [&'static str] {
+        match self {
+            Self::Report => &[],
+            Self::Create => &["table", "name"],
+            Self::Restore => &["source", "round", "time", "table", "settings", "recovery_days"],
+            Self::CreateKv => &["table", "name", "cursor"],
+            Self::RestoreKv => &["source", "table"],
+        }
+    }
+}
+
+impl Query {
+    fn text(&self, name: &str) -> Result<&str, Refusal> {
+        self.value(name).ok_or_else(|| Refusal::invalid(format!("the parameter {name} is missing")))
+    }
+
+    fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
+        let parsed = self.value(name).map(str::parse).transpose();
+        parsed.map_err(|_| Refusal::invalid(format!("the parameter {name} is invalid")))
+    }
+
+    /// The names of tables and of backups follow the same rule.
+    fn name(&self, name: &str) -> Result<TableName, Refusal> {
+        TableName::new(self.text(name)?).map_err(Refusal::invalid)
+    }
+}
+
+fn document(json: &[u8]) -> Result<Value, Refusal> {
+    let object = serde_json::from_slice(json).map(Value::Object);
+    object.map_err(|it| Refusal(500, format!("the coordinator's answer is unreadable: {it}")))
+}
+
+impl Server {
+    pub(super) async fn answer_backups(
+        &self,
+        route: Route,
+        query: &Query,
+        authorized: Result<(), String>,
+        activity: &Activity,
+    ) -> HttpResponse {
+        activity.set_busy(authorized.is_ok());
+        let answer = match authorized {
+            Ok(()) => self.run_backups(route, query).await,
+            Err(reason) => Err(Refusal(if self.settings.is_known() { 403 } else { 503 }, reason)),
+        };
+        activity.set_busy(false);
+        let (status, mut document) = match answer {
+            Ok(document) => (200, document),
+            Err(Refusal(status, reason)) => (status, json!({ "reason": reason })),
+        };
+        document["version"] = 1.into();
+        let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        plain(status, "application/json", document.to_string())
+    }
+
+    async fn run_backups(&self, route: Route, query: &Query) -> Result<Value, Refusal> {
+        let backups = &self.backups;
+        match route {
+            Route::Report => document(backups.report().await?.as_bytes()),
+            Route::Create => {
+                let body =
+                    json!({ "TableName": query.name("table")?, "BackupName": query.name("name")? });
+                let answer = backups.answer("CreateBackup", body.to_string().as_bytes()).await;
+                let answer = document(&answer.transpose()?.unwrap_or_default())?;
+                let arn = answer["BackupDetails"]["BackupArn"].as_str().unwrap_or_default();
+                Ok(json!({ "id": arn.rsplit('/').next(), "arn": arn, "state": "running" }))
+            }
+            Route::Restore => {
+                let request = Revival {
+                    source: query.text("source")?.to_owned(),
+                    point: query.parsed("round")?.zip(query.parsed("time")?),
+                    target: query.name("table")?,
+                    has_settings: query.parsed("settings")?.unwrap_or(true),
+                    recovery_days: query.parsed("recovery_days")?,
+                };
+                document(backups.revive(request).await?.as_bytes())
+            }
+            Route::CreateKv => {
+                let (table, name) = (query.text("table")?, query.name("name")?);
+                backups.back_up_kv(&self.kv, (table, name.as_str()), query.value("cursor")).await
+            }
+            Route::RestoreKv => {
+                backups.restore_kv(&self.kv, query.text("source")?, query.text("table")?).await
+            }
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! `GET /ringleader/capacity`: consumed and throttled capacity of all tables, and their hottest keys.
+
+use ringleader_subsystems::admission::Admission;
+use ringleader_subsystems::admission::report::Report;
+use std::rc::Rc;
+
+/// Keys are data, so only a client that may use the administrative routes sees them.
+pub(super) async fn document(admission: Option<&Rc<Admission>>, shows_keys: bool) -> String {
+    let report = match admission {
+        Some(admission) => admission.report(None, shows_keys).await,
+        None => Report::off(),
+    };
+    serde_json::to_string(&report).expect("numbers and text are JSON")
+}

@@ -1,0 +1,48 @@
+//! `POST /ringleader/check` begins a check, with `?table=NAME` of one table. `GET` returns its progress.
+
+use super::query::Query;
+use hyper::{Method, StatusCode};
+use ringleader_cluster::service::Service;
+use ringleader_item::TableName;
+use ringleader_subsystems::check;
+use serde_json::json;
+
+pub(super) async fn answer(
+    service: &Service,
+    (method, query): (&Method, &Query),
+    authorized: Result<(), String>,
+) -> (StatusCode, String) {
+    let answering = async {
+        authorized.map_err(|it| (StatusCode::FORBIDDEN, it))?;
+        let progress = if method == Method::GET {
+            check::progress(service).await
+        } else {
+            let refusal = || {
+                (
+                    StatusCode::BAD_REQUEST,
+                    "the only query is table=NAME, with the name of a table".to_owned(),
+                )
+            };
+            let table = match query.pairs()[..] {
+                [] => None,
+                [("table", Some(name))] => Some(TableName::new(name).map_err(|_| refusal())?),
+                _ => return Err(refusal()),
+            };
+            check::begin(service, table).await
+        };
+        progress.map_err(|it| {
+            let status = if it.status() < 500 {
+                StatusCode::BAD_REQUEST
+            } else {
+                StatusCode::SERVICE_UNAVAILABLE
+            };
+            (status, it.message().to_owned())
+        })
+    };
+    let (status, mut document) = match answering.await {
+        Ok(progress) => (StatusCode::OK, json!(progress)),
+        Err((status, reason)) => (status, json!({ "reason": reason })),
+    };
+    document["version"] = 1.into();
+    (status, document.to_string())
+}

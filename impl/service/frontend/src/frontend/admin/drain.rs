@@ -1,0 +1,63 @@
+//! `POST /ringleader/drain?node=3`: begins to move all replicas off a node. `&cancel` makes it active again.
+
+use super::partitions::no_control_plane;
+use super::query::Query;
+use hyper::StatusCode;
+use ringleader_cluster::control::messages::{Request, Response};
+use ringleader_cluster::control::{ASK_TIMEOUT, Registry};
+use ringleader_core::host::NodeId;
+use serde_json::json;
+
+pub(super) async fn answer(
+    registry: &Registry,
+    query: &Query,
+    authorized: Result<(), String>,
+) -> (StatusCode, String) {
+    let refused = |status, outcome: &str, reason: String| {
+        (status, json!({ "version": 1, "outcome": outcome, "reason": reason }).to_string())
+    };
+    if let Err(reason) = authorized {
+        return refused(StatusCode::FORBIDDEN, "refused", reason);
+    }
+    let Some((node, cancel)) = drain_in(query) else {
+        let reason = "a query of node=ID, and maybe &cancel".to_owned();
+        return refused(StatusCode::BAD_REQUEST, "not understood", reason);
+    };
+    if cancel && ringleader_cluster::recovery::is_fenced(registry, node) {
+        let reason = format!("node {node} is fenced; start an empty node with --join instead");
+        return refused(StatusCode::CONFLICT, "refused", reason);
+    }
+    match registry.ask(&Request::Drain { node, cancel }, ASK_TIMEOUT).await {
+        Some(Response::Done) => {
+            let outcome = if cancel { "done" } else { "begun" };
+            (StatusCode::OK, json!({ "version": 1, "outcome": outcome }).to_string())
+        }
+        Some(Response::Refused(why)) => refused(StatusCode::CONFLICT, "refused", why.to_string()),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, no_control_plane()),
+    }
+}
+
+/// The node that a query names, and whether it cancels the drain.
+fn drain_in(query: &Query) -> Option<(NodeId, bool)> {
+    let (node, cancel) = match query.pairs()[..] {
+        [("node", Some(node))] => (node, false),
+        [("node", Some(node)), ("cancel", None)] => (node, true),
+        _ => return None,
+    };
+    Some((NodeId(node.parse().ok()?), cancel))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_names_one_node() {
+        let drain_in = |text| drain_in(&Query::parse(text).unwrap());
+        assert_eq!(drain_in("node=64"), Some((NodeId(64), false)));
+        assert_eq!(drain_in("node=0&cancel"), Some((NodeId(0), true)));
+        for query in ["", "node=", "node=-1", "node=1&node=2", "cancel"] {
+            assert_eq!(drain_in(query), None, "{query}");
+        }
+    }
+}

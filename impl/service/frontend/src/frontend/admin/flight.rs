@@ -1,0 +1,28 @@
+//! `GET /ringleader/flight`: the flight recording of this node's replica, for `ringleader debug flight` to replay.
+//! `?group=1` names another group than group 0. The recording holds what clients wrote.
+
+use super::query::Query;
+use crate::frontend::response::{HttpResponse, line, plain};
+use hyper::StatusCode;
+use ringleader_cluster::service::Service;
+use ringleader_core::host::GroupId;
+use ringleader_platform::workers;
+use ringleader_wire::recording;
+
+pub(super) async fn answer(service: &Service, query: &Query) -> HttpResponse {
+    let group = match query.pairs()[..] {
+        [] => Some(0),
+        [("group", Some(number))] => number.parse().ok(),
+        _ => None,
+    };
+    let Some(part) = group.and_then(|group| service.node.replica(GroupId(group))) else {
+        return line((StatusCode::NOT_FOUND, "this node holds no replica of such a group"));
+    };
+    let Some(recording) = part.reader.flight() else {
+        return line((StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"));
+    };
+    match workers::run(usize::MAX, move || recording::encode(&recording)).await {
+        Ok(file) => plain(StatusCode::OK, "application/octet-stream", file),
+        Err(error) => line((StatusCode::INTERNAL_SERVER_ERROR, &error.to_string())),
+    }
+}

@@ -1,0 +1,63 @@
+//! The probes for load balancers and rollouts.
+//!
+//! | path | 200 says | otherwise |
+//! |---|---|---|
+//! | `GET /livez` | the thread that serves requests runs, and no replica has stopped | 503: look why it stopped |
+//! | `GET /readyz` | the node holds what it should, and requests have a leader to go to | 503: send clients elsewhere |
+//! | `GET /ringleader/safe-to-stop` | the cluster serves all its data without the node | 503: wait |
+
+use crate::frontend::response::{HttpResponse, line, plain};
+use hyper::StatusCode;
+use ringleader_cluster::service::Service;
+use ringleader_core::host::NodeId;
+use ringleader_subsystems::health::Monitor;
+use serde_json::{Value, json};
+
+/// Whether a replica outside the home groups has stopped: of a partition, or of the control plane.
+pub(super) fn has_halted_partition(service: &Service) -> bool {
+    service.node.with_host(|host| host.halted().any(|group| !group.is_home())) == Some(true)
+}
+
+/// The liveness of the node: none of its replicas has stopped.
+pub(super) fn of_life(service: &Service) -> (StatusCode, &'static str) {
+    if service.node.with_host(|host| host.halted().next().is_some()) == Some(true) {
+        (StatusCode::SERVICE_UNAVAILABLE, "the replica has stopped: an invariant is broken")
+    } else {
+        (StatusCode::OK, "live")
+    }
+}
+
+pub(super) async fn of_readiness(monitor: &Monitor) -> HttpResponse {
+    match monitor.await_readiness().await {
+        Ok(()) => line((StatusCode::OK, "ready")),
+        Err(reason) => line((StatusCode::SERVICE_UNAVAILABLE, &reason)),
+    }
+}
+
+/// Answers for the node that the query names, or else for this one.
+pub(super) async fn safe_to_stop(
+    service: &Service,
+    monitor: &Monitor,
+    query: Option<&str>,
+) -> HttpResponse {
+    let answer = |status, node: Option<NodeId>, reasons: Value| {
+        let (node, safe) = (node.map(|it| it.0), status == StatusCode::OK);
+        let document = json!({ "version": 1, "node": node, "safe": safe, "reasons": reasons });
+        plain(status, "application/json", document.to_string())
+    };
+    let node = match query.filter(|it| !it.is_empty()) {
+        // A router holds no data.
+        None if service.node.is_client() => return answer(StatusCode::OK, None, json!([])),
+        None => service.node.id(),
+        Some(query) if let Some(Ok(id)) = query.strip_prefix("node=").map(str::parse) => NodeId(id),
+        Some(_) => {
+            return answer(StatusCode::BAD_REQUEST, None, json!(["the only query is node=ID"]));
+        }
+    };
+    let (status, reasons) = match monitor.survey().await.reasons_to_keep(node) {
+        Some(reasons) if reasons.is_empty() => (StatusCode::OK, reasons),
+        Some(reasons) => (StatusCode::SERVICE_UNAVAILABLE, reasons),
+        None => (StatusCode::NOT_FOUND, vec![format!("the cluster has no node {node}")]),
+    };
+    answer(status, Some(node), reasons.into())
+}

@@ -1,0 +1,192 @@
+//! `POST /ringleader/members?add=3`: changes the members of a group. `&group=1` names another group than
+//! group 0.
+//!
+//! The leader of a home group makes the change itself, until the control plane has had to heal or drain the
+//! group. From then on the control plane makes it, and any node takes the request.
+
+use super::query::Query;
+use hyper::StatusCode;
+use ringleader_cluster::control::messages::{Request, Response};
+use ringleader_cluster::control::{ASK_TIMEOUT, Registry};
+use ringleader_cluster::service::Service;
+use ringleader_core::control::{self, GroupRecord, Task};
+use ringleader_core::group::{Change, ChangeRefusal};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_node::ChangeOutcome;
+use ringleader_replica::Refusal;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// After this the response says that the change has begun: a learner may take hours to catch up.
+const WAIT: Duration = Duration::from_secs(20);
+
+/// How a change stands.
+#[derive(Debug, Serialize)]
+struct Document {
+    version: u32,
+    /// `done`, `begun`, `refused`, `not leader`, `unknown`, or `not understood`.
+    outcome: &'static str,
+    /// Why, if it was refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+    /// Who leads, as far as this node knows.
+    leader: Option<u64>,
+    /// The members, if the leader refused the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    members: Option<Vec<u64>>,
+    /// Whether a refusal will pass by itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    retry: bool,
+}
+
+impl Document {
+    fn new(outcome: &'static str, reason: Option<String>) -> Self {
+        Self { version: 1, outcome, reason, leader: None, members: None, retry: false }
+    }
+}
+
+/// What a query asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Asked {
+    group: GroupId,
+    node: NodeId,
+    is_add: bool,
+}
+
+/// Begins what the query of the request says, and waits a while.
+pub(super) async fn answer(
+    service: &Service,
+    query: &Query,
+    authorized: Result<(), String>,
+) -> (StatusCode, String) {
+    let homes = super::homes(service).count();
+    let asked = asked_in(query).filter(|it| super::homes(service).any(|home| home == it.group));
+    let (status, mut document) = match (authorized, asked) {
+        (Err(reason), _) => (StatusCode::FORBIDDEN, Document::new("refused", Some(reason))),
+        (Ok(()), None) => {
+            let reason =
+                format!("a query of add=ID or remove=ID, and maybe group=N with N below {homes}");
+            (StatusCode::BAD_REQUEST, Document::new("not understood", Some(reason)))
+        }
+        (Ok(()), Some(asked)) => {
+            tracing::info!(?asked, "asked to change the members");
+            let changed = timeout(WAIT, change(service, asked)).await;
+            changed.unwrap_or((StatusCode::ACCEPTED, Document::new("begun", None)))
+        }
+    };
+    document.leader = service.node.leader(asked.map_or(GroupId(0), |it| it.group)).map(|it| it.0);
+    (status, serde_json::to_string(&document).expect("numbers and names are JSON"))
+}
+
+async fn change(service: &Service, asked: Asked) -> (StatusCode, Document) {
+    let Service { node, registry, .. } = service;
+    let has_roster =
+        node.report(asked.group).and_then(|it| it.roster).is_some_and(|it| it.version > 0);
+    let answer = if has_roster || registry.group(asked.group).is_some_and(|it| it.is_managed()) {
+        change_by_control_plane(registry, asked).await
+    } else {
+        change_here(service, asked).await
+    };
+    if answer.0 == StatusCode::OK && asked.group == GroupId(0) && registry.revision() > 0 {
+        // The operator may switch the node off next, so the control group must have followed. One that is
+        // down must not keep the operator from changing the others.
+        let follows = |control: &GroupRecord| {
+            control.task == Task::Idle && nodes(control).contains(&asked.node) == asked.is_add
+        };
+        let _ = timeout(ASK_TIMEOUT, until(registry, GroupId::CONTROL, follows)).await;
+    }
+    answer
+}
+
+async fn change_here(service: &Service, asked: Asked) -> (StatusCode, Document) {
+    let Some(slot) = asked.node.configured() else {
+        let reason =
+            "a node that has joined gets replicas by itself, and leaves by `ringleader drain`";
+        return (StatusCode::BAD_REQUEST, Document::new("not understood", Some(reason.to_owned())));
+    };
+    let change = if asked.is_add { Change::Add(slot) } else { Change::Remove(slot) };
+    match service.node.group(asked.group, &[]).handle.change(change).await {
+        ChangeOutcome::Done => (StatusCode::OK, Document::new("done", None)),
+        ChangeOutcome::NotLeader { .. } => {
+            (StatusCode::MISDIRECTED_REQUEST, Document::new("not leader", None))
+        }
+        ChangeOutcome::Refused(why) => {
+            let report =
+                service.node.report(asked.group).filter(|_| matches!(why, Refusal::Change(_)));
+            let members = report.map(|it| it.status.voters.iter().map(|it| it.0.into()).collect());
+            let retry = matches!(why, Refusal::Change(it) if it != ChangeRefusal::NoChange);
+            let document = Document::new("refused", Some(why.to_string()));
+            (StatusCode::CONFLICT, Document { members, retry, ..document })
+        }
+        ChangeOutcome::Unknown => {
+            (StatusCode::INTERNAL_SERVER_ERROR, Document::new("unknown", None))
+        }
+    }
+}
+
+async fn change_by_control_plane(registry: &Registry, asked: Asked) -> (StatusCode, Document) {
+    let Asked { group, node, is_add } = asked;
+    loop {
+        match registry
+            .ask(&Request::SetMember { group, node, is_member: is_add }, ASK_TIMEOUT)
+            .await
+        {
+            Some(Response::Refused(control::Refusal::NoChange)) => {
+                return (StatusCode::OK, Document::new("done", None));
+            }
+            // Asking again shows whether the change has succeeded.
+            Some(Response::Done | Response::Refused(control::Refusal::Busy)) => {
+                until(registry, group, |it| it.task == Task::Idle).await;
+            }
+            Some(Response::Refused(why)) => {
+                return (StatusCode::CONFLICT, Document::new("refused", Some(why.to_string())));
+            }
+            _ => return (StatusCode::INTERNAL_SERVER_ERROR, Document::new("unknown", None)),
+        }
+    }
+}
+
+fn nodes(group: &GroupRecord) -> BTreeSet<NodeId> {
+    group.roster.members.iter().map(|it| it.node).collect()
+}
+
+/// Waits until the control plane's record of a group passes a test.
+async fn until(registry: &Registry, group: GroupId, test: impl Fn(&GroupRecord) -> bool) {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if registry.refresh().await && registry.group(group).is_some_and(|it| test(&it)) {
+            return;
+        }
+    }
+}
+
+fn asked_in(query: &Query) -> Option<Asked> {
+    let (verb, node, group) = match query.pairs()[..] {
+        [(verb, Some(node))] => (verb, node, 0),
+        [(verb, Some(node)), ("group", Some(group))] => (verb, node, group.parse().ok()?),
+        _ => return None,
+    };
+    let is_add = ["remove", "add"].iter().position(|&it| it == verb)? == 1;
+    Some(Asked { group: GroupId(group), node: NodeId(node.parse().ok()?), is_add })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_names_one_change() {
+        let asked_in = |text| asked_in(&Query::parse(text).unwrap());
+        let asked =
+            |group, node, is_add| Some(Asked { group: GroupId(group), node: NodeId(node), is_add });
+        assert_eq!(asked_in("add=3"), asked(0, 3, true));
+        assert_eq!(asked_in("remove=0&group=2"), asked(2, 0, false));
+        for query in ["", "add", "add=", "add=-1", "add=3&remove=1", "add=1&group=x", "swap=1"] {
+            assert_eq!(asked_in(query), None, "{query}");
+        }
+    }
+}

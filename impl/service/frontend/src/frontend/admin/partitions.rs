@@ -1,0 +1,179 @@
+//! `GET /ringleader/partitions` and `GET /ringleader/cluster`: the control plane's view of the cluster.
+
+use hyper::StatusCode;
+use ringleader_cluster::control::Registry;
+use ringleader_cluster::control::messages::{Request, Response};
+use ringleader_core::control::{Health, NodeState, NodeView, PartitionView, ReplicaView, Task};
+use ringleader_core::host::GroupId;
+use serde::Serialize;
+use serde_json::json;
+use std::time::Duration;
+
+/// How long a request waits for the control plane: longer than an election.
+const ASK_TIMEOUT: Duration = Duration::from_secs(4);
+
+#[derive(Serialize)]
+struct Document {
+    version: u32,
+    #[serde(flatten)]
+    cluster: Option<Cluster>,
+    partitions: Vec<Partition>,
+}
+
+#[derive(Serialize)]
+struct Cluster {
+    /// The node that answers.
+    node: u64,
+    /// The nodes of the control group.
+    control: Vec<u64>,
+    nodes: Vec<Node>,
+}
+
+#[derive(Serialize)]
+struct Node {
+    id: u64,
+    zone: String,
+    weight: u32,
+    state: &'static str,
+    health: &'static str,
+    api_address: String,
+    peer_address: String,
+    replicas: usize,
+    leaders: u32,
+    load_percent: u32,
+}
+
+#[derive(Serialize)]
+struct Partition {
+    id: u64,
+    table: String,
+    index: Option<String>,
+    /// The first and the last token, as 32 hexadecimal digits: JSON has no numbers of that size.
+    start: String,
+    end: String,
+    epoch: u64,
+    leader: Option<u64>,
+    bytes: u64,
+    replicas: Vec<Replica>,
+    #[serde(flatten)]
+    details: Option<Details>,
+}
+
+#[derive(Serialize)]
+struct Details {
+    items: u64,
+    reads_per_second: u32,
+    writes_per_second: u32,
+    task: &'static str,
+    joining: Option<Replica>,
+    not_split: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Replica {
+    node: u64,
+    zone: String,
+    kind: &'static str,
+}
+
+/// The list of partitions. With `in_detail` it has their load and the nodes too.
+pub(super) async fn answer(registry: &Registry, in_detail: bool) -> (StatusCode, String) {
+    match document(registry, in_detail).await {
+        Some(document) => (StatusCode::OK, json_text(&document)),
+        None => (StatusCode::SERVICE_UNAVAILABLE, no_control_plane()),
+    }
+}
+
+/// The body of an answer that the control plane would have had to give.
+pub(super) fn no_control_plane() -> String {
+    let reason = "the control plane does not answer: it needs a majority of its nodes and feature \
+                  level 3";
+    json_text(&json!({ "version": 1, "outcome": "unknown", "reason": reason }))
+}
+
+fn json_text(document: &impl Serialize) -> String {
+    serde_json::to_string(document).expect("numbers and names are JSON")
+}
+
+async fn document(registry: &Registry, in_detail: bool) -> Option<Document> {
+    let (mut partitions, mut next) = (Vec::new(), Some(GroupId(0)));
+    while let Some(from) = next {
+        let answer = registry.ask(&Request::Partitions { from }, ASK_TIMEOUT).await?;
+        let Response::Partitions { partitions: page, next: rest } = answer else { return None };
+        partitions.extend(page.into_iter().map(|it| partition(it, in_detail)));
+        next = rest;
+    }
+    partitions.sort_by(|a, b| (&a.table, &a.index, &a.start).cmp(&(&b.table, &b.index, &b.start)));
+    let cluster = if in_detail { Some(cluster(registry).await?) } else { None };
+    Some(Document { version: 1, cluster, partitions })
+}
+
+async fn cluster(registry: &Registry) -> Option<Cluster> {
+    let Response::Nodes(nodes) = registry.ask(&Request::Nodes, ASK_TIMEOUT).await? else {
+        return None;
+    };
+    let control = registry.group(GroupId::CONTROL).map(|it| it.roster.members).unwrap_or_default();
+    Some(Cluster {
+        node: registry.node().id().0,
+        control: control.iter().map(|it| it.node.0).collect(),
+        nodes: nodes.into_iter().map(node).collect(),
+    })
+}
+
+fn node(NodeView { record, health, replicas, leaders, load_percent, .. }: NodeView) -> Node {
+    Node {
+        id: record.id.0,
+        zone: record.info.zone,
+        weight: record.info.weight,
+        state: match record.state {
+            NodeState::Draining => "draining",
+            NodeState::Removed => "removed",
+            NodeState::Active | _ => "active",
+        },
+        health: match health {
+            Health::Live => "live",
+            Health::Dead => "dead",
+            Health::ZoneSilent => "zone silent",
+            Health::Silent | _ => "silent",
+        },
+        api_address: record.info.api_address,
+        peer_address: record.info.peer_address,
+        replicas,
+        leaders,
+        load_percent,
+    }
+}
+
+fn partition(view: PartitionView, in_detail: bool) -> Partition {
+    let PartitionView { group, table, holding, leader, replicas, joining, task, .. } = view;
+    let descriptor = holding.extent.descriptor;
+    let details = in_detail.then(|| Details {
+        items: holding.items,
+        reads_per_second: holding.reads,
+        writes_per_second: holding.writes,
+        task: match task {
+            Task::Add { .. } | Task::Adopt { .. } => "adding a replica",
+            Task::Remove { .. } => "removing a replica",
+            Task::Fork { .. } => "splitting",
+            Task::Idle | _ => "none",
+        },
+        joining: joining.map(replica),
+        not_split: holding.not_split,
+    });
+    Partition {
+        id: group.0,
+        table,
+        index: holding.extent.index,
+        start: format!("{:032x}", descriptor.range.first().0),
+        end: format!("{:032x}", descriptor.range.last().0),
+        epoch: descriptor.epoch.0,
+        leader: leader.map(|it| it.0),
+        bytes: holding.bytes,
+        replicas: replicas.into_iter().map(replica).collect(),
+        details,
+    }
+}
+
+fn replica(ReplicaView { node, zone, is_log, .. }: ReplicaView) -> Replica {
+    Replica { node: node.0, zone, kind: if is_log { "log" } else { "storage" } }
+}

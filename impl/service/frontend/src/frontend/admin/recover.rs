@@ -1,0 +1,62 @@
+//! `POST /ringleader/recover?lost=1&lost=2` returns the plan of a recovery, and with `&confirm` begins it.
+//! `&create_empty` allows groups without a survivor. `GET /ringleader/recover` returns the progress.
+
+use super::query::Query;
+use hyper::{Method, StatusCode};
+use ringleader_cluster::control::Registry;
+use ringleader_cluster::recovery::{self, Order};
+use ringleader_core::host::NodeId;
+use serde_json::{Value, json};
+
+pub(super) async fn answer(
+    registry: &Registry,
+    (method, query): (&Method, &Query),
+    authorized: Result<(), String>,
+) -> (StatusCode, String) {
+    let refused =
+        |status, reason: &str| (status, json!({ "outcome": "refused", "reason": reason }));
+    let (status, mut document) = match (authorized, order_in(query)) {
+        (Err(reason), _) => refused(StatusCode::FORBIDDEN, &reason),
+        _ if method == Method::GET => {
+            (StatusCode::OK, json!(recovery::progress(registry.node()).await))
+        }
+        (_, None) => refused(
+            StatusCode::BAD_REQUEST,
+            "the query takes lost=ID for each lost node, confirm and create_empty",
+        ),
+        (_, Some((order, is_confirmed))) => match carry_out(registry, order, is_confirmed).await {
+            Ok(document) => (StatusCode::OK, document),
+            Err(reason) => refused(StatusCode::CONFLICT, &reason),
+        },
+    };
+    document["version"] = 1.into();
+    (status, document.to_string())
+}
+
+async fn carry_out(registry: &Registry, order: Order, is_confirmed: bool) -> Result<Value, String> {
+    let plan = recovery::plan(registry, &order).await?;
+    let outcome = if !plan.is_needed() {
+        "not needed"
+    } else if is_confirmed {
+        plan.check(order.create_empty)?;
+        recovery::begin(registry.node(), order).await?;
+        "begun"
+    } else {
+        "planned"
+    };
+    Ok(json!({ "outcome": outcome, "plan": plan }))
+}
+
+/// The order in a query, and whether it is confirmed.
+fn order_in(query: &Query) -> Option<(Order, bool)> {
+    let (mut order, mut is_confirmed) = (Order::default(), false);
+    for parameter in query.pairs() {
+        match parameter {
+            ("confirm", None) => is_confirmed = true,
+            ("create_empty", None) => order.create_empty = true,
+            ("lost", Some(id)) => drop(order.lost.insert(NodeId(id.parse().ok()?))),
+            _ => return None,
+        }
+    }
+    Some((order, is_confirmed))
+}

@@ -1,0 +1,38 @@
+//! `GET /ringleader/regions` reports the other regions. `POST` with `?action=cut`, `evacuate` or `restore` switches
+//! this one.
+
+use super::query::Query;
+use crate::frontend::response::{HttpResponse, plain};
+use clap::ValueEnum as _;
+use hyper::{Method, StatusCode};
+use ringleader_subsystems::global::{Global, Switch};
+use serde_json::json;
+
+pub(super) async fn answer(
+    global: &Global,
+    (method, query): (&Method, &Query),
+    authorized: Result<(), String>,
+) -> HttpResponse {
+    let answering = async {
+        if method == Method::POST {
+            authorized.map_err(|it| (StatusCode::FORBIDDEN, it))?;
+            let action = match query.pairs()[..] {
+                [("action", Some(action))] => Switch::from_str(action, false).ok(),
+                _ => None,
+            };
+            let action = action.ok_or((
+                StatusCode::BAD_REQUEST,
+                "action must be cut, evacuate or restore".to_owned(),
+            ))?;
+            global
+                .switch(action)
+                .await
+                .map_err(|it| (StatusCode::SERVICE_UNAVAILABLE, it.to_string()))?;
+        }
+        Ok((StatusCode::OK, global.report().await))
+    };
+    let (status, document) = answering.await.unwrap_or_else(|(status, reason): (_, String)| {
+        (status, json!({ "version": 1, "reason": reason }))
+    });
+    plain(status, "application/json", document.to_string())
+}

@@ -1,0 +1,150 @@
+//! Bounds the memory of answers that are being put together. A request reserves room for the longest answer
+//! that it can have before it is executed, so a refusal has no effect.
+
+use super::pool::{Party, Pool, Room};
+use super::tables::tables_of;
+use ringleader_api::{ApiError, Call, ErrorKind, Request};
+use ringleader_platform::limits::{ANSWER_ITEMS_MAX, BODY_ROOM_TIMEOUT};
+use std::sync::Arc;
+use tokio::time::timeout;
+
+/// Items of the largest size in a page of 1 MiB, a transaction of 4 MiB and a batch of 16 MiB.
+const PAGE: usize = 3;
+const TRANSACTION: usize = 10;
+const BATCH: usize = 40;
+
+pub(super) struct AnswerMemory {
+    /// For reads that need no leader. They must not wait for requests that wait for one.
+    leaderless: Arc<Pool>,
+    other: Arc<Pool>,
+}
+
+/// Whether an eventually consistent read needs a leader all the same.
+#[derive(Clone, Copy)]
+pub(super) enum NeedsLeader<'a> {
+    No,
+    /// It has a session token.
+    Yes,
+    /// A cache fills its entries from leaders. The function says whether the read is a hit.
+    UnlessCached(&'a dyn Fn() -> bool),
+}
+
+impl AnswerMemory {
+    pub(super) fn new() -> Self {
+        Self { leaderless: Pool::new(ANSWER_ITEMS_MAX), other: Pool::new(ANSWER_ITEMS_MAX) }
+    }
+
+    /// Reserves room for the answer to a call. `user` is the key of a user, and `None` for the root.
+    pub(super) async fn reserve(
+        &self,
+        call: &Call,
+        user: Option<Arc<str>>,
+        needs_leader: NeedsLeader<'_>,
+    ) -> Result<Option<Room>, ApiError> {
+        let (items, is_eventual) = longest_answer(call);
+        if items == 0 {
+            return Ok(None);
+        }
+        let parties: Vec<_> =
+            tables_of(call).into_iter().map(Party::Table).chain(user.map(Party::User)).collect();
+        let is_leaderless = is_eventual && matches!(needs_leader, NeedsLeader::No);
+        let mut pool = if is_leaderless { &self.leaderless } else { &self.other };
+        if let Some(room) = pool.try_take(&parties, items) {
+            return Ok(Some(room));
+        }
+        // Only now, so that a hit is usually looked up once.
+        if is_eventual && matches!(needs_leader, NeedsLeader::UnlessCached(is_hit) if is_hit()) {
+            pool = &self.leaderless;
+        }
+        timeout(BODY_ROOM_TIMEOUT, pool.take(&parties, items)).await.map(Some).map_err(|_| {
+            let message = "Too many long answers are in progress on this node";
+            ApiError::new(ErrorKind::ServiceUnavailable, message)
+        })
+    }
+}
+
+/// How many items of the largest size the answer may hold, and whether the call is an eventual read. An
+/// operation on one item does not count: the number of connections bounds those.
+fn longest_answer(call: &Call) -> (usize, bool) {
+    let request = if let Call::Request(request) = call { Some(request) } else { None };
+    match (request, call.operation()) {
+        (Some(Request::Query(query)), _) => (PAGE, !query.consistent_read),
+        (Some(Request::Scan(scan)), _) => (PAGE, !scan.consistent_read),
+        (Some(Request::BatchGetItem(batch)), _) => {
+            let keys: usize = batch.tables.values().map(|it| it.keys.len()).sum();
+            (keys.min(BATCH), batch.tables.values().all(|it| !it.consistent_read))
+        }
+        (Some(Request::TransactGetItems(all)), _) => (all.gets.len().min(TRANSACTION), false),
+        (_, "BatchExecuteStatement" | "ExecuteTransaction") => (TRANSACTION, false),
+        // A cancelled transaction may return more, but few are cancelled with large items.
+        (_, "ExecuteStatement" | "TransactWriteItems") => (PAGE, false),
+        _ => (0, false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn call(operation: &str, body: &Value) -> Call {
+        let target = format!("DynamoDB_20120810.{operation}");
+        ringleader_api::parse(&target, body.to_string().as_bytes()).unwrap().into()
+    }
+
+    fn batch(table: &str, is_strong: bool) -> Call {
+        let keys = json!({"Keys": [{"id": {"S": "a"}}], "ConsistentRead": is_strong});
+        call("BatchGetItem", &json!({"RequestItems": {table: keys}}))
+    }
+
+    /// Reserves room for a call until it is refused.
+    async fn fill(
+        memory: &AnswerMemory,
+        call: &Call,
+        user: Option<&str>,
+        needs: NeedsLeader<'_>,
+    ) -> Vec<Room> {
+        let mut rooms = Vec::new();
+        while let Ok(room) = memory.reserve(call, user.map(Arc::from), needs).await {
+            rooms.extend(room);
+        }
+        rooms
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_that_wait_for_a_leader_do_not_hold_up_those_that_need_none() {
+        let (miss, hit) =
+            (NeedsLeader::UnlessCached(&|| false), NeedsLeader::UnlessCached(&|| true));
+        for (is_strong, needs) in
+            [(true, NeedsLeader::No), (false, NeedsLeader::Yes), (false, miss)]
+        {
+            let memory = AnswerMemory::new();
+            let waiting = fill(&memory, &batch("songs", is_strong), None, needs).await;
+            assert_eq!(waiting.len(), ANSWER_ITEMS_MAX / 4 * 3);
+            for needs in [NeedsLeader::No, hit] {
+                assert!(memory.reserve(&batch("songs", false), None, needs).await.is_ok());
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_table_and_no_user_takes_all_the_room() {
+        let (memory, mut waiting) = (AnswerMemory::new(), Vec::new());
+        for table in ["one", "two", "three", "four", "five", "six"] {
+            waiting.push(fill(&memory, &batch(table, true), Some("greedy"), NeedsLeader::No).await);
+        }
+        assert_eq!(waiting.iter().map(Vec::len).sum::<usize>(), ANSWER_ITEMS_MAX / 4 * 3);
+        waiting.push(fill(&memory, &batch("stuck", true), None, NeedsLeader::No).await);
+        assert!(
+            memory
+                .reserve(&batch("songs", true), Some("other".into()), NeedsLeader::No)
+                .await
+                .is_ok()
+        );
+        waiting.clear();
+        assert_eq!(
+            fill(&memory, &batch("one", true), None, NeedsLeader::No).await.len(),
+            ANSWER_ITEMS_MAX / 4 * 3
+        );
+    }
+}

@@ -1,0 +1,119 @@
+//! What stands between a parsed call and its execution: access control, and the checks of security settings.
+
+use super::output::Output;
+use super::session;
+use super::state::{Context, Server};
+use crate::access::need;
+use ringleader_api::{ApiError, Call, ErrorKind, Request};
+use ringleader_cluster::router::Consistency;
+use ringleader_item::TableName;
+use ringleader_item::options::SecurityChange;
+use ringleader_platform::workers;
+use serde_json::Value;
+
+/// The table that a call may change, and whether it may get a policy. A client that changes a table has seen it, so it
+/// must no longer be served from an earlier table of that name.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most calls change no table")]
+fn changed_table(call: &Call) -> Option<(TableName, bool)> {
+    let name = match call {
+        Call::InAccount { call, .. } => return changed_table(call),
+        Call::CreateTable(table) => {
+            return Some((table.0.name.clone(), !table.1.security.policies.is_empty()));
+        }
+        Call::UpdateTable(change) => &change.update.table,
+        Call::Request(Request::DeleteTable(name)) => name,
+        Call::Request(Request::UpdateTimeToLive(change)) => &change.table,
+        Call::Request(Request::TagResource(tag)) => &tag.table,
+        Call::Request(Request::UntagResource(untag)) => &untag.table,
+        _ => return None,
+    };
+    Some((name.clone(), false))
+}
+
+/// The body of a request about backups, read as its coordinator will read it.
+async fn backup_body(call: &Call) -> Result<Value, ApiError> {
+    let Call::Feature(request) = call else { return Ok(Value::Null) };
+    let body = request.backup_body().unwrap_or(b"null").to_vec();
+    let parsed = workers::run(body.len(), move || serde_json::from_slice(&body)).await;
+    parsed.map_err(|it| ApiError::new(ErrorKind::Serialization, it.to_string()))
+}
+
+impl Server {
+    /// Authorizes a call, executes it, and writes its audit record.
+    pub(super) async fn guarded(
+        &self,
+        mut call: Call,
+        context: Context<'_>,
+    ) -> Result<Output, ApiError> {
+        context.caller.operation.set(call.operation());
+        let answering = async {
+            self.confirm_open().await?;
+            let body = backup_body(&call).await?;
+            context.caller.authorize(&need::of_call(&call, &body)).await?;
+            context.caller.note_call(&call, &body);
+            self.check_security(&mut call, &body, context).await?;
+            if let Some(name) = need::created_table(&call, &body) {
+                Box::pin(self.access.outwait_predecessor(&name)).await;
+            }
+            let changed = changed_table(&call);
+            let answer = self.call(call, context).await;
+            if let Some((name, may_add_policy)) = changed {
+                self.access.tables.changed(&name, may_add_policy || self.cache.is_some());
+                // Programs often try to create a table that exists.
+                let is_refused = answer
+                    .as_ref()
+                    .is_err_and(|it| it.status() < 500 && it.kind() != ErrorKind::ResourceNotFound);
+                if let Some(cache) = self.cache.as_ref().filter(|_| !is_refused) {
+                    cache.forget(&name);
+                }
+            }
+            answer
+        };
+        let answer = answering.await;
+        session::conclude(context.caller, answer.as_ref().err());
+        context.caller.finish(answer.as_ref().err()).await;
+        answer
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few calls have such settings")]
+    async fn check_security(
+        &self,
+        call: &mut Call,
+        body: &Value,
+        context: Context<'_>,
+    ) -> Result<(), ApiError> {
+        let enables =
+            |it: &Value| it.is_object() && it["Enabled"] != false && it != &serde_json::json!({});
+        let asks_for_encryption = match call {
+            // The other answer would show whether the table exists.
+            Call::Invalid { error, .. } if context.caller.from.is_user() => {
+                return Err(error.clone());
+            }
+            Call::CreateTable(table) => {
+                for (label, (_, text)) in &table.1.security.policies {
+                    context.caller.check_resource_policy(text, &table.0.name, *label)?;
+                }
+                table.1.security.is_encrypted
+            }
+            Call::UpdateTable(change) if change.security.is_some() => {
+                let table = self.service.table(&change.update.table, Consistency::Strong).await;
+                if !table.map_err(ApiError::of_table)?.options.security.is_encrypted {
+                    ringleader_api::security::skip_disabling(change)?;
+                }
+                change.security == Some(SecurityChange::Encryption(true))
+            }
+            Call::Feature(it) if it.operation() == "ImportTable" => {
+                enables(&body["TableCreationParameters"]["SSESpecification"])
+            }
+            Call::Feature(it) if it.operation().starts_with("Restore") => {
+                enables(&body["SSESpecificationOverride"])
+            }
+            _ => false,
+        };
+        if asks_for_encryption {
+            Box::pin(self.settings.require_encryption()).await
+        } else {
+            Ok(())
+        }
+    }
+}

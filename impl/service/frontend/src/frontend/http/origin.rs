@@ -1,0 +1,83 @@
+//! Which web pages may use the node (CORS).
+//!
+//! Without credentials a request needs nothing but a connection, and a browser lends its connections to every
+//! page that it shows. So only pages from this machine are served, and those that `allowed_origins` names.
+//! With credentials the signature decides, and any page may call the API.
+
+use ringleader_platform::config::Config;
+use ringleader_platform::config::tls::host_of;
+use ringleader_platform::config::web::is_loopback;
+use std::net::IpAddr;
+
+pub(crate) struct Origins {
+    /// `allowed_origins`.
+    listed: Vec<String>,
+    /// The host of `api_address`.
+    own_host: String,
+}
+
+impl Origins {
+    pub(crate) fn of(config: &Config) -> Self {
+        Self { listed: config.allowed_origins.clone(), own_host: config.api_address.host() }
+    }
+
+    /// Whether a page with this `Origin` header may use the node without a signature.
+    pub(super) fn allows(&self, origin: &str) -> bool {
+        ringleader_platform::config::web::allows_origin(&self.listed, origin)
+    }
+
+    /// Whether no stranger can have pointed the name in this `Host` header at the node. A page that does so
+    /// (DNS rebinding) counts as the node's own, and its `GET` requests carry no `Origin`.
+    pub(crate) fn is_own_host(&self, host: &str) -> bool {
+        let host = host_of(host);
+        host.parse::<IpAddr>().is_ok()
+            || !host.contains('.')
+            || is_loopback(host)
+            || host.eq_ignore_ascii_case(&self.own_host)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn origins(listed: &[&str]) -> Origins {
+        let listed = listed.iter().map(|&it| it.to_owned()).collect();
+        Origins { listed, own_host: "db.example".to_owned() }
+    }
+
+    #[test]
+    fn loopback_and_listed_origins_are_allowed() {
+        let origins = origins(&["https://app.example"]);
+        for origin in [
+            "http://localhost:3000",
+            "https://app.localhost",
+            "http://127.0.0.1",
+            "http://[::1]",
+            "http://[::1]:8080",
+            "https://APP.example",
+        ] {
+            assert!(origins.allows(origin), "{origin}");
+        }
+        for origin in [
+            "null",
+            "http://app.example",
+            "https://app.example:8443",
+            "http://localhost.example",
+            "http://127.0.0.1.example",
+            "http://notlocalhost",
+        ] {
+            assert!(!origins.allows(origin), "{origin}");
+            assert!(self::origins(&["*"]).allows(origin));
+        }
+    }
+
+    #[test]
+    fn a_public_name_is_not_the_nodes_own() {
+        let origins = origins(&[]);
+        for host in ["127.0.0.1:8000", "[::1]:8000", "localhost", "node-1:8000", "db.example:1"] {
+            assert!(origins.is_own_host(host), "{host}");
+        }
+        assert!(!origins.is_own_host("page.example:8000"));
+    }
+}

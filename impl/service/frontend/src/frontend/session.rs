@@ -1,0 +1,72 @@
+//! Session tokens in requests and answers.
+//!
+//! A request with a token gets a [`Tracker`], which the router and the cache keep up to date. Other requests are not
+//! tracked. Their answers all carry one token, which stands for everything and sends a session to the leaders first.
+
+use super::state::Server;
+use crate::access::Caller;
+use ringleader_api::session::{self, SessionToken};
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_cluster::router::Tracker;
+use ringleader_wire::cluster::ClusterId;
+use std::rc::Rc;
+
+/// The operations for which the router reports all that they have seen.
+const TRACKED: [&str; 13] = [
+    "BatchExecuteStatement",
+    "BatchGetItem",
+    "BatchWriteItem",
+    "DeleteItem",
+    "ExecuteStatement",
+    "ExecuteTransaction",
+    "GetItem",
+    "PutItem",
+    "Query",
+    "Scan",
+    "TransactGetItems",
+    "TransactWriteItems",
+    "UpdateItem",
+];
+
+impl Server {
+    fn cluster_hash(&self) -> Option<u64> {
+        self.service.node.cluster().identity().cluster.map(ClusterId::folded)
+    }
+
+    /// The tracker of a request that has this text for its token.
+    pub(super) fn begin_session(&self, text: &str) -> Result<Rc<Tracker>, ApiError> {
+        let cluster = self.cluster_hash().ok_or_else(|| {
+            let message = "Session tokens need the cluster's id, which this node does not know yet";
+            ApiError::new(ErrorKind::ServiceUnavailable, message)
+        })?;
+        session::parse(cluster, text).map(|it| Tracker::new(it.in_era(self.service.registry.era())))
+    }
+
+    /// The text for the answer to a tracked request.
+    pub(super) fn session_token(&self, tracker: &Tracker) -> String {
+        let token = tracker.token().in_era(self.service.registry.era());
+        session::encode(self.cluster_hash().unwrap_or_default(), &token)
+    }
+
+    /// Lets all threads know the token of untracked requests, once the cluster has an id.
+    pub(super) fn publish_untracked_token(&self) {
+        if self.shared.untracked_token.get().is_none()
+            && let Some(cluster) = self.cluster_hash()
+        {
+            self.shared
+                .untracked_token
+                .get_or_init(|| session::encode(cluster, &SessionToken::UNTRACKED));
+        }
+    }
+}
+
+/// Ends the tracking of a request. A stream's record, a table's description or its absence shows a state that has no
+/// position, so the session must go to the leaders next.
+pub(super) fn conclude(caller: &Caller, error: Option<&ApiError>) {
+    let is_missing = error.is_some_and(|it| it.kind() == ErrorKind::ResourceNotFound);
+    if let Some(tracker) = &caller.session
+        && (is_missing || !TRACKED.contains(&caller.operation.get()))
+    {
+        tracker.see_all(&SessionToken::UNTRACKED);
+    }
+}

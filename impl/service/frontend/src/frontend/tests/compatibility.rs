@@ -1,0 +1,208 @@
+//! Answers that tools and other people's tests expect of `DynamoDB`, and the `/kv` API's own description.
+
+use super::*;
+use serde_json::{Value, json};
+
+fn shelf(more: &Value) -> Value {
+    let attribute = |name| json!({"AttributeName": name, "AttributeType": "S"});
+    let hash = |name| json!({"AttributeName": name, "KeyType": "HASH"});
+    let index = |name, keys: Value| json!({"IndexName": name, "KeySchema": keys, "Projection": {"ProjectionType": "KEYS_ONLY"}});
+    let mut table = json!({
+        "TableName": "shelf", "BillingMode": "PAY_PER_REQUEST", "KeySchema": [hash("pk")],
+        "AttributeDefinitions": [attribute("pk"), attribute("hall"), attribute("aisle")],
+        "GlobalSecondaryIndexes": [
+            index("by-hall", json!([hash("hall")])), index("by-place", json!([hash("hall"), hash("aisle")])),
+        ],
+    });
+    table.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    table
+}
+
+/// Sends requests to the table `shelf`. Each answer must begin with a status and contain some words.
+fn expect_all(steps: Vec<(&'static str, Value, u16, &'static str)>) {
+    with_node(|address| async move {
+        let limits =
+            json!({"OnDemandThroughput": {"MaxReadRequestUnits": 30, "MaxWriteRequestUnits": 10}});
+        call(address, "CreateTable", &shelf(&limits).to_string()).await;
+        for (operation, mut request, status, words) in steps {
+            request["TableName"] = json!("shelf");
+            let answer = status_and_body(address, operation, &request.to_string()).await;
+            assert!(
+                answer.starts_with(&status.to_string()) && answer.contains(words),
+                "{request}: {answer}"
+            );
+        }
+    });
+}
+
+#[test]
+fn requests_on_items_are_refused_as_on_aws() {
+    let (key, unnamed) = (json!({"pk": {"S": "a"}}), "Empty attribute name");
+    let query = |index, filter: Option<&str>| {
+        json!({"IndexName": index, "KeyConditionExpression": "hall = :h", "FilterExpression": filter,
+            "ExpressionAttributeValues": {":h": {"S": "h"}}})
+    };
+    let statements = [
+        "INSERT INTO shelf VALUE {'pk':'c'}",
+        "DELETE FROM shelf WHERE pk=1",
+        "INSERT INTO shelf VALUE {'pk':2}",
+    ];
+    let statements = statements.map(|it| json!({"Statement": it}));
+    let projected = json!({"Select": "ALL_PROJECTED_ATTRIBUTES", "KeyConditionExpression": "pk = :p",
+        "ExpressionAttributeValues": {":p": {"S": "a"}}});
+    expect_all(vec![
+        (
+            "UpdateItem",
+            json!({"Key": key, "AttributeUpdates": {"": {"Value": {"N": "1"}}}}),
+            400,
+            unnamed,
+        ),
+        ("GetItem", json!({"Key": key, "AttributesToGet": [""]}), 400, unnamed),
+        ("DeleteItem", json!({"Key": key, "Expected": {"": {"Exists": false}}}), 400, unnamed),
+        ("Query", query("by-place", None), 400, "HASH key attribute must have an equality"),
+        (
+            "Query",
+            query("by-hall", Some("attribute_exists(u)")),
+            400,
+            "does not project one or more filter attributes: [u]",
+        ),
+        ("Query", query("by-hall", Some("attribute_exists(pk)")), 200, r#""Count":0"#),
+        (
+            "Scan",
+            json!({"IndexName": "by-hall", "FilterExpression": "attribute_exists(u)"}),
+            200,
+            r#""Count":0"#,
+        ),
+        ("Query", projected, 400, "1 validation error detected: ALL_PROJECTED_ATTRIBUTES"),
+        (
+            "Scan",
+            json!({"Select": "ALL_PROJECTED_ATTRIBUTES"}),
+            400,
+            r#":"ALL_PROJECTED_ATTRIBUTES"#,
+        ),
+        (
+            "ExecuteTransaction",
+            json!({"TransactStatements": statements}),
+            400,
+            "[None, ValidationError, ValidationError]",
+        ),
+    ]);
+}
+
+#[test]
+fn changes_of_a_table_are_answered_as_on_aws() {
+    let throughput = json!({"ReadCapacityUnits": 5, "WriteCapacityUnits": 5});
+    let twice = json!({"AttributeDefinitions": vec![json!({"AttributeName": "pk", "AttributeType": "S"}); 2]});
+    let stream = json!({"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"});
+    let deletion = json!([{"Delete": {"IndexName": "by-hall"}}]);
+    expect_all(vec![
+        ("CreateTable", shelf(&twice), 400, "Attribute Name is duplicated: pk"),
+        (
+            "ListTagsOfResource",
+            json!({"ResourceArn": "nonsense"}),
+            400,
+            "ARNs must start with 'arn:': nonsense",
+        ),
+        (
+            "UpdateTable",
+            json!({"OnDemandThroughput": {"MaxReadRequestUnits": -1}}),
+            200,
+            r#""MaxReadRequestUnits":-1"#,
+        ),
+        ("DescribeTable", json!({}), 200, r#""OnDemandThroughput":{"MaxWriteRequestUnits":10}"#),
+        (
+            "UpdateTable",
+            json!({"BillingMode": "PROVISIONED", "ProvisionedThroughput": throughput}),
+            400,
+            "must be specified for index: by-hall, by-place",
+        ),
+        (
+            "UpdateTable",
+            json!({"ProvisionedThroughput": throughput, "StreamSpecification": stream}),
+            400,
+            "modify stream status while",
+        ),
+        (
+            "UpdateTable",
+            json!({"ProvisionedThroughput": throughput, "GlobalSecondaryIndexUpdates": deletion}),
+            400,
+            "create or delete index while",
+        ),
+        (
+            "UpdateContributorInsights",
+            json!({"ContributorInsightsAction": "ENABLE"}),
+            400,
+            "--admission global",
+        ),
+    ]);
+}
+
+async fn send(address: SocketAddr, line: &str, headers: &str) -> (String, Vec<u8>) {
+    let request =
+        format!("{line} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n{headers}\r\n\r\n");
+    exchange_bytes(address, request.as_bytes()).await
+}
+
+#[test]
+fn a_request_for_another_service_is_refused_in_its_own_protocol() {
+    with_node(|address| async move {
+        let signed = |service| {
+            format!(
+                "authorization: AWS4-HMAC-SHA256 Credential=A/20260101/local/{service}/aws4_request"
+            )
+        };
+        let json = r#"{"__type":"com.amazon.coral.service#UnknownOperationException","message":"This endpoint serves only"#;
+        for (line, headers, beginning) in [
+            ("POST /", "content-type: application/x-amz-json-1.1\r\nx-amz-target: AnyScaleFrontendService.PutScalingPolicy".to_owned(), json.as_bytes()),
+            ("POST /", "content-type: application/x-amz-json-1.0\r\nx-amz-target: AmazonSQS.ListQueues".to_owned(), json.as_bytes()),
+            ("POST /", signed("sts") + "\r\ncontent-type: application/x-www-form-urlencoded", b"<ErrorResponse><Error><Code>"),
+            ("GET /", signed("s3"), b"<Error><Code>"),
+            ("POST /service/a/operation/b", signed("monitoring") + "\r\nsmithy-protocol: rpc-v2-cbor", b"\xa2\x78\x06__type"),
+        ] {
+            let (head, body) = send(address, line, &headers).await;
+            assert!(head.starts_with("HTTP/1.1 400 ") && body.starts_with(beginning), "{headers}: {head}");
+        }
+        let (head, _) = send(address, "GET /metrics", &signed("aps")).await;
+        assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
+    });
+}
+
+#[test]
+fn blanks_separate_the_parts_of_a_signature_as_commas_do() {
+    with_node_of(Some(verifier()), |address| async move {
+        let headers = "x-amz-target: DynamoDB_20120810.ListTables\r\nx-amz-date: 20010101T000000Z\r\n\
+            authorization: AWS4-HMAC-SHA256 Credential=A/20010101/local/dynamodb/aws4_request SignedHeaders=host Signature=00";
+        let body = String::from_utf8(send(address, "POST /", headers).await.1).unwrap();
+        assert!(body.contains("Signature expired"), "{body}");
+    });
+}
+
+#[test]
+fn the_openapi_file_lists_the_refusals_that_every_kv_route_can_give() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/kv-openapi.json");
+    let openapi: Value = serde_json::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+    with_node(|address| async move {
+        let long = format!("x-padding: {}", "x".repeat(HEAD_BYTES_MAX));
+        let refused = [
+            ("origin: http://elsewhere", "403"),
+            ("content-encoding: gzip", "415"),
+            (&long, "400"),
+        ];
+        for (path, operations) in openapi["paths"].as_object().unwrap() {
+            for (method, operation) in
+                operations.as_object().unwrap().iter().filter(|it| it.0 != "parameters")
+            {
+                let line = format!("{} {}", method.to_uppercase(), path.replace(['{', '}'], ""));
+                for (header, status) in refused {
+                    let (head, body) = send(address, &line, header).await;
+                    assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{line}: {head}");
+                    let body: Value = serde_json::from_slice(&body).unwrap();
+                    assert!(body["error"].is_string() && body["message"].is_string(), "{body}");
+                }
+                for status in ["400", "403", "405", "413", "415", "500", "503"] {
+                    assert!(operation["responses"][status].is_object(), "{line} lacks {status}");
+                }
+            }
+        }
+    });
+}

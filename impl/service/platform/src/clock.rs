@@ -1,0 +1,237 @@
+//! The time of day, checked against the other nodes and against the monotonic clock.
+//!
+//! Commands carry the time of the node that proposes them. It dates change records and request tokens, and decides
+//! what has expired. A wrong clock must not do that. So each node compares its clock with those of a few peers, and
+//! passes their answers to a [`Timekeeper`], which decides on the time. This module holds that state for the process.
+
+mod accept;
+mod compare;
+mod saved;
+
+pub use accept::{accept, document};
+pub use compare::start;
+
+use crate::faults::wall_offset_ms;
+use crate::system::{self, since_boot_ms};
+use ringleader_core::clock::votes::{Moment, Timekeeper, other_time_ms};
+use ringleader_core::clock::{SKEW_MAX_MS, hold_ms};
+use ringleader_core::history::{Ground, may_discard};
+use ringleader_core::host::NodeId;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+
+/// Milliseconds to add to [`since_boot_ms`], once they are known.
+#[derive(Debug)]
+struct Offset(AtomicI64);
+
+impl Default for Offset {
+    fn default() -> Self {
+        Self(Self::NONE.into())
+    }
+}
+
+impl Offset {
+    const NONE: i64 = i64::MIN;
+
+    fn get(&self) -> Option<i64> {
+        Some(self.0.load(Relaxed)).filter(|&it| it != Self::NONE)
+    }
+
+    fn set(&self, offset: Option<i64>) {
+        self.0.store(offset.unwrap_or(Self::NONE), Relaxed);
+    }
+}
+
+/// The part of the [`Timekeeper`] that other threads read.
+#[derive(Debug, Default)]
+struct Offsets {
+    /// The time that the cluster goes by.
+    used: Offset,
+    /// The time that most of its machines show.
+    shown: Offset,
+    /// See [`is_checked`].
+    is_unchecked: AtomicBool,
+}
+
+/// The results of the comparisons. A clone lets another thread read the node's time.
+#[derive(Clone, Debug, Default)]
+pub struct Reference(Arc<Offsets>);
+
+impl Reference {
+    pub fn of_node() -> Self {
+        findings(|it| it.reference.borrow().clone())
+    }
+
+    /// Makes [`unix_ms`] on this thread follow the reference.
+    pub fn adopt(self) {
+        findings(|it| it.reference.replace(self));
+    }
+}
+
+/// What a node has found out about the time.
+#[derive(Default)]
+struct Findings {
+    reference: RefCell<Reference>,
+    keeper: Cell<Timekeeper>,
+    /// While the running nodes are split between two times: how their machines' clocks differ.
+    disagreement: RefCell<Option<String>>,
+    /// The peers that lacked the service when they were last asked.
+    earlier_peers: RefCell<BTreeSet<NodeId>>,
+}
+
+thread_local! {
+    /// Only those of the protocol thread are kept up to date. Front-end threads share its reference.
+    static FINDINGS: Findings = Findings::default();
+}
+
+fn findings<T>(work: impl FnOnce(&Findings) -> T) -> T {
+    system::with_variable(&FINDINGS, work)
+}
+
+fn offsets<T>(work: impl FnOnce(&Offsets) -> T) -> T {
+    findings(|it| work(&it.reference.borrow().0))
+}
+
+fn keeper() -> Timekeeper {
+    findings(|it| it.keeper.get())
+}
+
+fn moment() -> Moment {
+    Moment {
+        now: since_boot_ms(),
+        own_ms: own_ms(),
+        has_earlier_peer: has_peer_of_earlier_release(),
+    }
+}
+
+/// Changes the timekeeper, and shows the result to the other threads.
+fn update(change: impl FnOnce(&mut Timekeeper, Moment)) {
+    let mut keeper = keeper();
+    change(&mut keeper, moment());
+    findings(|it| it.keeper.set(keeper));
+    offsets(|it| {
+        it.used.set(keeper.used());
+        it.shown.set(keeper.shown());
+        it.is_unchecked.store(!keeper.is_checked(), Relaxed);
+    });
+}
+
+/// The time, in milliseconds since 1970.
+pub fn unix_ms() -> u64 {
+    unix_us() / 1_000
+}
+
+/// The time, in microseconds since 1970.
+pub fn unix_us() -> u64 {
+    let (own_us, used) = (own_us(), offsets(|it| it.used.get()));
+    let other_ms = used.and_then(|it| other_time_ms(it, since_boot_ms(), own_us / 1_000));
+    other_ms.map_or(own_us, |it| it.saturating_mul(1_000))
+}
+
+/// The time that has certainly come. Everything that deletes data for its age goes by it.
+pub fn expiry_ms() -> u64 {
+    keeper().expiry_ms(moment())
+}
+
+/// Returns how far the time has jumped ahead, while the cluster doubts that jump, and otherwise 0.
+pub fn doubted_gap_ms() -> u64 {
+    keeper().doubted_gap_ms()
+}
+
+/// Whether data that may go at this time may go now.
+pub fn has_expired(due_ms: u64) -> bool {
+    may_discard(Ground::Expired { due_ms, expiry_ms: expiry_ms() })
+}
+
+/// The time that most machines show, while the cluster does not follow it yet. Clients probably have that time too.
+pub fn unfollowed_ms() -> Option<u64> {
+    other_time_ms(offsets(|it| it.shown.get())?, since_boot_ms(), unix_ms())
+}
+
+/// Whether nothing casts doubt on the time, so that a stored time which lies far ahead of it must be wrong.
+pub fn is_settled() -> bool {
+    keeper().is_settled(since_boot_ms())
+}
+
+/// Describes a step of the machines' clocks that the cluster does not follow yet.
+pub fn pending_step() -> Option<String> {
+    let step_ms = keeper().clock()?.pending_step_ms()?;
+    let (seconds, minutes) = (step_ms / 1_000, hold_ms(step_ms) / 60_000);
+    Some(format!(
+        "most clocks were set by {seconds:+} s, and the cluster keeps its previous time until that has lasted for {minutes} min"
+    ))
+}
+
+/// Describes a gap in time by which nothing expires yet.
+pub fn doubted_gap() -> Option<String> {
+    let (gap_ms, until) = keeper().clock()?.doubted_gap()?;
+    let (seconds, minutes) = (gap_ms / 1_000, (until - since_boot_ms()).max(0) / 60_000 + 1);
+    Some(format!(
+        "the time has jumped by {seconds:+} s, and nothing expires by the new time for another {minutes} min"
+    ))
+}
+
+/// False from the start of a node until it has compared its clock, or has found that it has no peer to ask.
+/// It is false again during a [`dispute`].
+pub fn is_checked() -> bool {
+    !offsets(|it| it.is_unchecked.load(Relaxed))
+}
+
+/// Why the clock is not checked although peers have answered, if that is so.
+pub fn dispute() -> Option<String> {
+    let offsets =
+        findings(|it| it.disagreement.borrow().clone()).filter(|_| keeper().is_disputed())?;
+    Some(format!(
+        "the clocks of the running nodes disagree ({offsets}) and no majority settles it, so writes are refused"
+    ))
+}
+
+/// What an operator can do about any problem of the clocks.
+pub const REMEDY: &str = "correct the clocks that are wrong, or run `ringleader clock --accept` on a machine \
+                                 whose clock is right";
+
+/// Describes how far this machine's clock is from the cluster's time, unless the two agree.
+pub fn deviation() -> Option<String> {
+    Some(offset_ms()).filter(|it| it.unsigned_abs() > SKEW_MAX_MS).map(ahead)
+}
+
+/// Words for a difference between two clocks.
+fn ahead(ms: i64) -> String {
+    let seconds = ms.unsigned_abs().saturating_add(500) / 1_000;
+    format!("{seconds} s {}", if ms < 0 { "behind" } else { "ahead" })
+}
+
+/// Whether a peer runs a release from before clocks were compared. No feature level separates the two.
+pub fn has_peer_of_earlier_release() -> bool {
+    findings(|it| !it.earlier_peers.borrow().is_empty())
+}
+
+/// Records whether a peer runs such a release.
+pub(crate) fn note_release(peer: NodeId, is_earlier: bool) {
+    findings(|it| {
+        let mut peers = it.earlier_peers.borrow_mut();
+        if is_earlier { peers.insert(peer) } else { peers.remove(&peer) }
+    });
+}
+
+/// How far the node's own clock is ahead of the reference, in the text format of Prometheus.
+pub fn metrics() -> String {
+    let (name, help) =
+        ("ringleader_clock_offset_milliseconds", "How far this clock is ahead of its peers'.");
+    format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {}\n\n", offset_ms())
+}
+
+/// The machine's clock with any injected fault, in microseconds since 1970. It is not checked against the peers.
+fn own_us() -> u64 {
+    system::unix_us().saturating_add_signed(wall_offset_ms().saturating_mul(1_000))
+}
+
+fn own_ms() -> u64 {
+    own_us() / 1_000
+}
+
+fn offset_ms() -> i64 {
+    offsets(|it| it.used.get()).map_or(0, |used| moment().own().saturating_sub(used))
+}

@@ -1,0 +1,102 @@
+//! Shows the nodes' clocks to an operator, and has the cluster accept a time that the operator knows to be right.
+
+use super::compare::{Answer, ask, describe};
+use super::{dispute, doubted_gap, keeper, moment, pending_step, unix_ms, update};
+use crate::peer_service::PeerService;
+use crate::system::task::concurrently;
+use crate::system::{paced, paced_timeout, since_boot_ms};
+use bytes::Bytes;
+use ringleader_core::clock::votes::{Role, Vote, may_accept};
+use ringleader_core::host::NodeId;
+use ringleader_state::NodeState;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+type Node = ringleader_node::Node<NodeState>;
+
+/// How long a node has to accept a time.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// How long a node that has accepted a time heeds no comparison, so that its peers can accept that time too.
+const HOLD: Duration = Duration::from_secs(4);
+
+const DONE: &[u8] = b"done";
+
+/// Lets a node have this one accept the time of its machine. This node asks for that time itself, so that a call which
+/// arrives late sets no old one.
+pub(super) fn serve(node: &Node) {
+    let own = node.clone();
+    node.serve(PeerService::AcceptTime.into(), move |caller, _| {
+        let node = own.clone();
+        Box::pin(async move {
+            let Some((_, vote)) = vote_of(node, caller).await else { return Bytes::new() };
+            let hold_ms = paced(HOLD).as_millis().try_into().unwrap_or(i64::MAX);
+            update(|keeper, moment| keeper.accept(vote.own, moment.now, hold_ms));
+            tracing::warn!(of_node = caller.0, "an operator has had this node accept the time");
+            Bytes::from_static(DONE)
+        })
+    });
+}
+
+async fn vote_of(node: Node, peer: NodeId) -> Option<(NodeId, Vote)> {
+    if let Answer::Vote(vote) = ask(node, peer).await? { Some((peer, vote)) } else { None }
+}
+
+/// All nodes, in the order of their ids.
+fn nodes(node: &Node) -> Vec<NodeId> {
+    let mut all = node.peers();
+    all.extend((!node.is_client()).then(|| node.id()));
+    all.sort_unstable();
+    all
+}
+
+async fn votes(node: &Node) -> Vec<(NodeId, Vote)> {
+    let asking = nodes(node).into_iter().map(|it| vote_of(node.clone(), it));
+    concurrently(asking.collect()).await.into_iter().flatten().collect()
+}
+
+/// The document of `/ringleader/clock`: the cluster's time, and how far each machine's clock is ahead of it.
+pub async fn document(node: &Node) -> Value {
+    let (votes, time_ms) = (votes(node).await, unix_ms());
+    let used = time_ms.cast_signed().saturating_sub(since_boot_ms());
+    let row = |id: NodeId| {
+        let vote = votes.iter().find(|it| it.0 == id);
+        json!({ "id": id.0, "ahead_ms": vote.map(|it| it.1.own.saturating_sub(used)) })
+    };
+    let problems: Vec<_> =
+        [dispute(), pending_step(), doubted_gap()].into_iter().flatten().collect();
+    let nodes: Value = nodes(node).into_iter().map(row).collect();
+    json!({ "version": 1, "time_ms": time_ms, "problems": problems, "nodes": nodes })
+}
+
+/// Has all nodes accept the time of this machine, and returns those that have not confirmed it. It refuses a time that the
+/// other machines would outvote again.
+pub async fn accept(node: &Node) -> Result<Vec<NodeId>, String> {
+    if node.is_client() {
+        return Err("a router has no time of its own: run the command on a node".to_owned());
+    }
+    if keeper().role() == Role::Machine {
+        return Ok(Vec::new());
+    }
+    let mut votes = votes(node).await;
+    votes.retain(|it| it.0 != node.id());
+    if !may_accept(moment().own(), &votes.iter().map(|it| it.1).collect::<Vec<_>>()) {
+        let offsets = describe(node, &votes);
+        return Err(format!(
+            "most machines show another time ({offsets}): correct their clocks first"
+        ));
+    }
+    let tell = |to| {
+        let node = node.clone();
+        async move {
+            let call = node.call(to, PeerService::AcceptTime.into(), Bytes::new());
+            let answer = paced_timeout(ANSWER_MAX, call).await;
+            (!matches!(answer, Ok(Ok(it)) if it == DONE)).then_some(to)
+        }
+    };
+    Ok(concurrently(nodes(node).into_iter().map(tell).collect())
+        .await
+        .into_iter()
+        .flatten()
+        .collect())
+}

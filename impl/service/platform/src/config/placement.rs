@@ -1,0 +1,96 @@
+//! The settings that the control plane acts on: their defaults and their checks.
+
+use super::Config;
+use super::address::Address;
+use crate::limits::REPLICAS_MAX;
+use crate::system::files;
+use ringleader_core::control::NodeInfo;
+use std::path::Path;
+
+/// The file in which a node keeps the id that it got when it joined.
+pub const JOINED: &str = "joined.toml";
+
+/// The longest name of a zone.
+const ZONE_LENGTH_MAX: usize = 64;
+
+const WEIGHT_MAX: u32 = 10_000;
+
+/// A partition below this size would split for every few items.
+const SPLIT_BYTES_MIN: u64 = 1024;
+
+/// A year. It keeps the planner's times far from overflow.
+const HEAL_AFTER_MAX: u64 = 365 * 24 * 3600;
+
+/// The size at which tables split unless a setting says otherwise. 0 turns splits by size off.
+pub fn split_bytes() -> u64 {
+    10_000_000_000
+}
+
+/// About as many small items as the default cache holds.
+pub(crate) fn exact_count_items() -> u64 {
+    250_000
+}
+
+/// Long enough for a reboot.
+pub fn heal_after() -> u64 {
+    300
+}
+
+/// The cluster may be starting too.
+pub(crate) fn join_timeout() -> u64 {
+    30
+}
+
+pub(crate) fn weight() -> u32 {
+    NodeInfo::DEFAULT_WEIGHT
+}
+
+pub(crate) fn rebalance() -> bool {
+    true
+}
+
+impl Config {
+    pub(super) fn check_placement(&self) -> Result<(), String> {
+        let is_name = |zone: &&String| {
+            (1..=ZONE_LENGTH_MAX).contains(&zone.len()) && !zone.chars().any(char::is_control)
+        };
+        if let Some(zone) = self.zone.as_ref().filter(|it| !is_name(it)) {
+            return Err(format!("zone: {zone:?} is no name of 1 to {ZONE_LENGTH_MAX} bytes"));
+        }
+        if self.weight > WEIGHT_MAX {
+            return Err(format!("weight: {} is more than {WEIGHT_MAX}", self.weight));
+        }
+        if (1..SPLIT_BYTES_MIN).contains(&self.split_bytes) {
+            let found = self.split_bytes;
+            return Err(format!(
+                "split_bytes: {found} is neither 0 nor at least {SPLIT_BYTES_MIN}"
+            ));
+        }
+        if !(1..=HEAL_AFTER_MAX).contains(&self.heal_after) {
+            let found = self.heal_after;
+            return Err(format!(
+                "heal_after: {found} is not between 1 and {HEAL_AFTER_MAX} seconds"
+            ));
+        }
+        if let Some(found) = self.copies.filter(|&it| !(1..=REPLICAS_MAX).contains(&it.into())) {
+            return Err(format!("copies: {found} is not between 1 and {REPLICAS_MAX}"));
+        }
+        let own = self.advertised();
+        if !self.join.is_empty() && own.parse().is_ok_and(|it: Address| it.is_wildcard()) {
+            return Err(format!("advertise_address: other nodes cannot reach this one at {own}"));
+        }
+        Ok(())
+    }
+
+    /// Where other nodes reach this one.
+    pub fn advertised(&self) -> String {
+        let listed = self.replicas.iter().find(|it| it.id == self.id);
+        let own = self.advertise_address.as_ref().unwrap_or(&self.peer_address);
+        listed.map_or_else(|| own.to_string(), |it| it.address.clone())
+    }
+}
+
+/// Whether this is the data directory of a node that has joined its cluster.
+pub fn has_joined(data_dir: &Path) -> bool {
+    files().exists(&data_dir.join(JOINED))
+}

@@ -1,0 +1,34 @@
+//! What every part of the server needs: settings, clocks, credentials, metrics and the operating system.
+//!
+//! A module imports only from the rows below its own, and a test enforces that.
+//!
+//! | Modules | Job |
+//! |---|---|
+//! | `clock`, `config`, `metrics` | Provide the checked time of day, the settings and the counters. |
+//! | `auth`, `faults`, `workers` | Verify signatures, inject faults, and bound the work on other threads. |
+//! | `system` | Reaches the operating system: clocks, randomness, sockets, files, tasks and process limits. |
+//! | `exit`, `limits`, `peer_service` | Name the exit codes, the bounds and the services between nodes. |
+//!
+//! This crate is a layer of the server, and has no stable interface.
+
+#![doc(hidden)]
+#![forbid(unsafe_code)]
+#![allow(
+    missing_docs,
+    clippy::missing_errors_doc,
+    clippy::missing_panics_doc,
+    clippy::must_use_candidate,
+    clippy::return_self_not_must_use,
+    reason = "only the other crates of the server call this crate"
+)]
+
+pub mod auth;
+pub mod clock;
+pub mod config;
+pub mod exit;
+pub mod faults;
+pub mod limits;
+pub mod metrics;
+pub mod peer_service;
+pub mod system;
+pub mod workers;

@@ -1,0 +1,206 @@
+//! The Prometheus metrics of a node: `GET /metrics`.
+//!
+//! Requests are counted by operation and by how they ended; where the replica stands is looked up when
+//! a client asks.
+
+mod by_table;
+mod slow_calls;
+mod usage;
+pub mod waits;
+pub mod written;
+
+use hyper::StatusCode;
+use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Recorder, Unit};
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+use ringleader_node::Node;
+use ringleader_replica::{Role, Status};
+use ringleader_state::NodeState;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const REQUESTS: &str = "ringleader_requests_total";
+const HALTED: &str = "ringleader_is_halted";
+const SECONDS: &str = "ringleader_request_seconds";
+
+/// Upper ends of the buckets of latencies: from what a read in memory takes to the timeout of a request.
+const BUCKETS: [f64; 16] = [
+    0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
+    5.0, 10.0,
+];
+
+/// How often what was recorded is summed up: no client may ever ask for it.
+pub const SUM_UP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Reads a number of the replica as it is now.
+type Read = fn(&Status) -> u64;
+
+/// Names, what they mean, and where they are read.
+const READINGS: [(&str, &str, Read); 7] = [
+    ("ringleader_term", "The replica's term.", |it| it.term.0),
+    ("ringleader_is_leader", "1 if the replica leads.", |it| u64::from(it.role == Role::Leader)),
+    (HALTED, "1 if an invariant broke.", |it| u64::from(it.role == Role::Halted)),
+    ("ringleader_commit_index", "The last entry known to be committed.", |it| it.commit.0),
+    ("ringleader_applied_index", "The last entry that is applied.", |it| it.applied.0),
+    ("ringleader_last_index", "The last entry of the log.", |it| it.last.0),
+    ("ringleader_members", "The number of voters in the group.", |it| u64::from(it.voters.size())),
+];
+
+/// Everything that a node counts.
+pub struct Metrics {
+    pub requests: Requests,
+    /// For each group those of [`READINGS`], in that order.
+    readings: Vec<Vec<Gauge>>,
+    usage: RefCell<usage::Usage>,
+}
+
+/// The counters of requests. Each thread has a clone, and all add to the same metrics.
+#[derive(Clone)]
+pub struct Requests {
+    recorder: Arc<PrometheusRecorder>,
+    operations: RefCell<BTreeMap<&'static str, Operation>>,
+    tables: Arc<by_table::ByTable>,
+    slow_calls: Arc<slow_calls::SlowCalls>,
+}
+
+impl Requests {
+    /// Counts a request that ended.
+    pub fn count(&self, operation: &'static str, status: StatusCode, took: Duration) {
+        let mut operations = self.operations.borrow_mut();
+        let counted = operations.entry(operation).or_insert_with(|| self.operation(operation));
+        let ended = match status.as_u16() {
+            ..400 => &counted.done,
+            400..500 => &counted.refused,
+            _ => &counted.failed,
+        };
+        ended.increment(1);
+        counted.seconds.record(took);
+        self.slow_calls.note(operation, took);
+    }
+
+    /// Counts a request that ended for each of its tables.
+    pub fn count_tables(
+        &self,
+        tables: &[ringleader_item::TableName],
+        status: StatusCode,
+        took: Duration,
+    ) {
+        for table in tables {
+            self.tables.count(table, status, took);
+        }
+    }
+
+    fn operation(&self, name: &'static str) -> Operation {
+        let label = || Label::from_static_parts("operation", name);
+        let counter = |ended| {
+            let labels = vec![label(), Label::from_static_parts("ended", ended)];
+            self.recorder.register_counter(&Key::from_parts(REQUESTS, labels), &ABOUT)
+        };
+        let seconds = Key::from_parts(SECONDS, vec![label()]);
+        Operation {
+            done: counter("done"),
+            refused: counter("refused"),
+            failed: counter("failed"),
+            seconds: self.recorder.register_histogram(&seconds, &ABOUT),
+        }
+    }
+}
+
+/// What is counted of one operation.
+#[derive(Clone)]
+struct Operation {
+    done: Counter,
+    /// By us, for a reason that the client can know.
+    refused: Counter,
+    /// Unknown, or without a leader.
+    failed: Counter,
+    seconds: Histogram,
+}
+
+impl Metrics {
+    /// For a node that takes part in so many groups.
+    pub fn new(groups: usize) -> Self {
+        let builder = PrometheusBuilder::new().set_buckets(&BUCKETS).expect("there are buckets");
+        let recorder = builder.build_recorder();
+        recorder.describe_counter(REQUESTS.into(), None, "Requests that ended.".into());
+        let what = "From the end of a request's head to its answer.";
+        recorder.describe_histogram(SECONDS.into(), Some(Unit::Seconds), what.into());
+        for (name, what, _) in READINGS {
+            recorder.describe_gauge(name.into(), None, what.into());
+        }
+        let gauge = |name, group: usize| {
+            // One group needs no name.
+            let label = (groups > 1).then(|| Label::new("group", group.to_string()));
+            recorder.register_gauge(&Key::from_parts(name, Vec::from_iter(label)), &ABOUT)
+        };
+        let of_group = |group| READINGS.iter().map(|(name, ..)| gauge(*name, group)).collect();
+        let readings = (0..groups).map(of_group).collect();
+        let requests = Requests {
+            recorder: Arc::new(recorder),
+            operations: RefCell::default(),
+            tables: Arc::default(),
+            slow_calls: Arc::default(),
+        };
+        Self { requests, readings, usage: RefCell::default() }
+    }
+
+    /// Counts a request that Dynamo mode has served towards the usage of its table.
+    pub fn count_kv(&self, path: &str, is_read: bool) {
+        self.usage.borrow_mut().count_kv(path, is_read);
+    }
+
+    /// The reads and writes of each table, as text.
+    pub fn usage(&self, node: &Node<NodeState>) -> String {
+        self.usage.borrow_mut().scrape(node) + &self.requests.tables.text()
+    }
+
+    /// Everything, as text. Only home groups have gauges, so a halted partition shows in all of theirs.
+    pub fn text(&self, statuses: &[Status], has_halted_partition: bool) -> String {
+        for (gauges, status) in self.readings.iter().zip(statuses) {
+            for (gauge, (name, _, read)) in gauges.iter().zip(READINGS) {
+                let value = if name == HALTED && has_halted_partition { 1 } else { read(status) };
+                // Exact up to 2^53, which no log reaches.
+                #[expect(
+                    clippy::cast_precision_loss,
+                    reason = "Prometheus knows no other numbers"
+                )]
+                gauge.set(value as f64);
+            }
+        }
+        self.handle().render()
+    }
+
+    /// What sums up; see [`SUM_UP_INTERVAL`].
+    pub fn handle(&self) -> PrometheusHandle {
+        self.requests.recorder.handle()
+    }
+}
+
+const ABOUT: Metadata<'_> = Metadata::new("ringleader", Level::INFO, None);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringleader_core::ids::{LogIndex, Term};
+    use ringleader_core::quorum::ReplicaSet;
+
+    #[test]
+    fn a_halted_partition_shows_beside_a_healthy_home_group() {
+        let home = [Status {
+            term: Term(1),
+            role: Role::Follower,
+            leader: None,
+            commit: LogIndex(1),
+            applied: LogIndex(1),
+            last: LogIndex(1),
+            start: LogIndex(0),
+            voters: ReplicaSet::first(3),
+            log_replicas: ReplicaSet::default(),
+            is_of_another_kind: false,
+        }];
+        let metrics = Metrics::new(1);
+        assert!(metrics.text(&home, true).contains("\nringleader_is_halted 1\n"));
+        assert!(metrics.text(&home, false).contains("\nringleader_is_halted 0\n"));
+    }
+}

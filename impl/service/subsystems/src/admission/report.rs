@@ -1,0 +1,263 @@
+//! The usage of all tables, as the document of `GET /ringleader/capacity` and as Prometheus metrics.
+
+use super::catalog::{Source, Table};
+pub use super::usage::DISTINCT_KEYS_MAX;
+use super::usage::{HotKey, Traffic, Usage};
+use super::{Access, Admission, encode};
+use ringleader_cluster::control::LoadAdvisor as _;
+use ringleader_core::admission::{Cause, UNIT};
+use ringleader_item::{IndexName, TableId, TableName};
+use ringleader_platform::clock::unix_ms;
+use ringleader_platform::peer_service::PeerService;
+use ringleader_platform::system::task::concurrently;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::rc::Rc;
+
+const HOTTEST_KEYS_SHOWN: usize = 10;
+/// Tables in one answer of a node. Each has at most 21 sources of about 40 KB.
+const TABLES_PER_CALL: usize = 4;
+
+/// The usage of a table and its global indexes, by table and index.
+type Usages = BTreeMap<(TableId, Option<IndexName>), Usage>;
+
+/// The document of `GET /ringleader/capacity`. Amounts are capacity units.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Report {
+    pub(crate) version: u32,
+    pub mode: String,
+    /// The nodes whose usage is missing because they did not answer.
+    pub silent_nodes: Vec<u64>,
+    /// Each table, followed by its global indexes.
+    pub tables: Vec<SourceReport>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct SourceReport {
+    pub table: String,
+    pub index: Option<String>,
+    pub on_demand: bool,
+    /// Among how many key ranges the capacity is divided.
+    pub(crate) ranges: usize,
+    /// Since the first request, and at most a day.
+    pub observed_seconds: f64,
+    pub read: TrafficReport,
+    pub write: TrafficReport,
+    pub largest_item_bytes: usize,
+    pub compared_puts: u64,
+    pub ascending_puts: u64,
+    /// Queries and scans of each of a table's indexes.
+    pub index_reads: BTreeMap<String, u64>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct TrafficReport {
+    /// Units per second.
+    pub limit: f64,
+    pub operations: u64,
+    pub(crate) consumed: f64,
+    pub(crate) throttled: f64,
+    pub throttled_operations: u64,
+    /// Consumed units per second: on average, and in the busiest minute.
+    pub average: f64,
+    pub peak: f64,
+    /// Counted up to [`DISTINCT_KEYS_MAX`].
+    pub distinct_keys: usize,
+    pub hottest_keys: Vec<KeyReport>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct KeyReport {
+    /// The partition key; absent for a client that may not see keys.
+    pub key: Option<String>,
+    /// Its part of the recent offered load, from 0 to 1.
+    pub share: f64,
+    pub(crate) throttled_operations: u64,
+}
+
+#[expect(clippy::cast_precision_loss, reason = "the figures are statistics")]
+fn ratio(part: u64, whole: u64) -> f64 {
+    part as f64 / whole.max(1) as f64
+}
+
+impl Report {
+    /// The report of a node without admission control.
+    pub fn off() -> Self {
+        Self { version: 1, mode: "off".to_owned(), silent_nodes: Vec::new(), tables: Vec::new() }
+    }
+}
+
+impl Admission {
+    /// What this router has seen of these tables.
+    pub(super) fn local_usage(&self, names: &[TableName]) -> Usages {
+        let mut usages = Usages::new();
+        for table in names.iter().filter_map(|name| self.cached(name)) {
+            for source in &table.sources {
+                let key = (table.description.id, source.index.clone());
+                usages.insert(key, source.usage.borrow().clone());
+            }
+        }
+        usages
+    }
+
+    /// The usage of all nodes together, of one table or of all.
+    pub async fn report(self: &Rc<Self>, only: Option<&str>, shows_keys: bool) -> Report {
+        let is_wanted =
+            |it: &&Rc<Table>| only.is_none_or(|only| it.sources[0].table.as_str() == only);
+        let tables: Vec<Rc<Table>> =
+            self.tables.borrow().values().filter(is_wanted).cloned().collect();
+        let names: Vec<TableName> = tables.iter().map(|it| it.sources[0].table.clone()).collect();
+        let mut calls = Vec::new();
+        for peer in self.node.peers() {
+            let (this, names) = (Rc::clone(self), names.clone());
+            calls.push(async move {
+                let mut all = Usages::new();
+                for some in names.chunks(TABLES_PER_CALL) {
+                    all.extend(
+                        this.call::<Usages>(peer, PeerService::Usage, encode(&some))
+                            .await
+                            .ok_or(peer.0)?,
+                    );
+                }
+                Ok(all)
+            });
+        }
+        let (mut usages, mut report) = (self.local_usage(&names), Report::off());
+        for answer in concurrently(calls).await {
+            match answer {
+                Ok(more) => {
+                    for (key, usage) in more {
+                        usages.entry(key).or_default().merge(usage);
+                    }
+                }
+                Err(peer) => report.silent_nodes.push(peer),
+            }
+        }
+        self.mode.name().clone_into(&mut report.mode);
+        report.silent_nodes.sort_unstable();
+        for table in &tables {
+            for source in &table.sources {
+                let usage = usages.remove(&(table.description.id, source.index.clone()));
+                report.tables.push(of_source(
+                    table,
+                    source,
+                    &usage.unwrap_or_default(),
+                    shows_keys,
+                ));
+            }
+        }
+        report
+    }
+
+    /// This node's metrics, in the text format of Prometheus. Names of tables and indexes need no escapes.
+    pub fn metrics(&self) -> String {
+        let families = [
+            ("capacity_limit_units", "gauge", "Units per second that a table or index may use."),
+            (
+                "consumed_capacity_units_total",
+                "counter",
+                "Units that this node's requests consumed.",
+            ),
+            (
+                "throttled_capacity_units_total",
+                "counter",
+                "Estimated units of throttled operations.",
+            ),
+            ("throttled_operations_total", "counter", "Operations that this node throttled."),
+            ("node_load_percent", "gauge", "Load on the partitions that this node leads."),
+        ];
+        let mut samples: [Vec<(String, f64)>; 5] = Default::default();
+        for source in self.tables.borrow().values().flat_map(|table| &table.sources) {
+            let index = source.index.as_ref().map_or("", IndexName::as_str);
+            for (access, traffic) in Access::BOTH.into_iter().zip(&source.usage.borrow().traffic) {
+                let labels = format!(
+                    r#"table="{}",index="{index}",access="{}""#,
+                    source.table,
+                    access.name()
+                );
+                samples[0]
+                    .push((format!("{{{labels}}}"), ratio(source.meter(access).plan.rate, UNIT)));
+                samples[1].push((format!("{{{labels}}}"), ratio(traffic.consumed, UNIT)));
+                let units = traffic.throttled.values().map(|(_, tokens)| tokens).sum();
+                samples[2].push((format!("{{{labels}}}"), ratio(units, UNIT)));
+                for (cause, (operations, _)) in &traffic.throttled {
+                    let labels = format!(r#"{{{labels},cause="{}"}}"#, cause_name(*cause));
+                    samples[3].push((labels, ratio(*operations, 1)));
+                }
+            }
+        }
+        samples[4].push((String::new(), self.load_percent().into()));
+        let mut text = String::new();
+        for ((name, kind, help), samples) in families.into_iter().zip(samples) {
+            let _ =
+                writeln!(text, "# HELP ringleader_{name} {help}\n# TYPE ringleader_{name} {kind}");
+            for (labels, value) in samples {
+                let _ = writeln!(text, "ringleader_{name}{labels} {value}");
+            }
+        }
+        text
+    }
+}
+
+fn cause_name(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Table => "table",
+        Cause::Partition => "partition",
+        Cause::Node => "node",
+        Cause::OnDemandMaximum => "maximum",
+        Cause::Quota => "quota",
+        Cause::Unavailable | _ => "unavailable",
+    }
+}
+
+fn of_source(table: &Table, source: &Source, usage: &Usage, shows_keys: bool) -> SourceReport {
+    let now = unix_ms();
+    let observed_ms =
+        now.saturating_sub(usage.since_unix_ms.unwrap_or(now)).clamp(1_000, 86_400_000);
+    let [read, write] = Access::BOTH.map(|access| {
+        let traffic = &usage.traffic[access as usize];
+        let limit = ratio(source.meter(access).plan.rate, UNIT);
+        TrafficReport { limit, ..of_traffic(traffic, (now - observed_ms, observed_ms), shows_keys) }
+    });
+    let indexes = table.description.definition.index_names().filter(|_| source.index.is_none());
+    let reads = |name: &IndexName| usage.index_reads.get(name).copied().unwrap_or(0);
+    SourceReport {
+        table: source.table.to_string(),
+        index: source.index.as_ref().map(ToString::to_string),
+        on_demand: source.provisioned.is_none(),
+        ranges: source.meter(Access::Write).plan.ranges.len(),
+        observed_seconds: ratio(observed_ms, 1_000),
+        read,
+        write,
+        largest_item_bytes: usage.largest_item_bytes,
+        compared_puts: usage.compared_puts,
+        ascending_puts: usage.ascending_puts,
+        index_reads: indexes.map(|name| (name.to_string(), reads(name))).collect(),
+    }
+}
+
+fn of_traffic(
+    traffic: &Traffic,
+    (start_ms, observed_ms): (u64, u64),
+    shows_keys: bool,
+) -> TrafficReport {
+    let minutes = || traffic.minutes.range(start_ms / 60_000..).map(|(_, tokens)| *tokens);
+    let average = ratio(minutes().sum(), UNIT) / ratio(observed_ms, 1_000);
+    let key = |it: &HotKey| KeyReport {
+        key: shows_keys.then(|| it.label.clone()),
+        share: ratio(it.weight, traffic.weight),
+        throttled_operations: it.throttled,
+    };
+    TrafficReport {
+        limit: 0.0,
+        operations: traffic.operations,
+        consumed: ratio(traffic.consumed, UNIT),
+        throttled: ratio(traffic.throttled.values().map(|(_, tokens)| tokens).sum(), UNIT),
+        throttled_operations: traffic.throttled.values().map(|(operations, _)| operations).sum(),
+        average,
+        peak: ratio(minutes().max().unwrap_or(0), 60 * UNIT).max(average),
+        distinct_keys: traffic.distinct_keys.len().min(DISTINCT_KEYS_MAX),
+        hottest_keys: traffic.hottest().into_iter().take(HOTTEST_KEYS_SHOWN).map(key).collect(),
+    }
+}

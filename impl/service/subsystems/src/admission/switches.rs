@@ -1,0 +1,46 @@
+//! The switches to on-demand mode of the last 24 hours.
+//!
+//! One value of the control plane lists them for all tables. While the control plane does not answer, a switch is
+//! allowed and may go uncounted.
+
+use super::{decode, encode};
+use ringleader_cluster::control::{PutError, Registry};
+use ringleader_core::admission::billing::{SWITCHES_PER_DAY, next_switch_to_on_demand};
+use ringleader_item::TableId;
+
+const KEY: &str = "admission/switches";
+
+/// Beyond so many switches in a day, the oldest are forgotten early.
+const LISTED_MAX: usize = 4_096;
+
+/// Attempts to write the list while other nodes write it too.
+const ATTEMPTS_MAX: usize = 8;
+
+/// Tables and times in milliseconds since 1970, oldest first.
+type Switches = Vec<(TableId, u64)>;
+
+fn cached(registry: &Registry) -> (u64, Switches) {
+    let (version, bytes) = registry.value(KEY).unwrap_or_default();
+    (version, decode(&bytes).unwrap_or_default())
+}
+
+/// When a table may switch next, in milliseconds since 1970.
+pub(super) async fn next(registry: &Registry, table: TableId) -> u64 {
+    registry.refresh().await;
+    let (_, all) = cached(registry);
+    let mut latest_first = all.iter().rev().filter(|it| it.0 == table).map(|it| it.1);
+    next_switch_to_on_demand(latest_first.nth(SWITCHES_PER_DAY - 1))
+}
+
+pub(super) async fn record(registry: &Registry, table: TableId, now_ms: u64) {
+    for _ in 0..ATTEMPTS_MAX {
+        let (version, mut all) = cached(registry);
+        all.retain(|it| now_ms < next_switch_to_on_demand(Some(it.1)));
+        all.push((table, now_ms));
+        all.drain(..all.len().saturating_sub(LISTED_MAX));
+        let written = registry.put(KEY, version, Some(encode(&all).to_vec())).await;
+        if written != Err(PutError::Conflict) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Runs a task for each archived table and each job, for as long as this node leads group 0.
+
+use super::calls::Request;
+use super::ledger::Ledger;
+use super::records::{Job, Kind, Progress, Source, Stage};
+use super::table::Task;
+use super::turns::Turns;
+use super::{Backups, Error, LEDGER_GROUP};
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_cluster::router::Consistency;
+use ringleader_cluster::service::notices::{Condition, Notice};
+use ringleader_core::history::Era;
+use ringleader_item::TableId;
+use ringleader_node::LocalBoxFuture;
+use ringleader_platform::clock::unix_ms;
+use ringleader_table::partition::Schema;
+use serde_json::Value;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+/// A new cluster gets its id moments after it has a leader.
+const CLUSTER_ID_WAIT: Duration = Duration::from_secs(2);
+
+/// How often a node looks whether it leads.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a request waits for the work that it has begun. A call between nodes may take ten seconds.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(3);
+const WAIT_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The pause after a failure.
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Tables whose expired files are deleted at once, so that uploads do not wait behind many deletions.
+const DELETING_TABLES_MAX: usize = 2;
+
+pub(super) struct Coordinator {
+    pub(super) backups: Rc<Backups>,
+    pub(super) ledger: Ledger,
+    pub(super) tables: RefCell<BTreeMap<TableId, Rc<Task>>>,
+    /// The jobs that have a task, and why the last attempt of each has stopped.
+    pub(super) jobs: RefCell<BTreeMap<String, Option<String>>>,
+    pub(super) turns: Turns,
+    pub(super) deleting: Rc<Semaphore>,
+    /// The finished backups that this node's settings keep it from reading, such as for a missing key, and the causes.
+    pub(super) unreadable: RefCell<BTreeMap<String, String>>,
+    shared_archive: RefCell<Option<Notice>>,
+}
+
+/// Coordinates whenever this node leads, for ever.
+pub(super) async fn run(backups: Rc<Backups>) {
+    let node = &backups.service.node;
+    let leads = || node.leader(LEDGER_GROUP) == Some(node.id());
+    loop {
+        sleep(INTERVAL).await;
+        if !leads()
+            || !backups.is_supported()
+            || backups.service.router.await_clock().await.is_err()
+        {
+            continue;
+        }
+        let ledger = match Ledger::load(&backups).await {
+            Ok(ledger) => ledger,
+            Err(Error::Passing(_) | Error::Refused(_) | Error::LacksKey(_)) => continue,
+            Err(Error::Final(_, cause)) => {
+                tracing::error!(cause, "the ledger of backups cannot be read");
+                sleep(10 * RETRY_DELAY).await;
+                continue;
+            }
+        };
+        let coordinator = Rc::new(Coordinator {
+            backups: Rc::clone(&backups),
+            ledger,
+            tables: RefCell::default(),
+            jobs: RefCell::default(),
+            turns: Turns::new(),
+            deleting: Rc::new(Semaphore::new(DELETING_TABLES_MAX)),
+            unreadable: RefCell::default(),
+            shared_archive: RefCell::default(),
+        });
+        backups.coordinator.replace(Rc::downgrade(&coordinator));
+        // Dropping the set ends the tasks.
+        let (mut tasks, ledger) = (JoinSet::new(), &coordinator.ledger);
+        tasks.spawn_local(Box::pin(Rc::clone(&coordinator).watch_backups()));
+        tasks.spawn_local(Box::pin(Rc::clone(&coordinator).watch_eras()));
+        while leads() && !ledger.is_stale() {
+            coordinator.start_tasks(&mut tasks);
+            while tasks.try_join_next().is_some() {}
+            if timeout(INTERVAL, ledger.changed.notified()).await.is_err() {
+                ledger.compare(Consistency::Eventual).await;
+            }
+        }
+        ledger.abandon();
+    }
+}
+
+impl Coordinator {
+    fn start_tasks(self: &Rc<Self>, tasks: &mut JoinSet<()>) {
+        let documents = self.ledger.documents();
+        let mut spawn = |task: LocalBoxFuture<()>| drop(tasks.spawn_local(task));
+        for &id in documents.tables.keys() {
+            self.tables.borrow_mut().entry(id).or_insert_with(|| {
+                let task = Rc::<Task>::default();
+                spawn(Box::pin(Rc::clone(self).run_table(id, Rc::clone(&task))));
+                task
+            });
+        }
+        for (id, job) in &documents.jobs {
+            let is_due = job.stage < Stage::Ended || documents.has_expired(job);
+            if (is_due || job.owes_settings())
+                && !job.awaits(job.table.description.id)
+                && !self.jobs.borrow().contains_key(id)
+            {
+                self.jobs.borrow_mut().insert(id.clone(), None);
+                if is_due {
+                    spawn(Box::pin(Rc::clone(self).run_job(id.clone())));
+                } else {
+                    spawn(Box::pin(Rc::clone(self).run_settings(job.clone())));
+                }
+            }
+        }
+    }
+
+    pub(super) async fn respond(&self, request: Request) -> Result<String, ApiError> {
+        match request {
+            Request::Api { operation, body } => {
+                self.answer(&operation, &body).await.map(|it| it.to_string())
+            }
+            Request::Prepare => {
+                self.prepare_archive().await.map(|()| String::new()).map_err(|it| {
+                    ApiError::new(ErrorKind::ContinuousBackupsUnavailable, it.to_string())
+                })
+            }
+            Request::Deleting(id, name) => {
+                self.close_forgotten(id, &name).await.map_err(super::unavailable)?;
+                self.wake(id);
+                self.until(WAIT_MAX, &|| {
+                    self.ledger.documents().tables.get(&id).is_none_or(|it| it.guard.is_none())
+                })
+                .await;
+                Ok(String::new())
+            }
+            Request::Forgotten(id, name) => match self.close_forgotten(id, &name).await {
+                Ok(None) => Ok(String::new()),
+                Ok(Some(failure)) | Err(failure) => Err(super::unavailable(failure)),
+            },
+            Request::Report => Ok(self.report().to_string()),
+            Request::Revive(request) => self.revive(&request).await.map(|it| it.to_string()),
+            Request::Upload(_) => Err(ringleader_cluster::router::encoding::not_understood()),
+        }
+    }
+
+    /// Shows that the archive takes files. It is created only while the ledger refers to no file, because otherwise
+    /// the right one is not mounted.
+    pub(super) async fn prepare_archive(&self) -> Result<(), ringleader_archive::Error> {
+        let archive = self.backups.archive()?;
+        if self.ledger.documents().refers_to_files() {
+            archive.check().await?;
+        }
+        // A marker without the id could land after a later one, and hide that the archive is in use.
+        self.until(CLUSTER_ID_WAIT, &|| self.backups.writer().is_some()).await;
+        let has_no_id =
+            || ringleader_archive::Error::Unavailable("the cluster has no id yet".to_owned());
+        let own = self.backups.writer().ok_or_else(has_no_id)?.cluster;
+        if let Ok(Some(other)) = archive.last_cluster().await
+            && other != own
+        {
+            let message = format!(
+                "cluster {other:?} has written to the same archive; if it still runs, give each cluster its own"
+            );
+            tracing::warn!("{message}");
+            let notice = self.backups.service.notices.post(Condition::ArchiveShared, message);
+            self.shared_archive.replace(Some(notice));
+        }
+        archive.prepare(Some(&own)).await
+    }
+
+    pub(super) fn era(&self) -> Era {
+        self.backups.service.registry.era()
+    }
+
+    pub(super) fn task(&self, table: TableId) -> Option<Rc<Task>> {
+        self.tables.borrow().get(&table).cloned()
+    }
+
+    /// Has the task of a table look for work now.
+    pub(super) fn wake(&self, table: TableId) {
+        if let Some(task) = self.task(table) {
+            task.wake.notify_one();
+        }
+    }
+
+    /// Waits until a condition holds, but no longer than `limit` and than this node coordinates.
+    pub(super) async fn until(&self, limit: Duration, holds: &dyn Fn() -> bool) -> bool {
+        let begun = Instant::now();
+        while !holds() && begun.elapsed() < limit && !self.ledger.is_stale() {
+            sleep(WAIT_INTERVAL).await;
+        }
+        holds()
+    }
+
+    pub(super) fn new_job_id(&self) -> String {
+        self.backups.new_id()
+    }
+
+    pub(super) fn new_job(&self, kind: Kind, table: Schema, source: Source) -> Job {
+        let started_ms = unix_ms();
+        Job {
+            id: self.new_job_id(),
+            kind,
+            table,
+            request: Value::Null,
+            source,
+            stage: Stage::New,
+            progress: Progress::default(),
+            started_ms,
+            ended_ms: None,
+            failure: None,
+            loss: None,
+            has_begun_again: false,
+            attempt: None,
+            replicas: None,
+            writer: self.backups.writer(),
+        }
+    }
+}

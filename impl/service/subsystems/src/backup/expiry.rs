@@ -1,0 +1,87 @@
+//! Deletes the files of a table that [`ringleader_core::backup::retention`] finds no client and no job can need.
+//!
+//! That may take hours, so it runs beside the table's rounds. Only the table's own task changes the ledger.
+
+use super::Error;
+use super::coordinator::Coordinator;
+use super::records::Job;
+use super::table::{Task, wants_rounds};
+use ringleader_archive as archive;
+use ringleader_core::backup::retention::Expiry;
+use ringleader_item::TableId;
+use ringleader_platform::clock::expiry_ms;
+use ringleader_table::backup::SeriesId;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// How long the table's task waits for a deletion before it goes on with its rounds.
+const BRIEF: Duration = Duration::from_millis(500);
+
+/// How the error of a deletion begins. The table's writes may be archived all the same.
+pub(super) const UNDELETED: &str = "old files cannot be deleted from the archive";
+
+/// A series, and the round below which its files go.
+type Expired = (SeriesId, u64);
+
+/// The running deletion of a table, if there is one. Dropping it ends the deletion.
+pub(super) type Deletion = JoinSet<Result<Expired, archive::Error>>;
+
+impl Coordinator {
+    /// Begins or finishes a deletion, and at last deletes the table's document. Returns whether there may be more to do.
+    pub(super) async fn sweep(&self, id: TableId, task: &Task) -> Result<bool, Error> {
+        let mut deletion = task.deletion.take();
+        let ended = if deletion.is_empty() {
+            let (series, below) = loop {
+                match self.next_expiry(id).await? {
+                    Some(Expiry::Delete(series, below)) => break (series, below),
+                    Some(Expiry::Withdraw(_)) => {}
+                    None => return Ok(self.ledger.table(id).is_none()),
+                }
+            };
+            let (archive, turns) = (self.backups.archive()?.clone(), Rc::clone(&self.deleting));
+            deletion.spawn_local(async move {
+                let _turn = turns.acquire().await;
+                archive.expire(series, below).await.map(|()| (series, below))
+            });
+            timeout(BRIEF, deletion.join_next()).await.ok().flatten()
+        } else {
+            deletion.try_join_next()
+        };
+        task.deletion.replace(deletion);
+        let Some(ended) = ended else { return Ok(false) };
+        let ended = ended.map_err(|it| Error::Passing(it.to_string()))?;
+        let (series, below) = ended.map_err(|it| Error::Passing(format!("{UNDELETED}: {it}")))?;
+        self.update_table(id, &|_, changes, table| {
+            let table = changes.table(table);
+            if below == u64::MAX {
+                table.ended.retain(|it| it.0 != series);
+                table.spared.retain(|it| it.0 != series);
+            } else if let Some(current) = table.series.as_mut().filter(|it| it.id == series) {
+                current.swept = below;
+            }
+        })
+        .await?;
+        Ok(true)
+    }
+
+    async fn next_expiry(&self, id: TableId) -> Result<Option<Expiry<SeriesId>>, Error> {
+        // As an update, this comes after every job that was made from an earlier window.
+        let next = self.ledger.update(|documents, changes| {
+            let table = &documents.tables[&id];
+            let read: Vec<_> = documents.jobs.values().filter_map(Job::window).collect();
+            let next = table.retention().next_expiry(expiry_ms(), &read);
+            if let Some(Expiry::Withdraw(at)) = next {
+                changes.table(table).ended[at].1 = None;
+            } else if table.guard.is_none()
+                && table.ended.is_empty()
+                && !wants_rounds(documents, table)
+            {
+                changes.tables.insert(id, None);
+            }
+            next
+        });
+        Ok(next.await?)
+    }
+}

@@ -1,0 +1,85 @@
+//! Makes the list of backups agree with the archive again, after a rollback has set the ledger back.
+
+use super::Error;
+use super::coordinator::{Coordinator, RETRY_DELAY};
+use super::records::{Job, Kind, Progress, Source, Stage};
+use ringleader_archive::Archive;
+use ringleader_archive::manifest::{Backup, Writer};
+use ringleader_archive::snapshot::Point;
+use ringleader_core::history::Era;
+use serde_json::Value;
+use std::rc::Rc;
+use tokio::time::sleep;
+
+impl Coordinator {
+    /// Compares the ledger with the archive once in each era after the first, for ever.
+    pub(super) async fn watch_eras(self: Rc<Self>) {
+        let Some(archive) = &self.backups.archive else { return };
+        let mut compared = Era::default();
+        loop {
+            sleep(RETRY_DELAY).await;
+            if self.era() > compared
+                && let Some(own) = self.backups.writer()
+            {
+                match self.relist(archive, &own).await {
+                    Ok(()) => compared = own.era,
+                    Err(_) => sleep(10 * RETRY_DELAY).await,
+                }
+            }
+        }
+    }
+
+    /// Lists the finished backups of earlier eras that the ledger has lost, and marks those whose deletion it has lost.
+    async fn relist(&self, archive: &Archive, own: &Writer) -> Result<(), Error> {
+        // The ledger is read first, so that a backup which is deleted meanwhile does not come back.
+        let known: Vec<_> = self.ledger.documents().jobs.keys().cloned().collect();
+        let (mut stored, mut result) = (archive.backup_ids().await?, Ok(()));
+        for id in known {
+            if !stored.remove(&id) {
+                self.look_for_files(&id).await;
+            }
+        }
+        let is_lost = |it: &Writer| it.cluster == own.cluster && it.era < own.era;
+        for id in stored {
+            match archive.backup(&id).await {
+                Ok(backup) if backup.writer.as_ref().is_some_and(is_lost) => {
+                    let job = finished_job(id, backup);
+                    let update = self.ledger.update(|documents, changes| {
+                        if !documents.jobs.contains_key(&job.id) {
+                            changes.job(&job);
+                        }
+                    });
+                    update.await?;
+                }
+                Err(error @ ringleader_archive::Error::Unavailable(_)) => {
+                    result = Err(error.into())
+                }
+                // The backup is unfinished, damaged or another cluster's. `ringleader backup list` shows those.
+                Ok(_) | Err(_) => {}
+            }
+        }
+        result
+    }
+}
+
+/// Makes the record of a finished backup from its manifest.
+fn finished_job(id: String, backup: Backup) -> Job {
+    let Backup { name, schema, unix_ms, expiry_unix_ms, files, items, bytes, writer, .. } = backup;
+    Job {
+        source: Source::Ready(Point::Backup(id.clone())),
+        id,
+        kind: Kind::Backup { name, is_system: expiry_unix_ms.is_some() },
+        table: schema,
+        request: Value::Null,
+        stage: Stage::Ended,
+        progress: Progress { files, items, bytes, percent: 100, ..Progress::default() },
+        started_ms: unix_ms,
+        ended_ms: Some(unix_ms),
+        failure: None,
+        writer,
+        loss: None,
+        has_begun_again: false,
+        attempt: backup.attempt,
+        replicas: backup.replicas,
+    }
+}

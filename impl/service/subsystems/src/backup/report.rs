@@ -1,0 +1,170 @@
+//! What operators see of backups: `GET /ringleader/backups` and the coordinator's metrics.
+
+use super::Backups;
+use super::coordinator::Coordinator;
+use super::expiry::UNDELETED;
+use super::records::{Archived, Job, Stage};
+use ringleader_archive::time_text;
+use ringleader_platform::clock::{expiry_ms, unix_ms};
+use serde_json::{Value, json};
+use std::fmt::Write as _;
+
+/// The report lists every unfinished job, and so many of the latest others.
+const ENDED_JOBS_MAX: usize = 200;
+
+impl Job {
+    fn state(&self) -> &'static str {
+        match (self.stage, &self.failure) {
+            (_, Some(_)) => "failed",
+            (Stage::Ended, _) if self.loss.is_some() => "failed",
+            (Stage::Ended, _) if !self.owes_settings() => "done",
+            (Stage::Cleaning, _) => "deleting",
+            _ => "running",
+        }
+    }
+}
+
+impl Archived {
+    /// Why the recovery period has a gap, if it has one.
+    pub(super) fn cause_of_gap(&self, now_ms: u64) -> Option<&str> {
+        let (unix_ms, cause) = self.gap.as_ref()?;
+        (*unix_ms >= self.retention().horizon_ms(now_ms)?).then_some(cause)
+    }
+}
+
+impl Coordinator {
+    pub(super) fn report(&self) -> Value {
+        let (documents, now_ms) = (self.ledger.documents(), expiry_ms());
+        let tables = documents.tables.values().map(|table| {
+            let task = self.task(table.id).unwrap_or_default();
+            let windows = table
+                .windows(now_ms)
+                .into_iter()
+                .map(|it| json!({ "from": time_text(it.from_ms), "to": time_text(it.to_ms) }));
+            json!({
+                "table": table.name,
+                "recovery_days": table.recovery_days,
+                "windows": windows.collect::<Value>(),
+                "gap": table.cause_of_gap(now_ms),
+                "backlog_bytes": task.backlog_bytes.get(),
+                "error": *task.error.borrow(),
+            })
+        });
+        let mut jobs: Vec<_> = documents.jobs.values().collect();
+        jobs.sort_by_key(|job| std::cmp::Reverse(job.ended_ms.unwrap_or(u64::MAX)));
+        jobs.truncate(jobs.partition_point(|job| job.ended_ms.is_none()) + ENDED_JOBS_MAX);
+        let jobs = jobs.into_iter().map(|job| self.report_job(job));
+        json!({ "version": 1, "tables": tables.collect::<Value>(), "jobs": jobs.collect::<Value>() })
+    }
+
+    pub(super) fn report_job(&self, job: &Job) -> Value {
+        json!({
+            "id": job.id,
+            "kind": job.kind.name(),
+            "table": job.table_name(),
+            "state": job.state(),
+            "started": time_text(job.started_ms),
+            "percent": job.progress.percent,
+            "items": job.progress.items,
+            "bytes": job.progress.bytes,
+            "error": self.error_of(job),
+        })
+    }
+
+    /// Why a job has failed, or has to wait.
+    pub(super) fn error_of(&self, job: &Job) -> Option<String> {
+        let table = job.table.description.id;
+        if job.awaits(table) {
+            return self.task(table)?.error.borrow().clone();
+        }
+        let cause = job.failure.clone().map(|it| it.1).or(job.loss.clone().map(|it| it.cause));
+        cause.or_else(|| self.jobs.borrow().get(&job.id)?.clone())
+    }
+
+    /// The values of [`TABLE_METRICS`].
+    fn measure(&self, table: &Archived, now_ms: u64) -> [u64; 4] {
+        let task = self.task(table.id).unwrap_or_default();
+        let restorable_ms = table.windows(expiry_ms()).last().map_or(table.since_ms, |it| it.to_ms);
+        let lag_ms = table
+            .recovery_days
+            .map_or(0, |_| now_ms.saturating_sub(restorable_ms.max(task.idle_ms.get())));
+        [
+            lag_ms / 1_000,
+            task.backlog_bytes.get(),
+            task.error.borrow().is_some().into(),
+            table.cause_of_gap(now_ms).is_some().into(),
+        ]
+    }
+}
+
+const TABLE_METRICS: [(&str, &str); 4] = [
+    (
+        "ringleader_archive_lag_seconds",
+        "The age of the oldest write that may not be restorable yet.",
+    ),
+    ("ringleader_archive_backlog_bytes", "Changes that the table's groups keep for the archive."),
+    ("ringleader_archive_failing", "Whether the last attempt to archive the table has failed."),
+    ("ringleader_archive_gap", "Whether the table's recovery period has a gap."),
+];
+
+impl Backups {
+    /// On the coordinator, describes the first table that has not been archived for a while.
+    pub(super) fn failure(&self) -> Option<String> {
+        let coordinator = self.coordinator.borrow().upgrade()?;
+        coordinator.ledger.documents().tables.values().find_map(|table| {
+            let cause = coordinator.task(table.id)?.lasting_error()?;
+            let state = if cause.starts_with(UNDELETED) { "" } else { " is not archived" };
+            Some(format!("table {}{state}: {cause}", table.name))
+        })
+    }
+
+    /// On the coordinator, describes the first table whose recovery period has a gap.
+    pub(super) fn gap(&self) -> Option<String> {
+        let coordinator = self.coordinator.borrow().upgrade()?;
+        coordinator.ledger.documents().tables.values().find_map(|table| {
+            Some(format!(
+                "the recovery period of table {} has a gap: {}",
+                table.name,
+                table.cause_of_gap(expiry_ms())?
+            ))
+        })
+    }
+
+    /// In the text format of Prometheus. Only the coordinator has samples.
+    pub fn metrics(&self) -> String {
+        let Some(coordinator) = self.coordinator.borrow().upgrade() else { return String::new() };
+        let (documents, now_ms, mut text) =
+            (coordinator.ledger.documents(), unix_ms(), String::new());
+        let mut line = |line: std::fmt::Arguments<'_>| {
+            writeln!(text, "{line}").expect("a String takes every text");
+        };
+        // A deleted table may still have files when another has its name.
+        let current =
+            documents.tables.values().filter(|it| it.guard.is_some() || it.recovery_days.is_some());
+        let tables: std::collections::BTreeMap<_, _> =
+            current.map(|it| (&it.name, coordinator.measure(it, now_ms))).collect();
+        for (at, (name, help)) in TABLE_METRICS.iter().enumerate() {
+            line(format_args!("# HELP {name} {help}\n# TYPE {name} gauge"));
+            for (table, values) in &tables {
+                line(format_args!("{name}{{table=\"{table}\"}} {}", values[at]));
+            }
+        }
+        let name = "ringleader_backup_jobs";
+        line(format_args!(
+            "# HELP {name} Jobs that run, wait after an error, or have failed.\n# TYPE {name} gauge"
+        ));
+        for kind in ["backup", "restore", "export", "import"] {
+            let mut counts = [0; 3];
+            for job in
+                documents.jobs.values().filter(|it| it.kind.name() == kind && it.state() != "done")
+            {
+                counts[usize::from(coordinator.error_of(job).is_some())
+                    + usize::from(job.state() == "failed")] += 1;
+            }
+            for (state, count) in ["running", "waiting", "failed"].iter().zip(counts) {
+                line(format_args!("{name}{{kind=\"{kind}\",state=\"{state}\"}} {count}"));
+            }
+        }
+        text + "\n"
+    }
+}

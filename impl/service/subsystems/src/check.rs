@@ -1,0 +1,85 @@
+//! Compares the replicas of each group, each index with its table, and each global table with its other regions.
+//! The leader of the control group does all of it, one page at a time.
+//!
+//! | module | job |
+//! |---|---|
+//! | `schedule` | decides when a check runs, and stores what it has found |
+//! | `pass` | takes the steps of one check, and describes their results |
+//! | `replicas`, `indexes` | compare those; [`crate::global`] compares regions |
+//! | `deletions` | handles a deletion that a rollback has partly undone |
+//! | `messages` | the requests between nodes, and their answers |
+
+mod deletions;
+mod indexes;
+mod messages;
+mod pass;
+mod replicas;
+mod schedule;
+
+pub use pass::{Progress, Stage};
+
+use crate::backup::Backups;
+use crate::global::Global;
+use messages::{Request, Response};
+use pass::Pass;
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_cluster::service::Service;
+use ringleader_cluster::service::comparison::unavailable;
+use ringleader_item::TableName;
+use ringleader_platform::system::task::spawn_until_stopped;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+struct Checker {
+    service: Rc<Service>,
+    global: Rc<Global>,
+    backups: Rc<Backups>,
+    /// The last check that an operator has asked this node for.
+    requested: RefCell<Option<Rc<Pass>>>,
+    /// The global tables that must be compared again, because another region was still mending itself.
+    deferred: RefCell<BTreeSet<TableName>>,
+}
+
+/// Lets a node answer for its replicas, and run checks whenever it leads the control group.
+pub fn start(service: &Rc<Service>, global: &Rc<Global>, backups: &Rc<Backups>) {
+    let checker = Rc::new(Checker {
+        service: Rc::clone(service),
+        global: Rc::clone(global),
+        backups: Rc::clone(backups),
+        requested: RefCell::default(),
+        deferred: RefCell::default(),
+    });
+    messages::serve(&checker);
+    spawn_until_stopped(&service.node, Box::pin(schedule::run(checker)));
+}
+
+/// Begins a check of everything or of one table, unless one is running. Returns the running one.
+pub async fn begin(service: &Service, table: Option<TableName>) -> Result<Progress, ApiError> {
+    if let Some(name) = &table {
+        service
+            .table(name, ringleader_cluster::router::Consistency::Strong)
+            .await
+            .map_err(ApiError::of_table)?;
+    }
+    ask_leader(service, &Request::Begin(table)).await
+}
+
+/// Describes the last check that an operator has asked the present control leader for.
+pub async fn progress(service: &Service) -> Result<Progress, ApiError> {
+    ask_leader(service, &Request::Progress).await
+}
+
+async fn ask_leader(service: &Service, request: &Request) -> Result<Progress, ApiError> {
+    let registry = &service.registry;
+    if !registry.has_history() {
+        let message = "a check needs feature level 6, which the cluster reaches once every node runs this release";
+        return Err(ApiError::new(ErrorKind::Validation, message));
+    }
+    let leader = registry.refresh().await.then(|| registry.leader()).flatten();
+    let leader = leader.ok_or_else(|| unavailable("the control plane does not answer"))?;
+    let Response::Progress(progress) = messages::ask(&service.node, leader, request).await? else {
+        return Err(unavailable("the control plane has a new leader"));
+    };
+    Ok(progress)
+}

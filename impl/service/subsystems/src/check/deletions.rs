@@ -1,0 +1,84 @@
+//! Handles a deletion that a partition has applied and that its home group has lost.
+//!
+//! The disks of a cluster may go back to different moments, and a router that outlives the rollback may still be
+//! sending a deletion from the lost history. The partition's data is gone then, and its keys have no owner.
+
+use super::Checker;
+use super::pass::{Pass, Step};
+use ringleader_api::ApiError;
+use ringleader_cluster::router::Consistency;
+use ringleader_cluster::service::comparison::{Differences, unavailable};
+use ringleader_item::{IndexUpdate, TableChange, TableName};
+
+const INDEX_ADVICE: &str = "repeat the deletion, and check again";
+
+/// A table that lacks a partition can get no system backup, and its deletion would wait for one.
+const TABLE_ADVICE: &str =
+    "repeat the deletion, switch the table's point-in-time recovery off, and check again";
+
+impl Checker {
+    /// Whether a step cannot succeed until the cluster repeats the deletion of an index. The index looks active and
+    /// answers no read meanwhile, so such a step must not wait for further attempts.
+    pub(super) async fn awaits_index_deletion(&self, step: &Step) -> bool {
+        let (router, registry) = (&self.service.router, &self.service.registry);
+        let Step::Indexes(name) = step else { return false };
+        let may_have_gone_back = registry.checked().covers != registry.to_be_covered();
+        if may_have_gone_back
+            && let Ok(table) = self.service.table(name, Consistency::Strong).await
+            && table.options.replication.is_none()
+            && let indexes @ [_, ..] = &table.description().definition.global_indexes[..]
+            && let Ok(None) = router.deleted_partition(name, None).await
+        {
+            for index in indexes {
+                if let Ok(Some(_)) = router.deleted_partition(name, Some(&index.name)).await {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// Looks for a lost deletion as the cause of a comparison's `failure`. Succeeds if it has left that deletion to the
+    /// operator, because comparing again would not help.
+    ///
+    /// The deletion of an index is repeated, because the index holds nothing that its table lacks. The operator decides
+    /// about a table, whose other partitions may still have items, and about an index that other regions share.
+    pub(super) async fn handle_lost_deletion(
+        &self,
+        name: &TableName,
+        pass: &Pass,
+        failure: ApiError,
+    ) -> Result<(), ApiError> {
+        let (router, registry) = (&self.service.router, &self.service.registry);
+        let table = self.service.table(name, Consistency::Strong).await?;
+        let indexes = table.description().definition.global_indexes.iter();
+        for index in [None].into_iter().chain(indexes.map(|it| Some(&it.name))) {
+            let era = registry.era();
+            let Some(group) = router.deleted_partition(name, index).await? else { continue };
+            let step = Step::Indexes(name.clone());
+            let is_reported = registry.checked().findings.iter().any(|it| step.is_source_of(it));
+            if !registry.is_rebuilding() && !is_reported {
+                // The partitions may ignore a change of the schema until a new era has raised its version.
+                registry.end_era(era).await;
+                return Err(unavailable("the home group has gone back behind a partition"));
+            }
+            if let Some(index) = index.filter(|_| table.options.replication.is_none()) {
+                tracing::warn!(table = %name, %index, "repeating a deletion that a rollback has partly undone");
+                let mut change = TableChange::of(name.clone());
+                change.update.indexes.push(IndexUpdate::Delete(index.clone()));
+                self.service.update_table(&change).await?;
+                return Err(unavailable(format!("the index {index} is being deleted")));
+            }
+            let (subject, advice) = match index {
+                Some(index) => (format!("the index {index} of table {name}"), INDEX_ADVICE),
+                None => (format!("table {name}"), TABLE_ADVICE),
+            };
+            let what = format!("a rollback has partly undone the deletion of {subject}");
+            let mut found = Differences::default();
+            found.add(format!("partition {group} has deleted its data"));
+            pass.note(&step, found, 1, (&what, advice));
+            return Ok(());
+        }
+        Err(failure)
+    }
+}

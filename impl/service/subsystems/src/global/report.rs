@@ -1,0 +1,186 @@
+//! What this region owes each other one. A node knows that for the groups that it leads.
+
+use super::Global;
+use super::jobs::Job;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use ringleader_cluster::service::notices::Condition;
+use ringleader_core::control::NodeState;
+use ringleader_core::global::coordinator::Duty;
+use ringleader_platform::clock::{dispute, unix_ms};
+use ringleader_platform::peer_service::PeerService;
+use ringleader_platform::system::paced_timeout;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Replication is failing once a job has had no success for this long, or a write has not arrived for that long.
+const FAILING_AFTER: Duration = Duration::from_secs(15);
+const LAG_MAX_MS: u64 = 300_000;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Lag {
+    endpoints: BTreeSet<String>,
+    /// The tables that have a replica there.
+    tables: BTreeSet<String>,
+    /// The age of the oldest write that the region lacks.
+    #[serde(rename = "lag_ms")]
+    age_ms: u64,
+    backlog_bytes: u64,
+    /// The groups that are copying or resending items.
+    seeding: u64,
+    error: Option<String>,
+}
+
+/// By region.
+pub(super) type Lags = BTreeMap<String, Lag>;
+
+/// A request that is not empty makes the node read the control plane first.
+pub(super) fn serve(global: &Rc<Global>) {
+    global.service.notices.watch(Condition::ReplicationFailing, global, Global::problem);
+    let own = Rc::downgrade(global);
+    global.service.node.serve(PeerService::RegionLag.into(), move |_, request| {
+        let global = own.upgrade();
+        Box::pin(async move {
+            let Some(global) = global else { return Bytes::new() };
+            if !request.is_empty() {
+                global.service.registry.refresh().await;
+            }
+            json!(global.lags()).to_string().into()
+        })
+    });
+}
+
+impl Global {
+    /// Describes the first region that does not get the writes of a group which this node leads.
+    fn problem(&self) -> Option<String> {
+        self.jobs.borrow().iter().find_map(|(job, running)| {
+            let (Duty::SendLog(peer) | Duty::SendPasses(peer) | Duty::Exchange(peer)) = job.kind
+            else {
+                return None;
+            };
+            let age_ms = running.oldest_ms.get().map_or(0, |it| unix_ms().saturating_sub(it));
+            let error = running
+                .error
+                .borrow()
+                .clone()
+                .filter(|_| running.succeeded.get().elapsed() >= FAILING_AFTER);
+            let lags = matches!(job.kind, Duty::SendLog(_)) && age_ms > LAG_MAX_MS;
+            let cause =
+                error.or_else(|| lags.then(|| format!("it is {} s behind", age_ms / 1_000)))?;
+            Some(format!(
+                "table {} is not replicated to {}: {cause}",
+                job.replica.table,
+                self.region_of(job, peer)?
+            ))
+        })
+    }
+
+    fn lags(&self) -> Lags {
+        let mut lags = Lags::new();
+        for (name, region) in &self.links.regions {
+            lags.entry(name.clone()).or_default().endpoints.extend(region.urls.iter().cloned());
+        }
+        let jobs = self.jobs.borrow();
+        // A job may not have started yet, and none starts during a dispute about the time. Its writes are owed all the same.
+        let needed = self.service.node.groups().into_iter().flat_map(|it| self.needed_jobs(it));
+        for job in &needed.chain(jobs.keys().cloned()).collect::<BTreeSet<_>>() {
+            let (Duty::SendLog(peer) | Duty::SendPasses(peer) | Duty::Exchange(peer)) = job.kind
+            else {
+                continue;
+            };
+            let Some(lag) = self.region_of(job, peer).map(|it| lags.entry(it).or_default()) else {
+                continue;
+            };
+            lag.tables.insert(job.replica.table.to_string());
+            let of_settings =
+                || jobs.get(&Job { kind: Duty::Reconcile, ..job.clone() })?.error.borrow().clone();
+            let running = jobs.get(job);
+            let of_job = || running?.error.borrow().clone();
+            lag.error = lag.error.take().or_else(of_job).or_else(of_settings).or_else(dispute);
+            if job.kind == Duty::SendLog(peer) {
+                let delivered = running.map_or(0, |it| it.delivered.get());
+                let left = self.with_share(job, |it| {
+                    it.outbox.next.checked_sub(it.outbox.links.get(&peer)?.cursor.max(delivered))
+                });
+                lag.backlog_bytes += left.unwrap_or(0);
+            }
+            lag.seeding += u64::from(job.kind == Duty::SendPasses(peer));
+            let oldest_ms = running.and_then(|it| it.oldest_ms.get());
+            lag.age_ms = lag.age_ms.max(oldest_ms.map_or(0, |it| unix_ms().saturating_sub(it)));
+        }
+        lags
+    }
+
+    /// `None` for each node that does not answer.
+    pub(super) async fn ask_nodes(&self, refreshes: bool) -> Vec<Option<Lags>> {
+        let ask = async |id| {
+            let call = self.service.node.call(
+                id,
+                PeerService::RegionLag.into(),
+                vec![0; refreshes.into()].into(),
+            );
+            serde_json::from_slice(&paced_timeout(NODE_TIMEOUT, call).await.ok()?.ok()?).ok()
+        };
+        let nodes =
+            self.service.registry.nodes().into_iter().filter(|it| it.state != NodeState::Removed);
+        join_all(nodes.map(|it| ask(it.id))).await
+    }
+
+    /// The sums over all nodes.
+    pub async fn report(&self) -> Value {
+        let (answers, mut sums) = (self.ask_nodes(false).await, Lags::new());
+        let silent_nodes = answers.iter().filter(|it| it.is_none()).count();
+        for (region, lag) in answers.into_iter().flatten().flatten() {
+            let sum = sums.entry(region).or_default();
+            sum.endpoints.extend(lag.endpoints);
+            sum.tables.extend(lag.tables);
+            (sum.age_ms, sum.error) = (sum.age_ms.max(lag.age_ms), sum.error.take().or(lag.error));
+            sum.backlog_bytes += lag.backlog_bytes;
+            sum.seeding += lag.seeding;
+        }
+        let (region, cut, evacuated) =
+            (&self.service.place.region, self.is_cut(), self.is_evacuated());
+        json!({ "version": 1, "region": region, "cut": cut, "evacuated": evacuated, "silent_nodes": silent_nodes, "regions": sums })
+    }
+
+    /// This node's share, in Prometheus's text format.
+    pub fn metrics(&self) -> String {
+        let lags = self.lags();
+        let gauge = |name: &str, help: &str, value: fn(&Lag) -> String| {
+            let lines: Vec<_> = lags
+                .iter()
+                .map(|(region, it)| format!("{name}{{to={region:?}}} {}\n", value(it)))
+                .collect();
+            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{}", lines.concat())
+        };
+        [
+            gauge(
+                "ringleader_replication_lag_seconds",
+                "The age of the oldest write that a region lacks.",
+                |it| Duration::from_millis(it.age_ms).as_secs_f64().to_string(),
+            ),
+            gauge(
+                "ringleader_replication_backlog_bytes",
+                "The logged changes that a region lacks.",
+                |it| it.backlog_bytes.to_string(),
+            ),
+            gauge(
+                "ringleader_replication_seeding",
+                "Groups that copy or resend items to a region.",
+                |it| it.seeding.to_string(),
+            ),
+            gauge(
+                "ringleader_replication_failing",
+                "Whether a message to a region, or a shared setting, has failed.",
+                |it| u8::from(it.error.is_some()).to_string(),
+            ),
+        ]
+        .concat()
+    }
+}

@@ -1,0 +1,98 @@
+//! Cutting a region off and evacuating it. Each is a value of the region's control plane, so it outlasts restarts.
+
+use super::{Global, unavailable};
+use ringleader_api::ApiError;
+use ringleader_cluster::control::PutError;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const CUT: &str = "region/cut";
+const EVACUATED: &str = "region/evacuated";
+
+/// The time within which every server that is in touch with the control plane learns of a switch. Routers, which ask least
+/// often, do so every two seconds.
+pub const SWITCH_DELAY_MAX: Duration = Duration::from_millis(2_500);
+
+/// How long a server that is out of touch holds its clients back. It then serves them, as it must if the control plane is down.
+const HOLD_MAX: Duration = Duration::from_secs(2);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The wait of a server that may have missed a switch.
+#[derive(Clone, Copy)]
+pub(super) struct Hold {
+    /// The last update of the registry before the wait. Each time out of touch has one wait.
+    after: Option<Instant>,
+    until: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Switch {
+    /// Stop all replication to and from the region. It goes on serving clients.
+    Cut,
+    /// Answer clients with 503. Replication goes on.
+    Evacuate,
+    /// Undo both.
+    Restore,
+}
+
+impl Global {
+    pub(super) fn is_cut(&self) -> bool {
+        self.service.registry.version(CUT) > 0
+    }
+
+    pub fn is_evacuated(&self) -> bool {
+        self.service.registry.version(EVACUATED) > 0
+    }
+
+    /// Whether clients have to wait, because this server has started or was paused, and so may have missed an evacuation.
+    /// The first call that finds this begins the wait.
+    pub fn holds_clients(&self) -> bool {
+        if self.links.regions.is_empty() {
+            return false;
+        }
+        let (after, now) = (self.service.registry.updated(), Instant::now());
+        if after.is_some_and(|it| now - it < SWITCH_DELAY_MAX) {
+            return false;
+        }
+        let begun = self.hold.get().filter(|it| it.after == after);
+        let hold = begun.unwrap_or(Hold { after, until: now + HOLD_MAX });
+        self.hold.set(Some(hold));
+        now < hold.until
+    }
+
+    /// Waits while the server [holds its clients back](Self::holds_clients).
+    pub async fn await_switches(&self) {
+        while self.holds_clients() {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn check_not_cut(&self) -> Result<(), ApiError> {
+        if self.is_cut() {
+            Err(unavailable(format!(
+                "an operator has cut off the region {}",
+                self.service.place.region
+            )))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// When this returns, the nodes that answer have made the switch. Routers follow within two seconds.
+    pub async fn switch(&self, switch: Switch) -> Result<(), PutError> {
+        let registry = &self.service.registry;
+        registry.refresh().await.then_some(()).ok_or(PutError::Unavailable)?;
+        for (key, setter) in [(CUT, Switch::Cut), (EVACUATED, Switch::Evacuate)] {
+            match registry.version(key) {
+                0 if switch == setter => drop(registry.put(key, 0, Some(Vec::new())).await?),
+                version @ 1.. if switch == Switch::Restore => {
+                    registry.put(key, version, None).await?;
+                }
+                _ => {}
+            }
+        }
+        self.ask_nodes(true).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,146 @@
+//! The health of the cluster, and the readiness of this node or router.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`probe`] | asks every node for its present state |
+//! | [`survey`] | combines the probes with the control plane's census of the groups |
+//! | [`fallback`] | counts the groups when the control leader gives no census |
+//! | [`ring`] | judges the ring of Dynamo mode |
+//! | [`clocks`] | describes what is wrong with the time |
+//! | [`next_start`] | rehearses a restart and new connections |
+//! | [`report`] | turns a survey into problems, JSON and metrics |
+//! | [`remedies`] | says what to do about each problem |
+//! | [`readiness`] | decides `/readyz` |
+//! | [`warnings`] | logs the problems that last |
+
+mod clocks;
+mod fallback;
+mod next_start;
+mod probe;
+mod readiness;
+mod remedies;
+mod report;
+mod ring;
+mod survey;
+mod warnings;
+
+pub use next_start::Load;
+pub use readiness::NEW_STORE;
+
+use crate::kv::Kv;
+use ringleader_cluster::control::Registry;
+use ringleader_cluster::service::Service;
+use ringleader_cluster::service::notices::Notices;
+use ringleader_core::host::GroupId;
+use ringleader_platform::system::task::spawn_until_stopped;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+use survey::Survey;
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{Instant, sleep};
+use warnings::Warnings;
+
+type Node = ringleader_node::Node<ringleader_state::NodeState>;
+
+/// The least pause between two surveys in the background.
+const INTERVAL_MIN: Duration = Duration::from_secs(2);
+
+/// The pause grows with the cluster, so that the control leader takes at most five censuses a second.
+const INTERVAL_PER_NODE: Duration = Duration::from_millis(200);
+
+pub struct Monitor {
+    node: Node,
+    registry: Registry,
+    kv: Kv,
+    notices: Notices,
+    homes: Vec<GroupId>,
+    latest: RefCell<Option<Rc<Survey>>>,
+    /// How many surveys have begun on request.
+    begun: Cell<u64>,
+    /// The last of them that has ended, with its number. The lock lets one run at a time.
+    requested: Mutex<Option<(u64, Rc<Survey>)>>,
+    /// What the node has been waiting for since its start. Once this is `None`, it stays so.
+    awaited: RefCell<Option<String>>,
+    /// That wait has ended.
+    started: Notify,
+    /// When the local replicas of all home groups last knew their leaders.
+    had_leaders: Cell<Option<Instant>>,
+    is_stopping: Cell<bool>,
+    /// Whether this process throttles requests, once its API port runs.
+    has_admission: Cell<Option<bool>>,
+    rehearsals: Rc<next_start::Rehearsals>,
+}
+
+impl Monitor {
+    /// Starts the background tasks. The node must not have run yet.
+    pub fn start(service: &Service, kv: &Kv) -> Rc<Self> {
+        let monitor = Rc::new(Self {
+            node: service.node.clone(),
+            registry: service.registry.clone(),
+            kv: kv.clone(),
+            notices: service.notices.clone(),
+            homes: service.router.homes().collect(),
+            latest: RefCell::default(),
+            begun: Cell::default(),
+            requested: Mutex::default(),
+            awaited: RefCell::new(Some("the process is starting".to_owned())),
+            started: Notify::new(),
+            had_leaders: Cell::default(),
+            is_stopping: Cell::default(),
+            has_admission: Cell::default(),
+            rehearsals: Rc::default(),
+        });
+        monitor.mark_new_store();
+        probe::serve(&monitor);
+        fallback::serve(&monitor.node);
+        spawn_until_stopped(&monitor.node, Box::pin(Rc::clone(&monitor).track_readiness()));
+        spawn_until_stopped(&monitor.node, Box::pin(Rc::clone(&monitor).watch()));
+        monitor
+    }
+
+    /// Notes whether this process throttles requests.
+    pub fn set_admission(&self, is_on: bool) {
+        self.has_admission.set(Some(is_on));
+    }
+
+    /// From now on the node is not ready, and other nodes count it as stopped.
+    pub fn begin_stop(&self) {
+        self.is_stopping.set(true);
+    }
+
+    /// A survey that began after this call. Concurrent callers share one.
+    pub async fn survey(&self) -> Rc<Survey> {
+        let earlier = self.begun.get();
+        let mut requested = self.requested.lock().await;
+        if let Some((_, survey)) = requested.as_ref().filter(|it| it.0 > earlier) {
+            return Rc::clone(survey);
+        }
+        self.begun.update(|it| it + 1);
+        if self.node.is_client() {
+            // No probe reaches a router.
+            self.rehearsals.refresh().await;
+        }
+        let survey = self.take_survey(true).await;
+        *requested = Some((self.begun.get(), Rc::clone(&survey)));
+        survey
+    }
+
+    async fn take_survey(&self, confirm: bool) -> Rc<Survey> {
+        let survey = Rc::new(Box::pin(Survey::take(self, confirm)).await);
+        if self.latest.borrow().as_ref().is_none_or(|it| it.began <= survey.began) {
+            self.latest.replace(Some(Rc::clone(&survey)));
+        }
+        survey
+    }
+
+    /// Keeps the metrics and the warnings up to date.
+    async fn watch(self: Rc<Self>) {
+        let mut warnings = Warnings::default();
+        loop {
+            let nodes = self.node.peers().len().try_into().unwrap_or(u32::MAX);
+            sleep(INTERVAL_MIN.max(INTERVAL_PER_NODE * nodes)).await;
+            warnings.log(self.take_survey(false).await.problems());
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Dynamo mode on a node: the `/kv` API, the task that runs the driver, and ring maintenance.
+//!
+//! Until the cluster has its first such table, the tasks here sleep and nothing is sent or stored.
+
+mod absence;
+mod answer;
+mod api;
+mod catalog;
+mod deleted;
+mod health;
+mod local;
+mod membership;
+mod parse;
+mod restore;
+mod scan;
+mod status;
+
+pub use answer::{Problem, Reply};
+pub use api::Call;
+
+use bytes::Bytes;
+use local::Local;
+use ringleader_cluster::control::Registry;
+use ringleader_core::host::NodeId;
+use ringleader_dynamo::codec;
+use ringleader_platform::config::Config;
+use ringleader_platform::exit::Failure;
+use ringleader_platform::peer_service::PeerService;
+use ringleader_platform::system::task::spawn_until_stopped;
+use ringleader_state::NodeState;
+use std::cell::Cell;
+use std::rc::Rc;
+use tokio::time::Instant;
+
+type Node = ringleader_node::Node<NodeState>;
+
+/// The entry point of the API. Clones share everything.
+#[derive(Clone)]
+pub struct Kv {
+    node: Node,
+    registry: Registry,
+    /// A router has no store, and therefore none.
+    local: Option<Rc<Local>>,
+    /// The coordinator that has last told this router that it finds too few replicas, and when.
+    isolated: Rc<Cell<Option<(NodeId, Instant)>>>,
+}
+
+impl Kv {
+    /// For a router, which passes every call to a node.
+    pub fn forwarding(node: &Node, registry: &Registry) -> Self {
+        Self {
+            node: node.clone(),
+            registry: registry.clone(),
+            local: None,
+            isolated: Rc::default(),
+        }
+    }
+
+    /// Recovers this node's replicas and starts its tasks.
+    pub fn start(node: &Node, registry: &Registry, config: &Config) -> Result<Self, Failure> {
+        let local = Local::start(node, config).map_err(|error| {
+            Failure::Storage(format!("storage {}: {error}", config.data_dir.display()))
+        })?;
+        let kv = Self { local: Some(Rc::clone(&local)), ..Self::forwarding(node, registry) };
+        let served = kv.clone();
+        node.serve(PeerService::KvForward.into(), move |_, call| {
+            let kv = served.clone();
+            Box::pin(async move {
+                let Some(call) = codec::decode(&call) else { return Bytes::new() };
+                codec::encode(&kv.answer(call).await).into()
+            })
+        });
+        scan::serve(node, &local);
+        let absences = absence::Absences::new(config);
+        spawn_until_stopped(node, Box::pin(membership::run(kv.clone(), local, absences)));
+        Ok(kv)
+    }
+}

@@ -1,0 +1,197 @@
+//! `simulate`: runs seeds, and draws the first one that fails.
+
+pub mod batch;
+mod dynamo;
+#[cfg(feature = "server")]
+mod server;
+
+use crate::admission;
+#[cfg(feature = "server")]
+use crate::server::Preset;
+use anyhow::{Context, Result, ensure};
+use clap::{CommandFactory, Parser};
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// As expected.
+pub const HOLDS: u8 = 0;
+/// A promise is broken.
+pub const VIOLATED: u8 = 1;
+/// Arguments that cannot be used.
+const UNUSABLE: u8 = 2;
+/// No violation, but a run was undecided or a kind of fault never occurred.
+pub const VOID: u8 = 3;
+
+/// The default size of a run of one Raft group.
+pub const DEFAULT_OPERATIONS: u32 = 600;
+/// The default number of faults in a run of one Raft group.
+pub const DEFAULT_FAULTS: u32 = 8;
+
+/// Run whole servers, or one Raft group with its storage, on a simulated network, disks and clocks. Each
+/// seed injects faults, lets the cluster recover, and checks the client history.
+#[derive(Parser)]
+#[command(
+    name = "simulate",
+    version,
+    args_conflicts_with_subcommands = true,
+    after_help = "Examples:
+  simulate server --seeds 300 --threads 2      whole servers
+  simulate server --seed 4711 --seeds 1        one seed; a failing seed prints this line
+  simulate server --seeds 1 --story            also draw its last steps, even if it passes
+  simulate server --preset backups --json
+  simulate --seeds 100                         the retired simulation of one Raft group
+  simulate --hot-partition story.html          five generations of admission control
+
+Exit codes: 0 everything holds, 1 a check failed, 2 bad arguments, 3 undecided, or a large batch
+never reached a kind of fault or a rare event, 101 an internal error."
+)]
+pub struct Arguments {
+    #[command(subcommand)]
+    other: Option<Other>,
+    /// The first seed.
+    #[arg(long, default_value_t = 0, value_name = "S")]
+    pub seed: u64,
+    /// How many consecutive seeds to run.
+    #[arg(long, default_value_t = 100, value_name = "N")]
+    pub seeds: u64,
+    /// Client operations per run.
+    #[arg(long, default_value_t = DEFAULT_OPERATIONS, value_name = "N")]
+    pub operations: u32,
+    /// The minimum number of planned faults per run.
+    #[arg(long, default_value_t = DEFAULT_FAULTS, value_name = "N")]
+    pub faults: u32,
+    /// How many threads to use. The result does not depend on it.
+    #[arg(long, default_value = "1", value_name = "N")]
+    pub threads: NonZeroUsize,
+    /// Continue after a failing seed, and count how many fail.
+    #[arg(long)]
+    pub keep_going: bool,
+    /// Draw the last steps of the first seed, even if it passes.
+    #[arg(long)]
+    pub story: bool,
+    /// How many steps to draw.
+    #[arg(long, default_value_t = 60, value_name = "N")]
+    pub story_steps: usize,
+    /// The most runs to spend on shrinking a failing plan.
+    #[arg(long, default_value_t = 300, value_name = "N")]
+    pub shrink_runs: u32,
+    /// Write the full trace of the failing seed to this file.
+    #[arg(long, value_name = "FILE")]
+    pub trace: Option<PathBuf>,
+    /// Replay the hot-partition story through five generations of admission control, and draw offered
+    /// against admitted load in this HTML file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "operations", "faults", "story", "trace"])]
+    hot_partition: Option<PathBuf>,
+    /// Print one JSON document on standard output.
+    #[arg(long)]
+    pub json: bool,
+    /// Print a shell completion script and exit.
+    #[arg(long, value_name = "SHELL", exclusive = true)]
+    completions: Option<clap_complete::Shell>,
+}
+
+/// Simulations other than that of one group.
+#[derive(clap::Subcommand)]
+enum Other {
+    /// Simulate whole nodes and routers, through the whole API and under every fault.
+    #[cfg(feature = "server")]
+    Server(server::Arguments),
+    /// The same as `server --preset hosts`.
+    #[cfg(feature = "server")]
+    Hosts(server::Arguments),
+    /// Simulate Dynamo mode. Exits with 1 if a guarantee or a bound does not hold.
+    #[command(subcommand)]
+    Dynamo(dynamo::Command),
+}
+
+/// How the user has started this program.
+#[must_use]
+pub fn program() -> &'static str {
+    // The alias exists only in a checkout, where cargo starts this program.
+    let is_alias =
+        std::env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
+    if is_alias { "cargo sim" } else { "simulate" }
+}
+
+/// Runs `simulate`. Without a subcommand, calls `one_group`, which runs the retired simulation of one Raft group and
+/// returns the exit code.
+pub fn simulate(one_group: fn(&Arguments) -> Result<u8>) -> ExitCode {
+    match Arguments::parse().run(one_group) {
+        Ok(code) => ExitCode::from(code),
+        Err(error) => {
+            eprintln!("simulate: {error:#}");
+            ExitCode::from(UNUSABLE)
+        }
+    }
+}
+
+/// Runs `simulate-dynamo`, the earlier name of `simulate dynamo`.
+///
+/// # Errors
+///
+/// If a guarantee or a bound does not hold.
+pub fn simulate_dynamo() -> Result<()> {
+    /// Simulates Dynamo mode, as `simulate dynamo` does. Exits with 1 if a guarantee or a bound does not hold.
+    #[derive(Parser)]
+    struct DynamoArguments {
+        #[command(subcommand)]
+        command: dynamo::Command,
+    }
+    dynamo::run(DynamoArguments::parse().command)
+}
+
+impl Arguments {
+    fn run(&self, one_group: fn(&Self) -> Result<u8>) -> Result<u8> {
+        if let Some(shell) = self.completions {
+            // Through a buffer, because `generate` panics on a write error.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Self::command(), "simulate", &mut script);
+            std::io::stdout().write_all(&script)?;
+            return Ok(HOLDS);
+        }
+        #[cfg(feature = "server")]
+        if let Some(Other::Server(arguments)) = &self.other {
+            return arguments.run(Preset::All);
+        }
+        #[cfg(feature = "server")]
+        if let Some(Other::Hosts(arguments)) = &self.other {
+            return arguments.run(Preset::Hosts);
+        }
+        if let Some(Other::Dynamo(command)) = &self.other {
+            let ran =
+                dynamo::run(command.clone()).inspect_err(|error| eprintln!("simulate: {error:#}"));
+            return Ok(if ran.is_ok() { HOLDS } else { VIOLATED });
+        }
+        if let Some(path) = &self.hot_partition {
+            return self.replay_hot_partition(path);
+        }
+        ensure!(self.seeds > 0, "--seeds 0: at least one seed is needed");
+        ensure!(self.operations > 0, "--operations 0: at least one operation is needed");
+        let last = self.seed.checked_add(self.seeds);
+        ensure!(
+            last.is_some(),
+            "--seed {} --seeds {}: beyond the last seed",
+            self.seed,
+            self.seeds
+        );
+        one_group(self)
+    }
+
+    fn replay_hot_partition(&self, path: &Path) -> Result<u8> {
+        let story = admission::Story::run(self.seed);
+        std::fs::write(path, story.html())
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        let mut out = std::io::stdout();
+        if self.json {
+            let runs = story.generations.iter().map(|(mode, outcome)| (mode.name(), outcome));
+            let runs: BTreeMap<_, _> = runs.chain([("crashes", &story.crashes)]).collect();
+            writeln!(out, "{}", serde_json::to_string(&runs)?)?;
+        } else {
+            writeln!(out, "{story}wrote {}", path.display())?;
+        }
+        Ok(if story.is_within_bound() { HOLDS } else { VIOLATED })
+    }
+}

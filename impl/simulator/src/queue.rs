@@ -1,0 +1,107 @@
+//! The event queue, ordered by virtual time and then by insertion.
+
+use std::cmp::Ordering;
+use std::collections::{BinaryHeap, VecDeque};
+
+#[derive(Debug)]
+struct Entry<H> {
+    /// Its time and, below that, its number: as one number they are compared without a branch, which a
+    /// processor would guess wrong half of the time.
+    order: u128,
+    what: H,
+}
+
+impl<H> Entry<H> {
+    fn new(at: u64, number: u64, what: H) -> Self {
+        Self { order: u128::from(at) << 64 | u128::from(number), what }
+    }
+
+    fn at(&self) -> u64 {
+        u64::try_from(self.order >> 64).expect("the upper half")
+    }
+}
+
+impl<H> PartialEq for Entry<H> {
+    fn eq(&self, other: &Self) -> bool {
+        self.order == other.order
+    }
+}
+
+impl<H> Eq for Entry<H> {}
+
+impl<H> Ord for Entry<H> {
+    /// The heap yields the greatest first: that is the earliest.
+    fn cmp(&self, other: &Self) -> Ordering {
+        other.order.cmp(&self.order)
+    }
+}
+
+impl<H> PartialOrd for Entry<H> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+
+    /// What the heap asks for, without a way through an [`Ordering`].
+    fn le(&self, other: &Self) -> bool {
+        other.order <= self.order
+    }
+}
+
+/// The event queue.
+#[derive(Debug)]
+pub struct Queue<H> {
+    heap: BinaryHeap<Entry<H>>,
+    /// What was arranged in the order of time, the earliest first.
+    in_order: VecDeque<Entry<H>>,
+    arranged: u64,
+}
+
+impl<H> Default for Queue<H> {
+    fn default() -> Self {
+        Self { heap: BinaryHeap::new(), in_order: VecDeque::new(), arranged: 0 }
+    }
+}
+
+impl<H> Queue<H> {
+    pub fn arrange(&mut self, at: u64, what: H) {
+        self.arranged += 1;
+        self.heap.push(Entry::new(at, self.arranged, what));
+    }
+
+    /// The same for what always happens after the same time: most of it is outdated by then, and would
+    /// only make the heap deep.
+    pub fn arrange_in_order(&mut self, at: u64, what: H) {
+        assert!(self.in_order.back().is_none_or(|last| last.at() <= at), "later than those before");
+        self.arranged += 1;
+        self.in_order.push_back(Entry::new(at, self.arranged, what));
+    }
+
+    pub fn next(&mut self) -> Option<(u64, H)> {
+        // The greater one is the earlier one.
+        let entry = if self.in_order.front() > self.heap.peek() {
+            self.in_order.pop_front()
+        } else {
+            self.heap.pop()
+        };
+        entry.map(|entry| (entry.at(), entry.what))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_earlier_happens_first_and_then_what_was_arranged_first() {
+        let mut queue = Queue::default();
+        for (at, number) in [(5, 1), (3, 2), (5, 3), (1, 4)] {
+            queue.arrange(at, number);
+        }
+        for (at, number) in [(2, 5), (5, 6)] {
+            queue.arrange_in_order(at, number);
+        }
+        let order: Vec<_> = std::iter::from_fn(|| queue.next()).collect();
+        let expected = [(1, 4), (2, 5), (3, 2), (5, 1), (5, 3), (5, 6)];
+        assert_eq!(order, expected);
+    }
+}

@@ -1,0 +1,284 @@
+//! A client's connections: HTTP/1.1 and the native protocol, one request at a time.
+
+use super::exemptions::Exemption;
+use super::keys::ROOT;
+use super::network::{API_PORT, CLIENT_MACHINE, host_name};
+use super::world::World;
+use bytes::BytesMut;
+use ringleader::simulated::signed_headers_in;
+use ringleader_api::native::{self, IN_SESSION, InSession, NativeAnswer, NativeRequest};
+use ringleader_api::{Answer, Place, Request, session};
+use ringleader_node::system::SimulatedStream;
+use ringleader_wire::{codec, exchange};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// A little longer than a node retries.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The status of a request that got no answer.
+pub(super) const NO_ANSWER: u16 = 0;
+
+/// How a request ended, and the moments of its beginning and its end.
+#[derive(Clone, Debug)]
+pub(super) struct Reply {
+    pub status: u16,
+    /// Null unless it is JSON.
+    pub body: Value,
+    pub(super) invoked: u64,
+    pub(super) returned: u64,
+}
+
+/// A status, a body, and perhaps a session token.
+type Answered = (u16, Value, Option<String>);
+
+/// Takes an answer out of what has arrived, once it is whole.
+type Parse<'p> = &'p dyn Fn(&mut BytesMut) -> Option<Answered>;
+
+pub(super) struct Connections {
+    world: Rc<World>,
+    /// The client's name in the log.
+    name: String,
+    /// The access key and the secret with which it signs.
+    pub(super) key: Option<(String, String)>,
+    /// Its session token, if it has a session.
+    pub(super) token: Option<String>,
+    /// How long it waits for an answer.
+    pub(super) answer_timeout: Duration,
+    /// By machine, and by whether they are native.
+    open: BTreeMap<(usize, bool), Box<dyn SimulatedStream>>,
+}
+
+impl Connections {
+    pub(super) fn new(world: &Rc<World>, name: String) -> Self {
+        let key = (world.setup.users > 0).then(|| (ROOT.0.to_owned(), ROOT.1.to_owned()));
+        let (answer_timeout, open) = (ANSWER_TIMEOUT, BTreeMap::new());
+        Self { world: Rc::clone(world), name, key, token: None, answer_timeout, open }
+    }
+
+    /// Sends an HTTP request. `None` if the machine takes no connection, so that nothing was sent.
+    pub(super) async fn http(
+        &mut self,
+        machine: usize,
+        (method, path): (&str, &str),
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Option<Reply> {
+        let mut head = format!(
+            "{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n",
+            body.len()
+        );
+        let sign = |key: &(String, String)| {
+            signed_headers_in(
+                self.world.setup.region_name(),
+                (method, path),
+                headers,
+                body,
+                (&key.0, &key.1),
+                self.world.unix_seconds(),
+            )
+        };
+        let token = self.token.as_deref().filter(|_| path == "/").map(|it| (session::HEADER, it));
+        let signature = self.key.as_ref().and_then(sign).unwrap_or_default();
+        for (name, value) in
+            headers.iter().copied().chain(token).chain(signature.iter().map(|it| (&*it.0, &*it.1)))
+        {
+            write!(head, "{name}: {value}\r\n").expect("a String takes every text");
+        }
+        let what = || {
+            let target =
+                headers.first().and_then(|it| it.1.strip_prefix("DynamoDB")?.split_once('.'));
+            let name = target.map_or_else(|| format!("{method} {path}"), |it| it.1.to_owned());
+            format!("{name} {}", String::from_utf8_lossy(body))
+        };
+        self.exchange(
+            (machine, false),
+            &[head.as_bytes(), b"\r\n", body].concat(),
+            &parse_http,
+            &what,
+        )
+        .await
+    }
+
+    /// The answer to `GET /metrics`, with its head.
+    #[cfg(test)]
+    pub(super) async fn metrics(&mut self, machine: usize) -> String {
+        let request = b"GET /metrics HTTP/1.1\r\nhost: localhost\r\n\r\n";
+        let parse =
+            |it: &mut BytesMut| Some((parse_http(it)?.0, String::from_utf8_lossy(it).into(), None));
+        let reply =
+            self.exchange((machine, false), request, &parse, &|| "GET /metrics".into()).await;
+        reply.unwrap().body.as_str().unwrap().to_owned()
+    }
+
+    /// Sends an operation in the native protocol, in its binary form if it has one.
+    pub(super) async fn native(
+        &mut self,
+        machine: usize,
+        operation: &str,
+        body: &[u8],
+    ) -> Option<Reply> {
+        let request = match native::parse_json(operation, body) {
+            Ok(Request::GetItem(get)) => NativeRequest::Get(get),
+            Ok(Request::PutItem(put)) => NativeRequest::Put(put),
+            Ok(Request::DeleteItem(delete)) => NativeRequest::Delete(delete),
+            _ => NativeRequest::Json { operation: operation.to_owned(), body: body.to_vec() },
+        };
+        let mut bytes = Vec::new();
+        match self.token.clone() {
+            Some(token) => exchange::request_into(1, &InSession::new(token, request), &mut bytes),
+            None => exchange::request_into(1, &request, &mut bytes),
+        }
+        .expect("the workload's requests are short");
+        let what = || format!("native {operation} {}", String::from_utf8_lossy(body));
+        self.exchange((machine, true), &bytes, &|it| parse_native(it, operation), &what).await
+    }
+
+    async fn exchange(
+        &mut self,
+        to: (usize, bool),
+        request: &[u8],
+        parse: Parse<'_>,
+        what: &dyn Fn() -> String,
+    ) -> Option<Reply> {
+        // The request is signed already, and days may pass while the client connects.
+        let skipped_when_signed = self.world.skipped.get();
+        let mut stream = self.connect(to).await?;
+        let (world, name) = (&self.world, &self.name);
+        world.record.step(to.0, || format!("{name} sends {}", shortened(&what())));
+        let (invoked, invoked_ms) = (world.next_moment(), world.record.now_ms());
+        let asking = async {
+            stream.write_all(request).await.ok()?;
+            let mut bytes = BytesMut::with_capacity(4_096);
+            while stream.read_buf(&mut bytes).await.ok()? > 0 {
+                if let Some(answer) = parse(&mut bytes) {
+                    return Some(answer);
+                }
+            }
+            None
+        };
+        let answer = timeout(self.answer_timeout, asking).await.ok().flatten();
+        if answer.is_some() {
+            self.open.insert(to, stream);
+        }
+        let (status, body, token) = answer.unwrap_or((NO_ANSWER, Value::Null, None));
+        if self.token.is_some() && token.is_some() {
+            self.token = token;
+        }
+        let text = body.to_string();
+        // A node that goes by another time refuses a signature for its date, and the client tries again.
+        let may_be_undated = world.had_step(invoked_ms, world.record.now_ms())
+            || world.skipped.get() != skipped_when_signed;
+        let is_undated = status != 200
+            && (text.contains("Signature expired") || text.contains("Signature not yet"))
+            && world.record.excuses(Exemption::UndatedSignature, may_be_undated);
+        let status = if is_undated { 503 } else { status };
+        world.record.absorb(text.as_bytes());
+        world.record.step(to.0, || match status {
+            NO_ANSWER => format!("{name} gets no answer"),
+            _ => format!("{name} gets {status} {}", shortened(&text)),
+        });
+        Some(Reply { status, body, invoked, returned: world.next_moment() })
+    }
+
+    /// An open connection that the other end has not closed, or a new one.
+    async fn connect(&mut self, to: (usize, bool)) -> Option<Box<dyn SimulatedStream>> {
+        if let Some(mut stream) = self.open.remove(&to)
+            && stream
+                .poll_peek(&mut std::task::Context::from_waker(std::task::Waker::noop()))
+                .is_pending()
+        {
+            return Some(stream);
+        }
+        let address = format!("{}:{API_PORT}", host_name(to.0));
+        let connecting =
+            Rc::clone(&self.world.network).connect(CLIENT_MACHINE, address, Some(CONNECT_TIMEOUT));
+        let mut stream = timeout(CONNECT_TIMEOUT, connecting).await.ok()?.ok()?;
+        if let Some(key) = self.key.as_ref().filter(|_| to.1) {
+            timeout(CONNECT_TIMEOUT, sign_in(&mut stream, key)).await.ok()??;
+        }
+        Some(stream)
+    }
+}
+
+async fn sign_in(
+    stream: &mut Box<dyn SimulatedStream>,
+    (key, secret): &(String, String),
+) -> Option<()> {
+    let mut ask = async |request: NativeRequest| -> Option<NativeAnswer> {
+        let (mut sent, mut received) = (Vec::new(), BytesMut::new());
+        exchange::request_into(1, &request, &mut sent).ok()?;
+        stream.write_all(&sent).await.ok()?;
+        while stream.read_buf(&mut received).await.ok()? > 0 {
+            if let Some(answer) = exchange::take_answer(&mut received).ok()? {
+                return codec::decode(&answer.content, answer.content.len()).ok();
+            }
+        }
+        None
+    };
+    let NativeAnswer::Challenge(challenge) = ask(NativeRequest::Challenge).await? else {
+        return None;
+    };
+    let proof = native::proof(secret, &challenge);
+    let answer =
+        ask(NativeRequest::SignIn { access_key: key.clone(), session_token: None, proof }).await?;
+    matches!(answer, NativeAnswer::SignedIn).then_some(())
+}
+
+fn parse_http(bytes: &mut BytesMut) -> Option<Answered> {
+    let mut headers = [httparse::EMPTY_HEADER; 16];
+    let mut response = httparse::Response::new(&mut headers);
+    let httparse::Status::Complete(start) = response.parse(bytes).expect("the server speaks HTTP")
+    else {
+        return None;
+    };
+    let length = response.headers.iter().find(|it| it.name == "content-length");
+    let length =
+        length.and_then(|it| str::from_utf8(it.value).ok()?.parse().ok()).unwrap_or(0_usize);
+    let token = response.headers.iter().find(|it| it.name == session::HEADER);
+    Some((
+        response.code?,
+        serde_json::from_slice(bytes.get(start..start + length)?).unwrap_or_default(),
+        token.map(|it| String::from_utf8_lossy(it.value).into_owned()),
+    ))
+}
+
+/// A native answer, in the form that HTTP would have given.
+fn parse_native(bytes: &mut BytesMut, operation: &str) -> Option<Answered> {
+    let content = exchange::take_answer(bytes).expect("the server speaks its protocol")?.content;
+    let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap_or_default();
+    let decoded = if codec::variant(&content) == Some(IN_SESSION) {
+        codec::decode(&content, content.len()).map(|it: InSession<_>| (it.content, Some(it.token)))
+    } else {
+        codec::decode(&content, content.len()).map(|it| (it, None))
+    };
+    let (answer, token) = decoded.expect("the server speaks its protocol");
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the workload asks for nothing else")]
+    let (status, body) = match answer {
+        NativeAnswer::Item(item) => {
+            let found = json(&Answer::GetItem { item, consumed: None }.encode(&Place::default()));
+            (
+                200,
+                if operation == "GetItem" { found } else { json!({ "Attributes": found["Item"] }) },
+            )
+        }
+        NativeAnswer::Json(body) => (200, json(&body)),
+        NativeAnswer::Failed { status, body } => (status, json(&body)),
+        other => panic!("{operation} is answered with {other:?}"),
+    };
+    Some((status, body, token))
+}
+
+/// JSON with fewer quotes and without the items' padding.
+fn shortened(text: &str) -> String {
+    let mut text: Vec<_> = text.chars().filter(|&it| it != '"').collect();
+    text.dedup_by(|a, b| a == b && *a == '~');
+    text.into_iter().collect()
+}

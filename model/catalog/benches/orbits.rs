@@ -1,0 +1,31 @@
+//! Whether, in every quick model that is explored to its end, the orbits add up to the states that the engine and
+//! stateright count without symmetry. Too long for a test: many minutes, and gigabytes.
+//!
+//! ```text
+//! cargo bench -p ringleader-catalog --bench orbits
+//! ```
+
+#[path = "../tests/checker/engine/orbits.rs"]
+mod orbits;
+
+use ringleader_checker::catalog::{self, Entry};
+use ringleader_checker::protocol::Bounded;
+use ringleader_checker::{ladder, models, quorum_catalog};
+
+/// How many models were compared.
+fn add_up_each<P: Bounded>(entries: &[Entry<P>]) -> usize {
+    let holding = entries.iter().filter(|it| it.expected.is_none());
+    let sums: Vec<usize> = holding.map(orbits::add_up).collect();
+    sums.len()
+}
+
+fn main() {
+    let compared = add_up_each(&quorum_catalog::quick())
+        + add_up_each(&catalog::quick())
+        + add_up_each(&ladder::quick());
+    let holding = models::quick().into_iter().filter(|it| it.expected().is_none());
+    let specs = ringleader_specs::all();
+    let worlds = holding.filter(|it| specs.iter().all(|spec| spec.name != it.name()));
+    assert_eq!(compared, worlds.count(), "a catalog is left out");
+    println!("{compared} models: all three agree");
+}

@@ -1,0 +1,30 @@
+//! How many steps a second the engine takes among three replicas, with symmetry, on all cores.
+//!
+//! ```text
+//! GLIBC_TUNABLES=glibc.malloc.hugetlb=1 cargo bench -p ringleader-catalog --bench steps
+//! ```
+//!
+//! The variable is what `model check` sets for itself.
+//!
+//! Each round begins with a world that knows nothing: every step of a machine is worked out and timed. Only
+//! steps that lead to another state count. On a shared machine rounds differ by a factor of two.
+
+use ringleader_checker::engine::{Settings, explore};
+use ringleader_checker::ladder;
+
+const MODEL: &str = "r3-t3-c2-x1";
+const ROUNDS: usize = 11;
+
+fn main() {
+    let entry = ladder::quick().into_iter().find(|it| it.name == MODEL).expect("a quick model");
+    let round = |_| {
+        let outcome = explore(&entry.world(), &Settings::default(), &mut |_| ());
+        let outcome = outcome.expect("no checkpoint, no error");
+        assert_eq!(outcome.states, entry.pinned as u64);
+        u128::from(outcome.transitions) * 1_000 / outcome.elapsed.as_millis()
+    };
+    let mut rates: Vec<u128> = (0..ROUNDS).map(round).collect();
+    rates.sort_unstable();
+    let [least, median, most] = [0, ROUNDS / 2, ROUNDS - 1].map(|at| rates[at]);
+    println!("{MODEL}: {most} steps a second at best, {median} in the median, {least} at least");
+}

@@ -1,0 +1,374 @@
+//! The copy of the workspace in which mutants are built.
+//!
+//! The copy reuses the checkout's build of third-party crates. Cargo tells the crates of a workspace apart only by
+//! relative path and version, so the copy's crates get a version of their own. Otherwise mutated code could pass for
+//! the checkout's, or the reverse. The copy's programs go to a separate directory.
+
+use super::schemata::{self, Branch, SWITCH};
+use super::{Mutant, Test};
+use anyhow::{Context, Result, ensure};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use toml::{Table, Value};
+
+/// A copy of the workspace in which mutants are built.
+pub struct Workshop {
+    root: PathBuf,
+    /// The checkout's target directory.
+    checkout_target: PathBuf,
+    /// The directory that holds the copy and its programs.
+    pub(super) directory: PathBuf,
+    /// The root manifest and the lock file with the copy's version. Empty if some crate has a version of its own, in
+    /// which case the copy shares nothing with the checkout's build.
+    manifests: Changes,
+}
+
+/// The files that differ from the checkout's, by their paths from the root of the workspace.
+pub(super) type Changes = BTreeMap<PathBuf, String>;
+
+/// The parts of a workspace that cargo needs to build it.
+const PARTS: [&str; 12] = [
+    "model",
+    "impl",
+    "linearizability",
+    "jepsen-harness",
+    "released",
+    "tests",
+    "tooling",
+    "Cargo.toml",
+    "Cargo.lock",
+    "clippy.toml",
+    "rust-toolchain.toml",
+    ".cargo",
+];
+
+/// The arguments that make cargo build the retired simulation of one Raft group, whose package is outside the workspace.
+pub(super) const RETIRED_SIMULATION: [&str; 3] =
+    ["--manifest-path", "released/sim/Cargo.toml", "--no-default-features"];
+
+impl Workshop {
+    /// Makes the copy, or brings it up to date.
+    ///
+    /// # Errors
+    ///
+    /// If a file cannot be read or written.
+    pub fn open(root: &Path) -> Result<Self> {
+        let workshop = Self::of(root);
+        workshop.restore()?;
+        Ok(workshop)
+    }
+
+    /// Locates the copy of a workspace, and writes nothing.
+    pub(super) fn of(root: &Path) -> Self {
+        let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+        Self::with_target(root, Path::new(&target))
+    }
+
+    /// Locates the copy below this target directory, which may be relative to the root.
+    pub(super) fn with_target(root: &Path, target: &Path) -> Self {
+        let root = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
+        let checkout_target = root.join(target);
+        let manifests = with_own_version(&root).unwrap_or_default();
+        Self { root, directory: checkout_target.join("mutants"), checkout_target, manifests }
+    }
+
+    /// Undoes every change.
+    ///
+    /// # Errors
+    ///
+    /// If a file cannot be read or written.
+    pub fn restore(&self) -> Result<()> {
+        self.write(Changes::new())
+    }
+
+    /// Changes the copy, and nothing else in it.
+    ///
+    /// # Errors
+    ///
+    /// If the mutant does not apply, or a file cannot be read or written.
+    pub fn plant(&self, mutant: &Mutant) -> Result<()> {
+        self.write(self.patch(mutant)?)
+    }
+
+    /// Changes the copy so that it holds as many of these mutants as one build can, each behind its number,
+    /// and returns the numbers: they count from 1. Programs of that build look at [`SWITCH`].
+    ///
+    /// # Errors
+    ///
+    /// If a mutant does not apply, or a file cannot be read or written.
+    pub fn plant_together(&self, mutants: &[Mutant]) -> Result<BTreeSet<usize>> {
+        for mutant in mutants {
+            self.patch(mutant)?;
+        }
+        let numbered = mutants.iter().enumerate().map(|(at, it)| ((at + 1).to_string(), it));
+        let branches = self.plant_switched(Changes::new(), numbered)?;
+        Ok(branches.iter().filter_map(|(_, branch)| branch.label.parse().ok()).collect())
+    }
+
+    /// Returns the one file that a mutant changes, with the change.
+    pub(super) fn patch(&self, mutant: &Mutant) -> Result<Changes> {
+        let text = self.read(&Changes::new(), &mutant.file);
+        let text = text.with_context(|| format!("mutant {}", mutant.name))?;
+        Ok([(mutant.file.clone(), mutant.apply(&text)?)].into())
+    }
+
+    /// Writes these changes, and on top of them each mutant that can be switched. Returns the branches of those
+    /// mutants, with their files.
+    pub(super) fn plant_switched<'m>(
+        &self,
+        mut changes: Changes,
+        labelled: impl Iterator<Item = (String, &'m Mutant)>,
+    ) -> Result<Vec<(PathBuf, Branch)>> {
+        let mut files: BTreeMap<&Path, Vec<(String, &Mutant)>> = BTreeMap::new();
+        for (label, mutant) in labelled {
+            files.entry(&mutant.file).or_default().push((label, mutant));
+        }
+        let (mut planted, mut root_files) = (Vec::new(), BTreeSet::new());
+        for (file, mutants) in files {
+            // A mutant whose file is gone fails when it is tried, and must not stop the others.
+            let (Ok(text), Some(root_file)) = (self.read(&changes, file), self.root_file(file))
+            else {
+                continue;
+            };
+            let (text, branches) = schemata::plant(&text, &mutants);
+            changes.insert(file.to_owned(), text);
+            planted.extend(branches.into_iter().map(|branch| (file.to_owned(), branch)));
+            root_files.insert(root_file);
+        }
+        for file in root_files {
+            let text = schemata::with_switch(&self.read(&changes, &file)?);
+            changes.insert(file, text);
+        }
+        self.write(changes)?;
+        Ok(planted)
+    }
+
+    /// Builds a binary of the copy, with cargo's progress on standard error.
+    ///
+    /// # Errors
+    ///
+    /// If cargo cannot be started, or does not build it.
+    pub fn build(&self, package: &str, binary: &str) -> Result<PathBuf> {
+        self.run_cargo(&["build", "--package", package, "--bin", binary])?;
+        Ok(self.program(binary))
+    }
+
+    /// Runs a test of the copy, with the mutant of this number or none. Returns whether it passed.
+    ///
+    /// # Errors
+    ///
+    /// If cargo cannot be started, the test does not build, or there is no such test.
+    pub fn passes(&self, test: &Test, mutant: Option<usize>) -> Result<bool> {
+        self.run_cargo(&[&test.cargo_arguments()[..], &["--no-run"]].concat())?;
+        self.run_test(test, &mutant.map(|it| it.to_string()).unwrap_or_default())
+    }
+
+    /// Runs a test that is built already, with this value of [`SWITCH`]. Returns whether the test passed.
+    pub(super) fn run_test(&self, test: &Test, label: &str) -> Result<bool> {
+        let mut command = self.cargo(&test.cargo_arguments());
+        command.args(["--", "--include-ignored", "--exact", &test.name]).env(SWITCH, label);
+        let output = command.output().context("cannot start cargo")?;
+        let said = String::from_utf8_lossy(&output.stdout);
+        ensure!(said.contains("running 1 test"), "{} has no test {}", test.target, test.name);
+        Ok(output.status.success())
+    }
+
+    /// Returns the path at which cargo leaves a program of the copy.
+    pub(super) fn program(&self, name: &str) -> PathBuf {
+        self.program_of("debug", name)
+    }
+
+    /// Returns that path for a program that is built into the directory of another profile.
+    pub(super) fn program_of(&self, profile: &str, name: &str) -> PathBuf {
+        self.directory.join(format!("target/{profile}/{name}{}", std::env::consts::EXE_SUFFIX))
+    }
+
+    /// Returns a command that runs cargo in the copy.
+    pub(super) fn cargo(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        // Some build scripts run again when these variables change, and everything above them is compiled again.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| describes_a_package(name)) {
+            command.env_remove(name);
+        }
+        let target = self.directory.join("target");
+        let intermediate = if self.manifests.is_empty() { &target } else { &self.checkout_target };
+        command.env("CARGO_BUILD_BUILD_DIR", intermediate).env("CARGO_TARGET_DIR", &target);
+        command.args(arguments).current_dir(self.copy()).stdin(Stdio::null());
+        command
+    }
+
+    pub(super) fn copy(&self) -> PathBuf {
+        self.directory.join("workspace")
+    }
+
+    /// Has cargo build something, with its progress on standard error.
+    fn run_cargo(&self, arguments: &[&str]) -> Result<()> {
+        let status = self.cargo(arguments).stdout(Stdio::null()).status();
+        let has_built = status.context("cannot start cargo")?.success();
+        ensure!(has_built, "cargo {} fails in {}", arguments.join(" "), self.copy().display());
+        Ok(())
+    }
+
+    /// Returns the text of a file after these changes.
+    fn read(&self, changes: &Changes, file: &Path) -> Result<String> {
+        let original = || fs::read_to_string(self.root.join(file));
+        let text = changes.get(file).cloned().map_or_else(original, Ok);
+        text.with_context(|| format!("cannot read {}", file.display()))
+    }
+
+    /// Returns the root file of the crate that a source file belongs to.
+    fn root_file(&self, file: &Path) -> Option<PathBuf> {
+        let sources = file.ancestors().find(|it| it.ends_with("src"))?;
+        let candidates = ["lib.rs", "main.rs"].map(|name| sources.join(name));
+        candidates.into_iter().find(|it| self.root.join(it).is_file())
+    }
+
+    /// Makes the copy equal to the checkout with these changes.
+    fn write(&self, mut changes: Changes) -> Result<()> {
+        changes.extend(self.manifests.clone());
+        for part in PARTS.map(Path::new).into_iter().filter(|it| self.root.join(it).exists()) {
+            let mirrored = mirror((&self.root, &self.copy()), part, &changes);
+            mirrored.with_context(|| format!("cannot copy {}", part.display()))?;
+        }
+        Ok(())
+    }
+}
+
+impl Test {
+    /// Returns the arguments with which cargo builds and runs the program that holds this test.
+    pub(super) fn cargo_arguments(&self) -> Vec<&str> {
+        let mut arguments = vec!["test", "--package", &self.package];
+        if self.package == "ringleader-sim" {
+            arguments.extend(RETIRED_SIMULATION);
+        }
+        match self.target.as_str() {
+            "lib" => arguments.push("--lib"),
+            "bins" => arguments.push("--bins"),
+            "examples" => arguments.push("--examples"),
+            target => arguments.extend(["--test", target]),
+        }
+        arguments
+    }
+}
+
+fn describes_a_package(variable: &OsStr) -> bool {
+    ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|it| variable.to_string_lossy().starts_with(it))
+}
+
+/// Returns the root manifest and the lock file with `+mutants` appended to the workspace's version. Returns nothing
+/// unless every member inherits that version.
+fn with_own_version(root: &Path) -> Option<Changes> {
+    let read = |file: &Path| fs::read_to_string(root.join(file)).ok()?.parse::<Table>().ok();
+    let mark = |package: &mut Value| {
+        let version = package.get_mut("version")?;
+        *version = format!("{}+mutants", version.as_str()?).into();
+        Some(())
+    };
+    let [manifest_file, lock_file] = ["Cargo.toml", "Cargo.lock"].map(PathBuf::from);
+    let (mut manifest, mut lock) = (read(&manifest_file)?, read(&lock_file)?);
+    let workspace = manifest.get_mut("workspace")?;
+    for member in workspace.get("members")?.as_array()? {
+        let member = read(&Path::new(member.as_str()?).join("Cargo.toml"))?;
+        member.get("package")?.get("version")?.get("workspace")?;
+    }
+    mark(workspace.get_mut("package")?)?;
+    let locked = lock.get_mut("package")?.as_array_mut()?;
+    locked.iter_mut().filter(|it| it.get("source").is_none()).try_for_each(mark)?;
+    Some([(manifest_file, manifest.to_string()), (lock_file, lock.to_string())].into())
+}
+
+/// Makes `path` below `to` equal to `path` below `from`, apart from the changes. Writes only the files that differ,
+/// because cargo compiles again whatever has been written.
+fn mirror((from, to): (&Path, &Path), path: &Path, changes: &Changes) -> std::io::Result<()> {
+    let (source, copy) = (from.join(path), to.join(path));
+    if source.is_file() {
+        let replacement = changes.get(path).map(|text| Ok(text.clone().into_bytes()));
+        let bytes = replacement.unwrap_or_else(|| fs::read(&source))?;
+        if !fs::read(&copy).is_ok_and(|known| known == bytes) {
+            if let Some(parent) = copy.parent() {
+                fs::create_dir_all(parent)?;
+            }
+            // An earlier copy may be read-only.
+            let _ = fs::remove_file(&copy);
+            fs::write(&copy, bytes)?;
+        }
+        // Cargo runs the compiler through a script of the workspace.
+        return fs::set_permissions(copy, source.metadata()?.permissions());
+    }
+    fs::create_dir_all(&copy)?;
+    let mut names = BTreeSet::new();
+    for entry in fs::read_dir(source)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        // Directories with such a name hold build products, not sources.
+        let is_built = entry.file_type()?.is_dir() && name.to_string_lossy().starts_with("target");
+        // A link to a directory is only another name for a package that is copied anyway.
+        if is_built || entry.file_type()?.is_symlink() && entry.path().is_dir() {
+            continue;
+        }
+        mirror((from, to), &path.join(&name), changes)?;
+        names.insert(name);
+    }
+    for entry in fs::read_dir(copy)? {
+        let entry = entry?;
+        if names.contains(&entry.file_name()) {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_writes_only_what_differs_and_removes_what_is_gone() {
+        let base = tempfile::tempdir().unwrap();
+        let (from, to) = (base.path().join("from"), base.path().join("to"));
+        fs::create_dir_all(from.join("a/target")).unwrap();
+        fs::write(from.join("a/one"), "1").unwrap();
+        fs::write(from.join("a/changed"), "before").unwrap();
+        let executable = std::env::current_exe().unwrap().metadata().unwrap().permissions();
+        fs::set_permissions(from.join("a/one"), executable.clone()).unwrap();
+        let changes = [("a/changed".into(), "after".to_owned())].into();
+        let written =
+            || ["a/one", "a/changed"].map(|it| to.join(it).metadata().unwrap().modified().unwrap());
+        mirror((&from, &to), Path::new("a"), &changes).unwrap();
+        let first = written();
+        fs::write(to.join("a/two"), "2").unwrap();
+        mirror((&from, &to), Path::new("a"), &changes).unwrap();
+        assert_eq!(written(), first);
+        assert_eq!(to.join("a/one").metadata().unwrap().permissions(), executable);
+        assert_eq!(fs::read_to_string(to.join("a/changed")).unwrap(), "after");
+        assert!(!to.join("a/two").exists() && !to.join("a/target").exists());
+    }
+
+    #[test]
+    fn the_copy_shares_a_build_only_if_all_its_crates_get_another_version() {
+        let checkout = with_own_version(&super::super::workspace_root().unwrap()).unwrap();
+        assert!(checkout.values().all(|text| text.contains("+mutants\"")));
+
+        let root = tempfile::tempdir().unwrap();
+        let write = |file: &str, text: &str| fs::write(root.path().join(file), text).unwrap();
+        fs::create_dir(root.path().join("a")).unwrap();
+        write("Cargo.toml", "workspace = { members = ['a'], package.version = '1.0.0' }");
+        write(
+            "Cargo.lock",
+            "package = [{ version = '1.0.0' }, { version = '2.0.0', source = 'registry' }]",
+        );
+        write("a/Cargo.toml", "package.version.workspace = true");
+        let lock = &with_own_version(root.path()).unwrap()[Path::new("Cargo.lock")];
+        assert!(lock.contains("\"1.0.0+mutants\"") && lock.contains("\"2.0.0\""), "{lock}");
+        write("a/Cargo.toml", "package.version = '1.0.0'");
+        assert_eq!(with_own_version(root.path()), None);
+    }
+}

@@ -1,0 +1,302 @@
+//! Membership changes in the Raft models: the changes that any leader may be asked for, and the
+//! properties that must hold meanwhile.
+
+use super::{Event, Ghost, GroupProtocol, always, sometimes, unbroken};
+use crate::protocols::entry::Purpose;
+use crate::world::history::Value;
+use crate::world::node::Node;
+use crate::world::protocol::{Property, Snapshot};
+use ringleader_core::group::{Change, Group, Membership, Message, Payload, Request, invariant};
+use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term, Tick};
+use ringleader_core::machine::{Effect, Effects, Input, Machine};
+use ringleader_core::quorum::ReplicaSet;
+
+/// Requests to change the group are numbered from here.
+const FIRST_CHANGE: u64 = 400;
+
+/// Who takes part at first, and what changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Members {
+    /// So many of the replicas start outside the group: those with the highest ids.
+    pub outside: u8,
+    /// The changes.
+    pub plan: &'static [Change],
+    /// Whether the next change is asked for only once a leader has those before in its log.
+    pub in_order: bool,
+    /// How often clients ask for a change: a leader that is deposed may take one with it.
+    pub requests: u8,
+}
+
+impl Members {
+    /// No replica joins or leaves.
+    pub const FIXED: Self = Self { outside: 0, plan: &[], in_order: true, requests: 0 };
+
+    /// Whether any replica joins or leaves.
+    #[must_use]
+    pub fn may_change(&self) -> bool {
+        self.requests > 0
+    }
+
+    /// Whether a replica may be added again after its removal. Its leader then no longer knows what it has acknowledged.
+    pub(super) fn may_return(&self, id: ReplicaId) -> bool {
+        self.plan.contains(&Change::Add(id)) && self.plan.contains(&Change::Remove(id))
+    }
+}
+
+impl GroupProtocol {
+    /// Who takes part at first.
+    #[must_use]
+    pub fn first_voters(&self) -> ReplicaSet {
+        ReplicaSet::first(self.replicas - self.members.outside)
+    }
+}
+
+/// The changes that clients may ask this leader for, but for those that it would only refuse.
+pub(super) fn requests(
+    protocol: &GroupProtocol,
+    ghost: &Ghost,
+    node: &Node<GroupProtocol>,
+) -> Vec<(RequestId, Request<Value>)> {
+    let Members { plan, in_order, requests, .. } = protocol.members;
+    let machine = &node.machine;
+    if ghost.changes >= requests || !machine.is_leader() {
+        return Vec::new();
+    }
+    let id = RequestId(FIRST_CHANGE + u64::from(ghost.changes));
+    // Operators never reuse the id of a removed voter.
+    let reuses_an_id = |change: &Change| {
+        let log = machine.log();
+        let mut earlier = (1..=log.last().0).filter_map(|index| log.members_at(LogIndex(index)));
+        matches!(*change, Change::Add(id) if earlier.any(|(_, it)| it.voters.contains(id)))
+    };
+    let is_due = |change: &&Change| {
+        change.applied_to(machine.members()).is_some() && !reuses_an_id(change)
+            || machine.learner().is_some_and(|learner| **change == Change::Remove(learner))
+    };
+    let due = plan.iter().filter(is_due).take(if in_order { 1 } else { plan.len() });
+    let is_taken = |change: &&Change| {
+        let (mut after, mut effects) = (machine.clone(), Effects::new());
+        let request = Request::Change(**change);
+        after.step(Tick(0), Input::Request { id, request }, &mut effects);
+        !matches!(effects.as_slice(), [Effect::Answer { .. }])
+    };
+    due.filter(is_taken).map(|change| (id, Request::Change(*change))).collect()
+}
+
+/// Whether a commit quorum of this configuration durably holds everything that is committed.
+fn holds_committed(it: &Snapshot<'_, GroupProtocol>, members: Membership) -> bool {
+    let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].disk.log;
+    invariant::committed_are_durable(&it.ghost.committed, members.voters, log)
+}
+
+/// The leader of the latest term that any replica knows.
+pub(super) fn current_leader<'a>(
+    it: &'a Snapshot<'_, GroupProtocol>,
+) -> Option<&'a Node<GroupProtocol>> {
+    let latest = it.nodes.iter().map(|node| node.machine.term()).max()?;
+    let leads =
+        |node: &&&Node<GroupProtocol>| node.machine.is_leader() && node.machine.term() == latest;
+    it.nodes.iter().find(leads).copied()
+}
+
+/// `MEMBER-3`: a replica that is outside this configuration, and lacks it, cannot win an election.
+fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
+    let removed = !ours.voters().contains(theirs.id) && theirs.machine.may_campaign();
+    let lacks = theirs.machine.members_index() < ours.members_index();
+    if !removed || !lacks || theirs.machine.log().end() >= ours.log().end() {
+        return true;
+    }
+    let term = theirs.machine.term().max(ours.term()).next();
+    let message =
+        Message::RequestVote { term, log_end: theirs.machine.log().end(), by_transfer: false };
+    let (mut after, mut effects) = (ours.clone(), Effects::new());
+    after.step(Tick(0), Input::Receive { from: theirs.id, message }, &mut effects);
+    after == *ours && effects.as_slice().is_empty()
+}
+
+/// `MEMBER-5`: removing the learner ends its add at once, with no help from any other replica, and
+/// leaves the voters as they are.
+fn can_cancel_its_add(leader: &Group<Value>) -> bool {
+    let Some(learner) = leader.learner() else { return true };
+    if leader.gives_way_to().is_some() {
+        return true;
+    }
+    let (mut after, mut effects) = (leader.clone(), Effects::new());
+    let (id, request) = (RequestId(0), Request::Change(Change::Remove(learner)));
+    after.step(Tick(0), Input::Request { id, request }, &mut effects);
+    let ends_the_add = |effect: &Effect<Group<Value>>| matches!(effect, Effect::Answer { id: add, .. } if add.0 >= FIRST_CHANGE);
+    effects.as_slice().iter().any(ends_the_add)
+        && after.learner().is_none()
+        && after.progress(learner).is_none()
+        && after.members() == leader.members()
+}
+
+/// What must hold while replicas come and go, instead of what speaks of fixed voters.
+pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
+    let mut properties: Vec<Property<GroupProtocol>> = vec![
+        always("MEMBER-1", |_, it| unbroken(it, |name| name.starts_with("MEMBER-1"))),
+        always("MEMBER-2", |_, it| {
+            current_leader(it).is_none_or(|leader| holds_committed(it, leader.machine.members()))
+        }),
+        always("MEMBER-3", |_, it| {
+            it.nodes
+                .iter()
+                .all(|ours| it.nodes.iter().all(|theirs| is_not_disturbed(&ours.machine, theirs)))
+        }),
+        always("MEMBER-4", |_, it| unbroken(it, |name| name.starts_with("MEMBER-4"))),
+    ];
+    let plan = protocol.members.plan;
+    if plan.iter().any(|it| matches!(*it, Change::Add(id) if plan.contains(&Change::Remove(id)))) {
+        properties.push(always("MEMBER-5", |_, it| {
+            it.nodes.iter().all(|node| can_cancel_its_add(&node.machine))
+        }));
+        properties.push(sometimes("an add was cancelled", |protocol, it| {
+            let first_change = it.ghost.committed.iter().find_map(|it| {
+                if let Payload::Members(members) = it.entry.payload { Some(members) } else { None }
+            });
+            first_change.is_some_and(|members| members.voters == protocol.first_voters())
+        }));
+    }
+    if protocol.commands > 0 {
+        properties.push(sometimes("every change is committed", |protocol, it| {
+            let done = |change: &Change| {
+                let of = |node: &Node<GroupProtocol>| {
+                    let machine = &node.machine;
+                    machine.members_index() > LogIndex::ZERO
+                        && machine.members_index() <= machine.commit()
+                        && change.applied_to(machine.members()).is_none()
+                };
+                it.nodes.iter().any(|node| of(node))
+            };
+            protocol.members.plan.iter().all(done)
+        }));
+    }
+    if protocol.commands > 0 && protocol.terms > 1 {
+        properties.push(sometimes(
+            "a configuration was truncated, or its leader deposed",
+            |_, it| {
+                let newest = |node: &Node<GroupProtocol>| node.machine.members_index();
+                it.nodes.iter().any(|node| {
+                    newest(node) > LogIndex::ZERO
+                        && newest(node) > node.machine.commit()
+                        && it.nodes.iter().any(|other| {
+                            other.machine.is_leader() && other.machine.term() > node.machine.term()
+                        })
+                })
+            },
+        ));
+    }
+    properties
+}
+
+/// Two leaders have built on the same configuration, and the first campaigns again with its own change.
+pub(super) const CHANGES_COMPETE: Purpose<GroupProtocol> =
+    ("a replica campaigns with a change that competes with a later leader's", |_, it| {
+        let change_of = |group: &Group<Value>| {
+            let index = group.members_index();
+            group.log().term_at(index).filter(|_| index > LogIndex::ZERO)
+        };
+        let groups = || it.nodes.iter().map(|node| &node.machine);
+        groups().filter(|group| group.is_candidate()).any(|first| {
+            groups().any(|rival| {
+                let terms = change_of(first).zip(change_of(rival));
+                terms.is_some_and(|(own, other)| own < other && other < first.term())
+                    && rival.log().term_at(first.members_index()) != change_of(first)
+            })
+        })
+    });
+
+/// A leader has appended a removal, and no replica holds it any more. No later leader can have replaced the entry.
+pub(super) const CHANGE_IS_LOST: Purpose<GroupProtocol> =
+    ("a crash lost a configuration", |_, it| {
+        let lacks_it = |group: &Group<Value>| {
+            group.term() <= Term(1) && group.members_index() == LogIndex::ZERO
+        };
+        it.ghost.changes > 0 && it.nodes.iter().all(|node| lacks_it(&node.machine))
+    });
+
+/// A deposed leader still waits for confirmations of a read, while its successor has changed the members.
+pub(super) const READ_SPANS_A_CHANGE: Purpose<GroupProtocol> =
+    ("a read spans an election and a change", |_, it| {
+        let groups = || it.nodes.iter().map(|node| &node.machine);
+        groups().filter(|group| group.has_open_round()).any(|reader| {
+            groups().any(|it| {
+                it.is_leader() && it.term() > reader.term() && it.voters() != reader.voters()
+            })
+        })
+    });
+
+/// A leader transfers its leadership while its latest configuration is not committed.
+pub(super) const TRANSFER_SPANS_A_CHANGE: Purpose<GroupProtocol> =
+    ("a transfer spans a change", |_, it| {
+        let mut groups = it.nodes.iter().map(|node| &node.machine);
+        groups.any(|it| it.gives_way_to().is_some() && it.members_index() > it.commit())
+    });
+
+/// A leader that has committed in its own term transfers its leadership before any change is requested.
+/// Only the transfer keeps it from accepting one.
+pub(super) const CHANGE_MEETS_A_TRANSFER: Purpose<GroupProtocol> =
+    ("only a transfer holds a change back", |_, it| {
+        let is_ready = |it: &Group<Value>| it.log().term_at(it.commit()) == Some(it.term());
+        let mut groups = it.nodes.iter().map(|node| &node.machine);
+        it.ghost.changes == 0 && groups.any(|it| it.gives_way_to().is_some() && is_ready(it))
+    });
+
+/// A learner has caught up with a leader that transfers its leadership.
+pub(super) const PROMOTION_MEETS_A_TRANSFER: Purpose<GroupProtocol> =
+    ("a transfer holds a promotion back", |_, it| {
+        it.nodes.iter().map(|node| &node.machine).any(|leader| {
+            let learner = leader.learner().and_then(|learner| leader.progress(learner));
+            leader.gives_way_to().is_some()
+                && learner.is_some_and(|it| it.matched == leader.log().last())
+        })
+    });
+
+/// A leader has committed in its own term, and every member of its configuration has applied all that
+/// it holds.
+pub(crate) fn is_settled(nodes: &[&Node<GroupProtocol>]) -> bool {
+    nodes.iter().any(|leader| {
+        let machine = &leader.machine;
+        let last = machine.log().last();
+        machine.is_leader()
+            && machine.log().term_at(last) == Some(machine.term())
+            && machine.voters().contains(leader.id)
+            && nodes
+                .iter()
+                .filter(|node| machine.voters().contains(node.id))
+                .all(|node| node.machine.applying() == last)
+    })
+}
+
+/// A configuration is in a log, and each of its members has applied that log.
+pub(crate) fn is_changed(nodes: &[&Node<GroupProtocol>]) -> bool {
+    nodes.iter().any(|node| {
+        let machine = &node.machine;
+        let takes_part = |other: &&&Node<GroupProtocol>| machine.voters().contains(other.id);
+        machine.members_index() > LogIndex::ZERO
+            && nodes
+                .iter()
+                .filter(takes_part)
+                .all(|other| other.machine.applying() == machine.log().last())
+    })
+}
+
+/// The event of having asked for a change.
+pub(super) fn invoked() -> Vec<Event> {
+    vec![Event::AskedToChange]
+}
+
+/// A change in few words.
+pub fn describe_change(change: Change) -> String {
+    match change {
+        Change::Add(id) => format!("operator: add replica {}", id.0),
+        Change::AddLog(id) => format!("operator: add log replica {}", id.0),
+        Change::Remove(id) => format!("operator: remove replica {}", id.0),
+    }
+}
+
+/// A configuration in few words.
+pub(super) fn describe_members(members: Membership) -> String {
+    let voters: Vec<String> = members.voters.iter().map(|it| it.0.to_string()).collect();
+    format!("{{{}}}", voters.join(","))
+}
