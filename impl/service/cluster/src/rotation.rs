@@ -32,7 +32,7 @@ impl SharedVerifier {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn set(&self, verifier: Option<Verifier>) {
+    pub fn set(&self, verifier: Option<Verifier>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = verifier.map(Arc::new);
     }
 }

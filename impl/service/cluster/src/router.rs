@@ -20,7 +20,7 @@
 //! | `walk` | visiting every partition of a table |
 //! | `routed` | the interface for transactions and index feeds |
 
-pub(crate) mod directory;
+pub mod directory;
 pub mod encoding;
 mod home;
 mod link;
@@ -109,7 +109,7 @@ impl Router {
         Self(Rc::new(state), None)
     }
 
-    pub(crate) fn node(&self) -> &Node<NodeState> {
+    pub fn node(&self) -> &Node<NodeState> {
         &self.0.node
     }
 

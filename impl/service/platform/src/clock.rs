@@ -209,7 +209,7 @@ pub fn has_peer_of_earlier_release() -> bool {
 }
 
 /// Records whether a peer runs such a release.
-pub(crate) fn note_release(peer: NodeId, is_earlier: bool) {
+pub fn note_release(peer: NodeId, is_earlier: bool) {
     findings(|it| {
         let mut peers = it.earlier_peers.borrow_mut();
         if is_earlier { peers.insert(peer) } else { peers.remove(&peer) }

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The routes of a table, with `None`, and of its global indexes. Any may be missing or stale.
-pub(crate) type Routes = Rc<[(Option<String>, Route)]>;
+pub type Routes = Rc<[(Option<String>, Route)]>;
 
 /// What the router asks of the control plane.
 pub trait Directory {

@@ -164,7 +164,7 @@ pub fn sign(
 }
 
 impl Verifier {
-    pub(crate) fn new(credentials: Credentials, region: String) -> Self {
+    pub fn new(credentials: Credentials, region: String) -> Self {
         Self { credentials, region, signing_keys: Mutex::default(), issuer: Issuer::default() }
     }
 

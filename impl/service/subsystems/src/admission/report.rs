@@ -39,7 +39,7 @@ pub struct SourceReport {
     pub index: Option<String>,
     pub on_demand: bool,
     /// Among how many key ranges the capacity is divided.
-    pub(crate) ranges: usize,
+    pub ranges: usize,
     /// Since the first request, and at most a day.
     pub observed_seconds: f64,
     pub read: TrafficReport,
@@ -56,8 +56,8 @@ pub struct TrafficReport {
     /// Units per second.
     pub limit: f64,
     pub operations: u64,
-    pub(crate) consumed: f64,
-    pub(crate) throttled: f64,
+    pub consumed: f64,
+    pub throttled: f64,
     pub throttled_operations: u64,
     /// Consumed units per second: on average, and in the busiest minute.
     pub average: f64,
@@ -73,7 +73,7 @@ pub struct KeyReport {
     pub key: Option<String>,
     /// Its part of the recent offered load, from 0 to 1.
     pub share: f64,
-    pub(crate) throttled_operations: u64,
+    pub throttled_operations: u64,
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the figures are statistics")]
