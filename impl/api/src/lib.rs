@@ -39,6 +39,8 @@
 
 #![forbid(unsafe_code)]
 
+#[doc(hidden)]
+pub mod access;
 pub mod answer;
 mod call;
 mod constraint;

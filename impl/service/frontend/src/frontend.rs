@@ -25,7 +25,6 @@ mod session;
 mod shutdown;
 mod state;
 mod statements;
-mod tables;
 mod threads;
 mod transport;
 

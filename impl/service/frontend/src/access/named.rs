@@ -3,8 +3,9 @@
 use super::Caller;
 use super::tables::Facts;
 use ringleader_api::Request;
+use ringleader_api::access::ItemAccess;
 use ringleader_cluster::router::NamedItem;
-use ringleader_item::{BatchedWrite, Item, PackedItem, TableName, TransactPart};
+use ringleader_item::{BatchedWrite, Item, PackedItem, TableName};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -15,35 +16,31 @@ impl Caller {
     }
 
     /// The items of a write or a transaction.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the other requests are neither")]
     pub(crate) fn items_of(&self, request: &Request) -> Vec<NamedItem> {
-        let of_part = |part: &TransactPart| match part {
-            TransactPart::Put(it) => self.named(&it.table, By::Item(&it.item)),
-            TransactPart::Check(it) => self.named(&it.table, By::Key(&it.key)),
-            TransactPart::Update(it) => self.named(&it.table, By::Key(&it.key)),
-            TransactPart::Delete(it) => self.named(&it.table, By::Key(&it.key)),
-        };
-        let of_batched = |(table, write): (&TableName, &BatchedWrite)| match write {
-            BatchedWrite::Put(item) => self.named(table, By::Item(item)),
-            BatchedWrite::Delete(key) => self.named(table, By::Key(key)),
-        };
-        match request {
-            Request::PutItem(it) => vec![self.named(&it.table, By::Item(&it.item))],
-            Request::UpdateItem(it) => vec![self.named(&it.table, By::Key(&it.key))],
-            Request::DeleteItem(it) => vec![self.named(&it.table, By::Key(&it.key))],
-            Request::BatchWriteItem(batch) => {
-                let writes = batch
-                    .tables
-                    .iter()
-                    .flat_map(|(table, all)| all.iter().map(move |it| (table, it)));
-                writes.map(of_batched).collect()
+        let mut items = Vec::new();
+        for access in request.accesses() {
+            let mut add = |by| items.push(self.named(access.table(), by));
+            match access {
+                ItemAccess::Put(put) => add(By::Item(&put.item)),
+                ItemAccess::Update(update) => add(By::Key(&update.key)),
+                ItemAccess::Delete(delete) => add(By::Key(&delete.key)),
+                ItemAccess::Check(check) => add(By::Key(&check.key)),
+                ItemAccess::Get(get) if request.is_transaction() => add(By::Key(&get.key)),
+                ItemAccess::BatchWrite(_, writes) => {
+                    for write in writes {
+                        add(match write {
+                            BatchedWrite::Put(item) => By::Item(item),
+                            BatchedWrite::Delete(key) => By::Key(key),
+                        });
+                    }
+                }
+                ItemAccess::Get(_)
+                | ItemAccess::Query(_)
+                | ItemAccess::Scan(_)
+                | ItemAccess::BatchGet(..) => {}
             }
-            Request::TransactWriteItems(all) => all.parts.iter().map(of_part).collect(),
-            Request::TransactGetItems(all) => {
-                all.gets.iter().map(|it| self.named(&it.table, By::Key(&it.key))).collect()
-            }
-            _ => Vec::new(),
         }
+        items
     }
 
     fn named(&self, table: &TableName, by: By<'_>) -> NamedItem {

@@ -1,13 +1,12 @@
 //! The permissions that each request needs. A request whose action has no name is denied.
 
 use super::subject::Subject;
+use ringleader_api::access::ItemAccess;
 use ringleader_api::partiql::Named;
 use ringleader_api::security::stream_arn;
 use ringleader_api::streams::{ShardIterator, StreamRequest};
 use ringleader_api::{Call, FeatureRequest, Place, Request};
-use ringleader_item::{
-    Delete, Get, IndexName, Put, ReturnCapacity, TableName, TransactPart, Update,
-};
+use ringleader_item::{IndexName, ReturnCapacity, TableName};
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -123,91 +122,54 @@ impl<'a> Need<'a> {
         Self { subject, ..Self::new(action, Resource::of(table, None)) }
     }
 
-    fn costing(self, capacity: ReturnCapacity) -> Self {
-        Self { capacity: Some(capacity), ..self }
-    }
-
-    fn of_get(get: &'a Get) -> Self {
-        let subject = Subject::Read(std::slice::from_ref(&get.key), get.projection.as_ref());
-        Self::on_table("GetItem", &get.table, subject).costing(get.capacity)
-    }
-
-    fn of_put(put: &'a Put) -> Self {
-        Self::on_table("PutItem", &put.table, Subject::Put(put)).costing(put.capacity)
-    }
-
-    fn of_delete(delete: &'a Delete) -> Self {
-        Self::on_table("DeleteItem", &delete.table, Subject::Delete(delete))
-            .costing(delete.capacity)
-    }
-
-    fn of_update(update: &'a Update) -> Self {
-        Self::on_table("UpdateItem", &update.table, Subject::Update(update))
-            .costing(update.capacity)
-    }
-
-    /// That of a request on one item.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "`of_request` has all requests")]
-    pub(crate) fn of_item(request: &'a Request) -> Option<Self> {
-        match request {
-            Request::GetItem(get) => Some(Self::of_get(get)),
-            Request::PutItem(put) => Some(Self::of_put(put)),
-            Request::UpdateItem(update) => Some(Self::of_update(update)),
-            Request::DeleteItem(delete) => Some(Self::of_delete(delete)),
-            _ => None,
-        }
-    }
-
-    fn of_part(part: &'a TransactPart) -> Self {
-        match part {
-            TransactPart::Check(check) => {
-                Self::on_table("ConditionCheckItem", &check.table, Subject::Check(check))
+    /// Returns the permission for one part of a request.
+    fn of_access(request: &Request, access: ItemAccess<'a>) -> Self {
+        let (action, index, subject) = match access {
+            ItemAccess::Get(get) => (
+                "GetItem",
+                None,
+                Subject::Read(std::slice::from_ref(&get.key), get.projection.as_ref()),
+            ),
+            ItemAccess::Put(put) => ("PutItem", None, Subject::Put(put)),
+            ItemAccess::Update(update) => ("UpdateItem", None, Subject::Update(update)),
+            ItemAccess::Delete(delete) => ("DeleteItem", None, Subject::Delete(delete)),
+            ItemAccess::Check(check) => ("ConditionCheckItem", None, Subject::Check(check)),
+            ItemAccess::Query(query) => ("Query", query.index.as_ref(), Subject::Query(query)),
+            ItemAccess::Scan(scan) => ("Scan", scan.index.as_ref(), Subject::Scan(scan)),
+            ItemAccess::BatchGet(_, wanted) => {
+                ("BatchGetItem", None, Subject::Read(&wanted.keys, wanted.projection.as_ref()))
             }
-            TransactPart::Put(put) => Self::of_put(put),
-            TransactPart::Delete(delete) => Self::of_delete(delete),
-            TransactPart::Update(update) => Self::of_update(update),
+            ItemAccess::BatchWrite(_, writes) => ("BatchWriteItem", None, Subject::Writes(writes)),
+        };
+        Self {
+            subject,
+            enclosing: request.is_transaction().then(|| request.operation()),
+            capacity: request.capacity(),
+            ..Self::new(action, Resource::of(access.table(), index))
         }
+    }
+
+    /// Returns the permission that a request on one item needs, or `None` for any other request.
+    pub(crate) fn of_item(request: &'a Request) -> Option<Self> {
+        let is_one_item = |it: &ItemAccess<'_>| {
+            matches!(
+                it,
+                ItemAccess::Get(_)
+                    | ItemAccess::Put(_)
+                    | ItemAccess::Update(_)
+                    | ItemAccess::Delete(_)
+            )
+        };
+        let access =
+            request.accesses().next().filter(|it| is_one_item(it) && !request.is_transaction())?;
+        Some(Self::of_access(request, access))
     }
 }
 
-pub(crate) fn of_request<'a>(request: &'a Request) -> Vec<Need<'a>> {
+pub(crate) fn of_request(request: &Request) -> Vec<Need<'_>> {
     let operation = request.operation();
     let on_table = |table, subject| Need::on_table(operation, table, subject);
-    let enclosed =
-        |need: Need<'a>, capacity| Need { enclosing: Some(operation), ..need.costing(capacity) };
-    let page = |resource, subject, capacity| {
-        vec![Need { subject, ..Need::new(operation, resource).costing(capacity) }]
-    };
     match request {
-        Request::GetItem(_)
-        | Request::PutItem(_)
-        | Request::UpdateItem(_)
-        | Request::DeleteItem(_) => {
-            vec![Need::of_item(request).expect("it is a request on one item")]
-        }
-        Request::Query(it) => {
-            page(Resource::of(&it.table, it.index.as_ref()), Subject::Query(it), it.capacity)
-        }
-        Request::Scan(it) => {
-            page(Resource::of(&it.table, it.index.as_ref()), Subject::Scan(it), it.capacity)
-        }
-        Request::BatchGetItem(batch) => {
-            let all = batch.tables.iter().map(|(table, it)| {
-                on_table(table, Subject::Read(&it.keys, it.projection.as_ref()))
-            });
-            all.map(|it| it.costing(batch.capacity)).collect()
-        }
-        Request::BatchWriteItem(batch) => batch
-            .tables
-            .iter()
-            .map(|(table, it)| on_table(table, Subject::Writes(it)).costing(batch.capacity))
-            .collect(),
-        Request::TransactGetItems(all) => {
-            all.gets.iter().map(|it| enclosed(Need::of_get(it), all.capacity)).collect()
-        }
-        Request::TransactWriteItems(all) => {
-            all.parts.iter().map(|it| enclosed(Need::of_part(it), all.capacity)).collect()
-        }
         Request::TagResource(it) => vec![on_table(&it.table, Subject::Tags(&it.tags))],
         Request::UntagResource(it) => vec![on_table(&it.table, Subject::TagKeys(&it.keys))],
         Request::CreateTable(ringleader_item::TableDefinition { name: table, .. })
@@ -220,6 +182,19 @@ pub(crate) fn of_request<'a>(request: &'a Request) -> Vec<Need<'a>> {
         Request::ListTables(_) => vec![Need::new(operation, listed(None, ""))],
         Request::DescribeLimits | Request::DescribeEndpoints => {
             vec![Need::new(operation, Resource::All)]
+        }
+        // These are listed, so that a new operation does not compile until it has a permission.
+        Request::GetItem(_)
+        | Request::PutItem(_)
+        | Request::UpdateItem(_)
+        | Request::DeleteItem(_)
+        | Request::Query(_)
+        | Request::Scan(_)
+        | Request::BatchGetItem(_)
+        | Request::BatchWriteItem(_)
+        | Request::TransactGetItems(_)
+        | Request::TransactWriteItems(_) => {
+            request.accesses().map(|it| Need::of_access(request, it)).collect()
         }
     }
 }
@@ -246,7 +221,10 @@ pub(crate) fn of_call<'a>(call: &'a Call, body: &Value) -> Vec<Need<'a>> {
     let operation = call.operation();
     match call {
         Call::Request(request) => of_request(request),
-        Call::LegacyUpdate(update) => vec![Need::of_update(update)],
+        Call::LegacyUpdate(update) => vec![Need {
+            capacity: Some(update.capacity),
+            ..Need::on_table(operation, &update.table, Subject::Update(update))
+        }],
         Call::CreateTable(table) => {
             let (definition, options) = &**table;
             let tags = (!definition.tags.is_empty()).then_some("TagResource");

@@ -2,7 +2,6 @@
 //! that it can have before it is executed, so a refusal has no effect.
 
 use super::pool::{Party, Pool, Room};
-use super::tables::tables_of;
 use ringleader_api::{ApiError, Call, ErrorKind, Request};
 use ringleader_platform::limits::{ANSWER_ITEMS_MAX, BODY_ROOM_TIMEOUT};
 use std::sync::Arc;
@@ -45,8 +44,12 @@ impl AnswerMemory {
         if items == 0 {
             return Ok(None);
         }
-        let parties: Vec<_> =
-            tables_of(call).into_iter().map(Party::Table).chain(user.map(Party::User)).collect();
+        let parties: Vec<_> = call
+            .accessed_tables()
+            .into_iter()
+            .map(Party::Table)
+            .chain(user.map(Party::User))
+            .collect();
         let is_leaderless = is_eventual && matches!(needs_leader, NeedsLeader::No);
         let mut pool = if is_leaderless { &self.leaderless } else { &self.other };
         if let Some(room) = pool.try_take(&parties, items) {

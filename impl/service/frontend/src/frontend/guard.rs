@@ -46,6 +46,7 @@ impl Server {
         context: Context<'_>,
     ) -> Result<Output, ApiError> {
         context.caller.operation.set(call.operation());
+        let is_on_items = call.is_on_items();
         let answering = async {
             self.confirm_open().await?;
             let body = backup_body(&call).await?;
@@ -70,7 +71,7 @@ impl Server {
             answer
         };
         let answer = answering.await;
-        session::conclude(context.caller, answer.as_ref().err());
+        session::conclude(context.caller, is_on_items, answer.as_ref().err());
         context.caller.finish(answer.as_ref().err()).await;
         answer
     }

@@ -55,7 +55,7 @@ impl Address {
             let operation = call.operation();
             let has_items = matches!(call, Call::Statements(_))
                 || operation == "GetRecords"
-                || !super::tables::tables_of(call).is_empty();
+                || !call.accessed_tables().is_empty();
             Self { named, signed_for, operation, has_items }
         })
     }

@@ -11,23 +11,6 @@ use ringleader_cluster::router::Tracker;
 use ringleader_wire::cluster::ClusterId;
 use std::rc::Rc;
 
-/// The operations for which the router reports all that they have seen.
-const TRACKED: [&str; 13] = [
-    "BatchExecuteStatement",
-    "BatchGetItem",
-    "BatchWriteItem",
-    "DeleteItem",
-    "ExecuteStatement",
-    "ExecuteTransaction",
-    "GetItem",
-    "PutItem",
-    "Query",
-    "Scan",
-    "TransactGetItems",
-    "TransactWriteItems",
-    "UpdateItem",
-];
-
 impl Server {
     fn cluster_hash(&self) -> Option<u64> {
         self.service.node.cluster().identity().cluster.map(ClusterId::folded)
@@ -62,10 +45,10 @@ impl Server {
 
 /// Ends the tracking of a request. A stream's record, a table's description or its absence shows a state that has no
 /// position, so the session must go to the leaders next.
-pub(super) fn conclude(caller: &Caller, error: Option<&ApiError>) {
+pub(super) fn conclude(caller: &Caller, is_on_items: bool, error: Option<&ApiError>) {
     let is_missing = error.is_some_and(|it| it.kind() == ErrorKind::ResourceNotFound);
     if let Some(tracker) = &caller.session
-        && (is_missing || !TRACKED.contains(&caller.operation.get()))
+        && (is_missing || !is_on_items)
     {
         tracker.see_all(&SessionToken::UNTRACKED);
     }

@@ -6,12 +6,13 @@
 use super::Access;
 use super::catalog::{Source, Table};
 use super::usage::Key;
+use ringleader_api::access::ItemAccess;
 use ringleader_core::admission::UNIT;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::capacity::Price;
 use ringleader_item::{
     AttributeValue, IndexName, IndexProjection, Item, KeyLayout, KeyTest, PackedItem, Query, Scan,
-    SourceKind, TransactPart, Units, Update,
+    SourceKind, Units, Update,
 };
 use std::ops::Bound;
 use std::rc::Rc;
@@ -172,12 +173,24 @@ impl Table {
         Some([own].into_iter().chain(indexes).collect())
     }
 
-    pub(super) fn transact(&self, part: &TransactPart) -> Option<Vec<Claim>> {
-        match part {
-            TransactPart::Check(check) => self.change(&check.key, Price::Transaction, |_| false),
-            TransactPart::Put(put) => self.put(&put.item, Price::Transaction),
-            TransactPart::Delete(delete) => self.delete(&delete.key, Price::Transaction),
-            TransactPart::Update(update) => self.update(update, Price::Transaction),
+    /// Returns the claims of one part of a request. A batch has none here, because its operations are admitted one by one.
+    pub(super) fn claims(
+        &self,
+        access: ItemAccess<'_>,
+        in_transaction: bool,
+    ) -> Option<Vec<Claim>> {
+        let price = |alone| if in_transaction { Price::Transaction } else { alone };
+        match access {
+            ItemAccess::Get(get) => {
+                Some(vec![self.get(&get.key, price(read_price(get.consistent_read)))?])
+            }
+            ItemAccess::Put(put) => self.put(&put.item, price(Price::Plain)),
+            ItemAccess::Update(update) => self.update(update, price(Price::Plain)),
+            ItemAccess::Delete(delete) => self.delete(&delete.key, price(Price::Plain)),
+            ItemAccess::Check(check) => self.change(&check.key, Price::Transaction, |_| false),
+            ItemAccess::Query(query) => Some(vec![self.query(query)?]),
+            ItemAccess::Scan(scan) => Some(vec![self.scan(scan)?]),
+            ItemAccess::BatchGet(..) | ItemAccess::BatchWrite(..) => None,
         }
     }
 }

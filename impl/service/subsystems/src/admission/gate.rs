@@ -99,9 +99,7 @@ impl Admission {
             return self.service.execute_through(router, request).await;
         };
         if let Err(denial) = self.admit(&claims).await {
-            let is_transaction =
-                matches!(request, Request::TransactGetItems(_) | Request::TransactWriteItems(_));
-            let Some(reason) = denial.reason.as_ref().filter(|_| is_transaction) else {
+            let Some(reason) = denial.reason.as_ref().filter(|_| request.is_transaction()) else {
                 return Err(error_of(vec![denial]));
             };
             let parts = 0..=claims.last().map_or(0, |claim| claim.part);
@@ -121,11 +119,18 @@ impl Admission {
         let price = read_price(get.consistent_read);
         let claim = self.fresh(&get.table)?.get(&get.key, price)?;
         let covers = |cost| !self.settings.throttle || claim.slot().held() >= cost;
-        let stored = covers(claim.estimate).then(read)??;
+        if !covers(claim.estimate) {
+            return None;
+        }
+        let stored = read()?;
         let size = stored.0.as_deref().map_or(Some(0), |it| PackedItem::size_of(it).ok())?;
         let cost = tokens(Units::read(size, price));
         // Nothing was taken in advance, so all of the cost is due now.
-        covers(cost).then(|| self.charge(&Claim { estimate: 0, ..claim }, cost)).map(|()| stored)
+        if !covers(cost) {
+            return None;
+        }
+        self.charge(&Claim { estimate: 0, ..claim }, cost);
+        Some(stored)
     }
 
     /// The table of a request; `None` if it does not exist, which the request itself reports.
@@ -138,46 +143,14 @@ impl Admission {
     }
 
     /// `None` for a request that uses no capacity or that its table will refuse.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the other requests use no capacity")]
     async fn claims(&self, request: &Request) -> Result<Option<Vec<Claim>>, ApiError> {
-        let (mut all, mut part) = (Vec::new(), 0);
-        let mut add = async |name: &TableName, of: &dyn Fn(&Table) -> Option<Vec<Claim>>| {
-            let Some(claims) = self.existing(name).await?.and_then(|table| of(&table)) else {
-                return Ok::<_, ApiError>(false);
-            };
-            all.extend(claims.into_iter().map(|claim| Claim { part, ..claim }));
-            part += 1;
-            Ok(true)
-        };
-        let one = |claim: Option<Claim>| claim.map(|claim| vec![claim]);
-        let mut fits = true;
-        match request {
-            Request::PutItem(it) => {
-                fits = add(&it.table, &|t| t.put(&it.item, Price::Plain)).await?;
+        let (mut all, mut fits) = (Vec::new(), request.capacity().is_some());
+        for (part, access) in request.accesses().enumerate() {
+            let table = self.existing(access.table()).await?;
+            match table.and_then(|table| table.claims(access, request.is_transaction())) {
+                Some(claims) => all.extend(claims.into_iter().map(|claim| Claim { part, ..claim })),
+                None => fits = false,
             }
-            Request::UpdateItem(it) => {
-                fits = add(&it.table, &|t| t.update(it, Price::Plain)).await?;
-            }
-            Request::DeleteItem(it) => {
-                fits = add(&it.table, &|t| t.delete(&it.key, Price::Plain)).await?;
-            }
-            Request::GetItem(it) => {
-                let price = read_price(it.consistent_read);
-                fits = add(&it.table, &|t| one(t.get(&it.key, price))).await?;
-            }
-            Request::Query(it) => fits = add(&it.table, &|t| one(t.query(it))).await?,
-            Request::Scan(it) => fits = add(&it.table, &|t| one(t.scan(it))).await?,
-            Request::TransactGetItems(transaction) => {
-                for it in &transaction.gets {
-                    fits &= add(&it.table, &|t| one(t.get(&it.key, Price::Transaction))).await?;
-                }
-            }
-            Request::TransactWriteItems(transaction) => {
-                for it in &transaction.parts {
-                    fits &= add(it.table(), &|t| t.transact(it)).await?;
-                }
-            }
-            _ => fits = false,
         }
         Ok(fits.then_some(all))
     }
@@ -216,7 +189,7 @@ impl Admission {
         claims: &[Claim],
     ) -> Result<Answer, ApiError> {
         let wanted =
-            capacity_of(&mut request).map(|it| std::mem::replace(it, ReturnCapacity::Indexes));
+            request.capacity_mut().map(|it| std::mem::replace(it, ReturnCapacity::Indexes));
         let mut answer = self.service.execute_through(router, request).await;
         match &mut answer {
             Ok(answer) => {
@@ -384,23 +357,6 @@ impl Admission {
         }
         Ok(answer)
     }
-}
-
-#[expect(clippy::wildcard_enum_match_arm, reason = "the other requests use no capacity")]
-fn capacity_of(request: &mut Request) -> Option<&mut ReturnCapacity> {
-    Some(match request {
-        Request::PutItem(it) => &mut it.capacity,
-        Request::UpdateItem(it) => &mut it.capacity,
-        Request::DeleteItem(it) => &mut it.capacity,
-        Request::GetItem(it) => &mut it.capacity,
-        Request::Query(it) => &mut it.capacity,
-        Request::Scan(it) => &mut it.capacity,
-        Request::BatchGetItem(it) => &mut it.capacity,
-        Request::BatchWriteItem(it) => &mut it.capacity,
-        Request::TransactGetItems(it) => &mut it.capacity,
-        Request::TransactWriteItems(it) => &mut it.capacity,
-        _ => return None,
-    })
 }
 
 /// Returns the accounts of an answer, and leaves in it only what the client asked for.

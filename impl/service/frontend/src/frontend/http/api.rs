@@ -15,7 +15,6 @@ use crate::frontend::output::Content;
 use crate::frontend::regions::{Address, terraform_region};
 use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
 use crate::frontend::state::{Client, NO_OPERATION, Target};
-use crate::frontend::tables::tables_of;
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
@@ -83,7 +82,11 @@ impl Front {
         let (tables, (operation, pending)) = {
             let parsed = self.receive(&parts, body, &mut share, &from, client).await;
             (
-                if let Ok(Received::Call(call)) = &parsed { tables_of(call) } else { Vec::new() },
+                if let Ok(Received::Call(call)) = &parsed {
+                    call.accessed_tables()
+                } else {
+                    Vec::new()
+                },
                 self.begin(parsed, parts, from, client),
             )
         };
