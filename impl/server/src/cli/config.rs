@@ -2,7 +2,7 @@
 
 use super::join::Joined;
 use ringleader_cluster::store;
-use ringleader_platform::config::flags::Flags;
+use ringleader_platform::config::Flags;
 use ringleader_platform::config::placement::{JOINED, has_joined};
 use ringleader_platform::config::{Config, tls};
 use ringleader_platform::exit::Failure;

@@ -16,7 +16,7 @@ use super::serve::stop_request;
 use cluster::Cluster;
 use ringleader_platform::config::admission::AdmissionMode;
 use ringleader_platform::config::archive::{Location, NamedBucket, S3};
-use ringleader_platform::config::{ErrorWording, placement};
+use ringleader_platform::config::{ErrorWording, defaults};
 use ringleader_platform::exit::Failure;
 use ringleader_platform::system::Random;
 use std::fs;
@@ -74,14 +74,14 @@ pub(crate) struct Arguments {
     #[arg(value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
     nodes: u8,
     /// Split a table or partition that is larger than this; 0 never does.
-    #[arg(long, value_name = "BYTES", default_value_t = placement::split_bytes())]
+    #[arg(long, value_name = "BYTES", default_value_t = defaults::split_bytes())]
     split_bytes: u64,
     /// Split a table or partition that keeps getting more requests a second than this; 0 never does
     /// [default: 20000 with more than three nodes, otherwise 0].
     #[arg(long, value_name = "N")]
     split_load: Option<u64>,
     /// Replace the replicas of a node that has been silent for this long.
-    #[arg(long, value_name = "SECONDS", default_value_t = placement::heal_after())]
+    #[arg(long, value_name = "SECONDS", default_value_t = defaults::heal_after())]
     heal_after: u64,
     /// Over how many replication groups the tables are spread. Fixed at the first start.
     #[arg(long, value_name = "N", default_value_t = 1)]

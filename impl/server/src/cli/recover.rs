@@ -5,7 +5,7 @@ use super::key::Key;
 use hyper::Method;
 use ringleader_cluster::recovery::{Plan, Progress, Stage};
 use ringleader_core::host::GroupId;
-use ringleader_platform::config::flags::Flags;
+use ringleader_platform::config::Flags;
 use ringleader_platform::exit::Failure;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

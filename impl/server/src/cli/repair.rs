@@ -16,7 +16,7 @@ use ringleader_frontend::node::{cluster_settings, epoch};
 use ringleader_node::repair::{RepairError, fetch_in_cluster, identity_of};
 use ringleader_node::{Cluster, Node, PeerTls};
 use ringleader_platform::config::Config;
-use ringleader_platform::config::flags::Flags;
+use ringleader_platform::config::Flags;
 use ringleader_platform::config::origin::FOUNDED;
 use ringleader_platform::config::tls::NodeTls;
 use ringleader_platform::exit::Failure;

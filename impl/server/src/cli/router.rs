@@ -8,16 +8,13 @@ use figment::providers::Format;
 use ringleader_frontend::node::cluster_settings::{self, SharedSettings};
 use ringleader_frontend::{frontend, node};
 use ringleader_node::Node;
-use ringleader_platform::config::access::{self, WhenFull};
-use ringleader_platform::config::address::Address;
-use ringleader_platform::config::tls::{ApiTls, NodeTls};
+use ringleader_platform::config::tls::ApiTls;
 use ringleader_platform::config::toml_format::Toml;
-use ringleader_platform::config::{Config, ErrorWording, cache, seeds};
+use ringleader_platform::config::{Config, RouterFlags, cache};
 use ringleader_platform::exit::Failure;
 use ringleader_platform::system::{files, process};
 use ringleader_state::NodeState;
 use ringleader_wire::cluster::FeatureLevel;
-use serde::{Deserialize, Serialize};
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -46,77 +43,12 @@ pub(crate) struct Arguments {
     #[arg(long)]
     stop_with_stdin: bool,
     #[command(flatten)]
-    settings: Settings,
-}
-
-/// Each is absent unless it was given.
-#[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[command(
-    next_help_heading = "Settings (flags override the environment, which overrides the file)"
-)]
-struct Settings {
-    /// The peer or API addresses of some nodes, or a DNS name for them. One that answers is enough.
-    #[arg(long, value_name = "HOST:PORT,...", env = "RINGLEADER_JOIN")]
-    #[serde(default, deserialize_with = "seeds::deserialize")]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    join: Vec<String>,
-    /// How long to wait for the cluster at the start: 10 by default; 0 waits without a limit.
-    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_JOIN_TIMEOUT")]
-    join_timeout: Option<u64>,
-    /// The address that it listens on for clients.
-    #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_API_ADDRESS")]
-    api_address: Option<Address>,
-    /// Threads for TLS, HTTP and JSON; 0 for none. The default depends on the number of cores.
-    #[arg(long, value_name = "COUNT", env = "RINGLEADER_FRONTEND_THREADS")]
-    frontend_threads: Option<usize>,
-    /// Memory for a write-through cache of items and query results; none by default.
-    #[arg(long, value_name = "BYTES", env = "RINGLEADER_ROUTER_CACHE_BYTES")]
-    cache_bytes: Option<u64>,
-    /// For how long the cache may miss a write that did not pass this router: 5 by default.
-    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ROUTER_CACHE_TTL")]
-    cache_ttl: Option<u64>,
-    /// A file of access keys, in the form that AWS's tools read.
-    #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
-    credentials: Option<PathBuf>,
-    /// A file with the secret from which the users' keys are derived.
-    #[arg(long, value_name = "FILE", env = "RINGLEADER_ACCESS_SECRET_FILE")]
-    access_secret_file: Option<PathBuf>,
-    /// For how long users are served by keys and policies that cannot be confirmed.
-    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ACCESS_GRACE")]
-    access_grace: Option<u64>,
-    /// The directory of the audit log. Without it the records go to standard error.
-    #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_AUDIT_DIR")]
-    audit_dir: Option<PathBuf>,
-    /// The bound on the audit log.
-    #[arg(long, value_name = "BYTES", env = "RINGLEADER_AUDIT_BYTES")]
-    audit_bytes: Option<u64>,
-    /// What a full audit log does.
-    #[arg(long, value_name = "ACTION", env = "RINGLEADER_AUDIT_WHEN_FULL")]
-    audit_when_full: Option<WhenFull>,
-    /// A file with the secret that all nodes share.
-    #[arg(long, value_name = "FILE", env = "RINGLEADER_PEER_SECRET_FILE")]
-    peer_secret_file: Option<PathBuf>,
-    /// Let web pages of these origins use the API without credentials; `*` allows all.
-    #[arg(
-        long,
-        value_name = "ORIGIN,...",
-        env = "RINGLEADER_ALLOWED_ORIGINS",
-        value_delimiter = ','
-    )]
-    allowed_origins: Option<Vec<String>>,
-    /// Which of AWS's wordings error messages follow.
-    #[arg(long, value_name = "WORDING", env = "RINGLEADER_ERROR_WORDING")]
-    error_wording: Option<ErrorWording>,
-    #[arg(skip)]
-    api_tls: Option<ApiTls>,
-    #[arg(skip)]
-    peer_tls: Option<NodeTls>,
+    settings: RouterFlags,
 }
 
 impl Arguments {
     pub(super) fn new(config: PathBuf) -> Self {
-        Self { config: Some(config), stop_with_stdin: false, settings: Settings::default() }
+        Self { config: Some(config), stop_with_stdin: false, settings: RouterFlags::default() }
     }
 }
 
@@ -145,32 +77,22 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
     let text = text.map_err(|error| unusable(&error))?.unwrap_or_default();
     let flags = toml::to_string(&arguments.settings).map_err(|error| unusable(&error))?;
     let merged = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
-    let settings: Settings = merged
+    let settings: RouterFlags = merged
         .extract()
         .map_err(|error| unusable(&ringleader_platform::config::one_line(error)))?;
-    let seeds = settings.join;
+    let seeds = settings.join.clone();
     if seeds.is_empty() {
         return Err(unusable(&"join: name the peer address of at least one node"));
     }
-    let api = settings.api_address.ok_or_else(|| unusable(&"api_address: it is missing"))?;
-    let config = Config {
-        frontend_threads: settings.frontend_threads,
+    let api =
+        settings.api_address.clone().ok_or_else(|| unusable(&"api_address: it is missing"))?;
+    let base = Config {
         cache: cache::Settings::new(settings.cache_bytes, settings.cache_ttl)
             .map_err(|it| unusable(&it))?,
-        credentials: settings.credentials,
-        access_secret_file: settings.access_secret_file,
-        access_grace: settings.access_grace.unwrap_or_else(access::grace),
-        audit_dir: settings.audit_dir,
-        audit_bytes: settings.audit_bytes.unwrap_or_else(access::audit_bytes),
-        audit_when_full: settings.audit_when_full.unwrap_or_default(),
-        peer_secret_file: settings.peer_secret_file,
-        allowed_origins: settings.allowed_origins.unwrap_or_default(),
-        error_wording: settings.error_wording.unwrap_or_default(),
         join_timeout: settings.join_timeout.unwrap_or(JOIN_TIMEOUT),
-        api_tls: settings.api_tls,
-        peer_tls: settings.peer_tls,
         ..Config::new(0, PathBuf::new(), (api.clone(), api), Vec::new())
     };
+    let config = settings.applied_to(base);
     config
         .check_origins()
         .and(config.check_access())

@@ -12,7 +12,7 @@ use super::{backup, init, repair, router, serve};
 use ringleader_node::{LocalBoxFuture, Node};
 use ringleader_platform::auth::credentials::Secret;
 use ringleader_platform::auth::signature;
-use ringleader_platform::config::flags::Flags;
+use ringleader_platform::config::Flags;
 use ringleader_platform::limits::CONNECTIONS_MAX;
 use ringleader_platform::system::with_variable;
 use ringleader_state::NodeState;
@@ -139,7 +139,7 @@ pub fn signed_headers_in(
     (key, secret): (&str, &str),
     unix_s: u64,
 ) -> Option<Vec<(String, String)>> {
-    let region = region.map_or_else(ringleader_platform::config::region, str::to_owned);
+    let region = region.map_or_else(ringleader_platform::config::defaults::region, str::to_owned);
     let request = hyper::Request::builder().method(method).uri(path).header("host", "localhost");
     let (mut request, ()) = headers
         .iter()

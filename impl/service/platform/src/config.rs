@@ -6,31 +6,28 @@ pub mod admission;
 pub mod agreed;
 pub mod archive;
 pub mod cache;
-pub mod flags;
+mod declaration;
 mod kv;
 pub mod origin;
 pub mod placement;
 pub mod regions;
 mod secret;
 pub mod seeds;
+mod settings;
 mod threads;
 pub mod tls;
 pub mod toml_format;
 pub mod web;
 
+pub use settings::{Config, Flags, RouterFlags, defaults};
+
 use crate::auth::credentials::Credentials;
 use crate::auth::signature::Verifier;
-use crate::config::admission::{AdmissionMode, Settings};
-use crate::config::flags::Flags;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::config::toml_format::Toml;
 use crate::exit::Failure;
-use crate::limits::{
-    CACHE_BYTES, GROUPS_MAX, MEMORY_BYTES_MIN, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX,
-};
+use crate::limits::{GROUPS_MAX, MEMORY_BYTES_MIN, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX};
 use crate::system::{Limit, files, limit};
-use access::WhenFull;
-use address::Address;
 use figment::Figment;
 use figment::providers::Format;
 use ringleader_core::group::{self, Drift, Lease, Timing};
@@ -39,7 +36,7 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Tuning;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Checkpoints that come more often cost more than what they save.
 const CHECKPOINT_BYTES_MIN: usize = 64 << 10;
@@ -57,228 +54,6 @@ const CLOCK_DRIFT_MAX: Drift = Drift { parts: 1, of: 10 };
 /// No node has a longer lease, and every node waits this one out: so reads stay right while nodes differ in
 /// their settings. To lengthen it takes two releases, of which the first only waits longer.
 const LEASE_MAX: Lease = Lease { span: Tick(200_000), drift: CLOCK_DRIFT_MAX };
-
-/// The configuration of one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a setting")]
-pub struct Config {
-    /// This node's replica.
-    pub id: u8,
-    /// Where its log and tree are.
-    pub data_dir: PathBuf,
-    /// Where clients are served.
-    pub api_address: Address,
-    /// Where peers' frames arrive.
-    pub peer_address: Address,
-    /// Threads for TLS, HTTP and JSON. If absent, the number of cores decides.
-    pub frontend_threads: Option<usize>,
-    /// Only a router has a cache.
-    #[serde(skip)]
-    pub cache: Option<cache::Settings>,
-    /// A follower campaigns after hearing from no leader for this long, plus as much jitter.
-    #[serde(default = "election_timeout_ms")]
-    pub election_timeout_ms: u64,
-    /// A leader speaks at least this often.
-    #[serde(default = "heartbeat_interval_ms")]
-    pub heartbeat_interval_ms: u64,
-    /// The state of a group is made durable after so many bytes of changes, which are in memory until then;
-    /// the log holds about three times as many, and a restart applies up to so many again. Writes spread
-    /// over tables of gigabytes cost less with more.
-    #[serde(default = "checkpoint_bytes")]
-    pub checkpoint_bytes: usize,
-    /// Memory for cached data. It counts only if `memory_bytes` is absent.
-    #[serde(default = "cache_bytes")]
-    pub cache_bytes: usize,
-    /// The memory for the store's caches and unflushed changes. If absent, it follows from the two settings
-    /// above.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub memory_bytes: Option<usize>,
-    /// The storage engine. An existing store keeps its own.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub engine: Option<Engine>,
-    /// The largest share of the time that the LSM tree's compaction works, in percent.
-    #[serde(default = "compaction_percent")]
-    pub compaction_percent: u8,
-    /// Writes that add data are refused while less than this is free on the disk. If absent, it follows
-    /// from the size of the disk and from `checkpoint_bytes`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub disk_reserve_bytes: Option<u64>,
-    /// The bytes a second that the background scrub verifies. With 0 there is none.
-    #[serde(default = "scrub_rate")]
-    pub scrub_rate: u64,
-    /// The region's name in resource names, and in the scope of signatures.
-    #[serde(default = "region")]
-    pub region: String,
-    /// A file of access keys, in the form that AWS's tools read. Without it any client may do
-    /// everything.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub credentials: Option<PathBuf>,
-    /// A file with the secret from which the users' keys are derived.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub access_secret_file: Option<PathBuf>,
-    /// For how long users are served by keys and policies that cannot be confirmed.
-    #[serde(default = "access::grace")]
-    pub access_grace: u64,
-    /// The directory of the audit log. A node's default is `audit` in its data directory.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub audit_dir: Option<PathBuf>,
-    /// The bound on the audit log.
-    #[serde(default = "access::audit_bytes")]
-    pub audit_bytes: u64,
-    /// What a full audit log does.
-    #[serde(default = "WhenFull::default")]
-    pub audit_when_full: WhenFull,
-    /// Whether the node serves clients itself, or only through routers.
-    #[serde(default = "access::client_api")]
-    pub client_api: bool,
-    /// A file with the master key of encryption at rest: 64 hexadecimal digits.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub encryption_key_file: Option<PathBuf>,
-    /// The nodes of other regions, for global tables: `NAME=URL`, once for each address.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub regions: Vec<String>,
-    /// A file with the secret that all regions share.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replication_secret_file: Option<PathBuf>,
-    /// The authority that signed the API certificates of the other regions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replication_authority: Option<PathBuf>,
-    /// The changes that a partition keeps for a region that is behind.
-    #[serde(default = "regions::backlog_bytes")]
-    pub replication_backlog_bytes: u64,
-    /// The least time for which a global table keeps the stamps of writes and deletes.
-    #[serde(default = "regions::tombstone_seconds")]
-    pub replication_tombstone_seconds: u64,
-    /// Delays messages between regions on purpose, in each direction, to test an application.
-    #[serde(default = "u64::default")]
-    pub replication_delay_ms: u64,
-    /// A file with a secret that all nodes of the cluster share. A peer or a repair must prove that it has
-    /// the secret.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub peer_secret_file: Option<PathBuf>,
-    /// The origins of web pages that may use the API without credentials, beside loopback origins.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub allowed_origins: Vec<String>,
-    /// Which of AWS's wordings error messages follow.
-    #[serde(default)]
-    pub error_wording: ErrorWording,
-    /// How long global indexes lag behind their tables on purpose, to test applications.
-    #[serde(default)]
-    pub index_lag_ms: u64,
-    /// For how many seconds an expired item stays on purpose, to test applications.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ttl_delay: Option<u64>,
-    /// Whether the node goes by its machine's clock, however that is set. `dev` and `local` have only that one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub machine_clock: bool,
-    /// Only a database of `local -inMemory` has one.
-    #[serde(skip)]
-    pub has_sparse_log: bool,
-    /// Where the node writes a full flight recording, for `ringleader debug validate`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub flight_dir: Option<PathBuf>,
-    /// Which generation of admission control throttles requests. All nodes have the same.
-    #[serde(default)]
-    pub admission: AdmissionMode,
-    /// Its limits and periods.
-    #[serde(default, skip_serializing_if = "Settings::is_default")]
-    pub admission_settings: Settings,
-    /// Whether a confirmed leader answers strong reads alone for a while, which rests on the rates of
-    /// clocks. Otherwise a majority confirms it for each, and no clock matters.
-    #[serde(default = "lease")]
-    pub lease: bool,
-    /// The ids of the members with which the group began, which never change; all replicas if it is
-    /// not said. A replica that is not among them starts empty and waits until it is added
-    /// (`ringleader members`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub members: Option<BTreeSet<u8>>,
-    /// The ids of those replicas, present or future, that hold a log and no tables: they vote and their
-    /// copies count, but they never lead. A replica's kind never changes.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub log_replicas: BTreeSet<u8>,
-    /// Over how many replication groups of these members the tables are spread, each table whole in one.
-    /// It never changes. One group has one leader; with several the nodes share the work.
-    #[serde(default = "groups")]
-    pub groups: u32,
-    /// Home groups with fewer members than this grow as nodes join.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copies: Option<u8>,
-    /// The seeds: API or peer addresses through which this node joins its cluster, and finds it again.
-    #[serde(default, deserialize_with = "seeds::deserialize")]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub join: Vec<String>,
-    /// For how many seconds an empty node tries to join. With 0 there is no limit.
-    #[serde(default = "placement::join_timeout")]
-    pub join_timeout: u64,
-    /// Where other nodes reach a node that joins, if not at its `peer_address`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub advertise_address: Option<Address>,
-    /// The node's failure domain. The replicas of a partition are kept in different zones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub zone: Option<String>,
-    /// The node's share of the replicas, relative to the other nodes.
-    #[serde(default = "placement::weight")]
-    pub weight: u32,
-    /// A table or partition that is larger than this splits. With 0 none does.
-    #[serde(default = "placement::split_bytes")]
-    pub split_bytes: u64,
-    /// A table or partition that keeps getting more requests a second than this splits. With 0 none does.
-    /// If absent, it depends on the number of nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub split_load: Option<u64>,
-    /// A busy partition with more items than this estimates its counts.
-    #[serde(default = "placement::exact_count_items")]
-    pub exact_count_items: u64,
-    /// After how many seconds of silence the replicas of a node are replaced.
-    #[serde(default = "placement::heal_after")]
-    pub heal_after: u64,
-    /// Whether replicas and leaders of partitions move to even out the nodes.
-    #[serde(default = "placement::rebalance")]
-    pub rebalance: bool,
-    /// How long a request of Dynamo mode waits for its quorum.
-    #[serde(default = "kv::timeout_ms")]
-    pub kv_timeout_ms: u64,
-    /// The bound on the hints that a node keeps for others.
-    #[serde(default = "kv::hint_bytes")]
-    pub kv_hint_bytes: u64,
-    /// The bytes a second that a node may move for anti-entropy, range transfer and hints.
-    #[serde(default = "kv::repair_rate")]
-    pub kv_repair_rate: u64,
-    /// How long a tombstone is kept after every node has confirmed it.
-    #[serde(default = "kv::tombstone_grace")]
-    pub kv_tombstone_grace: u64,
-    /// How long a node that is being drained may be silent before the ring gives it up.
-    #[serde(default = "kv::abandon_after")]
-    pub kv_abandon_after: u64,
-    /// The folder or `s3://BUCKET/PREFIX` for backups. All nodes must reach the same one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive: Option<String>,
-    /// The buckets that exports and imports may name: `s3://NAME`, `NAME=LOCATION` or `*=FOLDER`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub buckets: Vec<String>,
-    /// The address of an S3-compatible service, in place of AWS's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub s3_endpoint: Option<String>,
-    /// The region of the S3 buckets.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub s3_region: Option<String>,
-    /// The bytes a second that a node copies for backups and exports.
-    #[serde(default = "archive::backup_rate")]
-    pub backup_rate: u64,
-    /// The bytes of changes that a partition keeps for an archive that is behind.
-    #[serde(default = "archive::backlog_bytes")]
-    pub archive_backlog_bytes: u64,
-    /// Encrypts the clients' connections: they use `https`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub api_tls: Option<ApiTls>,
-    /// Encrypts what nodes say to each other, and takes no peer without a certificate. All nodes of a
-    /// group have it, or none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub peer_tls: Option<NodeTls>,
-    /// Every replica that this node may have to speak to, this node included.
-    pub replicas: Vec<Replica>,
-}
 
 /// The data structure that holds the tables on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
@@ -303,42 +78,6 @@ pub enum ErrorWording {
     May2026,
 }
 
-pub(crate) fn election_timeout_ms() -> u64 {
-    300
-}
-
-pub(crate) fn heartbeat_interval_ms() -> u64 {
-    50
-}
-
-pub fn groups() -> u32 {
-    1
-}
-
-pub(crate) fn lease() -> bool {
-    true
-}
-
-pub(crate) fn checkpoint_bytes() -> usize {
-    Tuning::default().checkpoint_bytes
-}
-
-pub(crate) fn cache_bytes() -> usize {
-    CACHE_BYTES
-}
-
-fn compaction_percent() -> u8 {
-    50
-}
-
-fn scrub_rate() -> u64 {
-    4 << 20
-}
-
-pub fn region() -> String {
-    "local".to_owned()
-}
-
 /// A member of the group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -350,86 +89,6 @@ pub struct Replica {
 }
 
 impl Config {
-    /// A configuration with these required settings, and the defaults for all others.
-    pub fn new(
-        id: u8,
-        data_dir: PathBuf,
-        (api_address, peer_address): (Address, Address),
-        replicas: Vec<Replica>,
-    ) -> Self {
-        Self {
-            id,
-            data_dir,
-            api_address,
-            peer_address,
-            election_timeout_ms: election_timeout_ms(),
-            heartbeat_interval_ms: heartbeat_interval_ms(),
-            checkpoint_bytes: checkpoint_bytes(),
-            cache_bytes: cache_bytes(),
-            memory_bytes: None,
-            engine: None,
-            compaction_percent: compaction_percent(),
-            disk_reserve_bytes: None,
-            scrub_rate: scrub_rate(),
-            region: region(),
-            credentials: None,
-            regions: Vec::new(),
-            replication_secret_file: None,
-            replication_authority: None,
-            replication_backlog_bytes: regions::backlog_bytes(),
-            replication_tombstone_seconds: regions::tombstone_seconds(),
-            replication_delay_ms: u64::default(),
-            frontend_threads: None,
-            cache: None,
-            exact_count_items: placement::exact_count_items(),
-            access_secret_file: None,
-            access_grace: access::grace(),
-            audit_dir: None,
-            audit_bytes: access::audit_bytes(),
-            audit_when_full: WhenFull::default(),
-            client_api: access::client_api(),
-            encryption_key_file: None,
-            peer_secret_file: None,
-            allowed_origins: Vec::new(),
-            error_wording: ErrorWording::default(),
-            index_lag_ms: 0,
-            ttl_delay: None,
-            machine_clock: false,
-            has_sparse_log: false,
-            flight_dir: None,
-            admission: AdmissionMode::Off,
-            admission_settings: Settings::default(),
-            lease: lease(),
-            members: None,
-            log_replicas: BTreeSet::new(),
-            groups: groups(),
-            copies: None,
-            join: Vec::new(),
-            join_timeout: placement::join_timeout(),
-            advertise_address: None,
-            zone: None,
-            weight: placement::weight(),
-            split_bytes: placement::split_bytes(),
-            split_load: None,
-            heal_after: placement::heal_after(),
-            rebalance: placement::rebalance(),
-            kv_timeout_ms: kv::timeout_ms(),
-            kv_hint_bytes: kv::hint_bytes(),
-            kv_repair_rate: kv::repair_rate(),
-            kv_tombstone_grace: kv::tombstone_grace(),
-            kv_abandon_after: kv::abandon_after(),
-            archive: None,
-            buckets: Vec::new(),
-            s3_endpoint: None,
-            s3_region: None,
-            backup_rate: archive::backup_rate(),
-            archive_backlog_bytes: archive::backlog_bytes(),
-            api_tls: None,
-            peer_tls: None,
-            replicas,
-        }
-    }
-
     /// Reads a configuration file, and checks what it comes to with these flags.
     pub fn load(path: &Path, flags: &Flags) -> Result<Self, Failure> {
         Self::load_optional(Some(path), flags)

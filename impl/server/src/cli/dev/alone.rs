@@ -9,7 +9,7 @@ use super::{Arguments, in_data};
 use clap::{Args as _, FromArgMatches as _};
 use ringleader_cluster::store;
 use ringleader_platform::config::Config;
-use ringleader_platform::config::flags::Flags;
+use ringleader_platform::config::Flags;
 use ringleader_platform::exit::Failure;
 use std::fs;
 use std::net::SocketAddr;

@@ -23,7 +23,10 @@ pub(super) struct Marker {
     /// The members with which its group began, in ascending order.
     group: Vec<u8>,
     /// How many groups the node runs.
-    #[serde(default = "ringleader_platform::config::groups", skip_serializing_if = "is_one")]
+    #[serde(
+        default = "ringleader_platform::config::defaults::groups",
+        skip_serializing_if = "is_one"
+    )]
     groups: u32,
     /// Those of these members, and of itself, that hold no tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

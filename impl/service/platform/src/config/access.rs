@@ -22,18 +22,6 @@ pub enum WhenFull {
     Refuse,
 }
 
-pub fn audit_bytes() -> u64 {
-    64 << 20
-}
-
-pub fn grace() -> u64 {
-    300
-}
-
-pub(super) fn client_api() -> bool {
-    true
-}
-
 impl Config {
     /// Whether this process would serve clients that do not sign.
     pub fn is_open(&self) -> bool {

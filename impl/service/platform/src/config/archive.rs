@@ -114,14 +114,6 @@ impl NamedBucket {
     }
 }
 
-pub(super) fn backup_rate() -> u64 {
-    32 << 20
-}
-
-pub(super) fn backlog_bytes() -> u64 {
-    1 << 30
-}
-
 impl Config {
     pub fn archive_location(&self) -> Result<Option<Location>, String> {
         self.archive.as_deref().map(str::parse).transpose().map_err(|it| format!("archive: {it}"))

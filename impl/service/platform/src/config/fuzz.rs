@@ -2,7 +2,7 @@
 
 use super::Config;
 use super::tests::GOOD;
-use crate::config::flags::Flags;
+use crate::config::Flags;
 use crate::exit::Failure;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;

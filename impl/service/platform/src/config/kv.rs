@@ -1,26 +1,6 @@
-//! The defaults and bounds of the settings of Dynamo mode.
+//! The bounds of the settings of Dynamo mode.
 
 use super::Config;
-
-pub(super) fn timeout_ms() -> u64 {
-    3_000
-}
-
-pub(super) fn hint_bytes() -> u64 {
-    1 << 30
-}
-
-pub(super) fn repair_rate() -> u64 {
-    16 << 20
-}
-
-pub(super) fn tombstone_grace() -> u64 {
-    3_600
-}
-
-pub(super) fn abandon_after() -> u64 {
-    600
-}
 
 pub(super) fn check(config: &Config) -> Result<(), String> {
     let Config { kv_timeout_ms: timeout, kv_repair_rate: rate, kv_tombstone_grace: grace, .. } =

@@ -1,10 +1,9 @@
-//! The settings that the control plane acts on: their defaults and their checks.
+//! The settings that the control plane acts on, and their checks.
 
 use super::Config;
 use super::address::Address;
 use crate::limits::REPLICAS_MAX;
 use crate::system::files;
-use ringleader_core::control::NodeInfo;
 use std::path::Path;
 
 /// The file in which a node keeps the id that it got when it joined.
@@ -20,34 +19,6 @@ const SPLIT_BYTES_MIN: u64 = 1024;
 
 /// A year. It keeps the planner's times far from overflow.
 const HEAL_AFTER_MAX: u64 = 365 * 24 * 3600;
-
-/// The size at which tables split unless a setting says otherwise. 0 turns splits by size off.
-pub fn split_bytes() -> u64 {
-    10_000_000_000
-}
-
-/// About as many small items as the default cache holds.
-pub(crate) fn exact_count_items() -> u64 {
-    250_000
-}
-
-/// Long enough for a reboot.
-pub fn heal_after() -> u64 {
-    300
-}
-
-/// The cluster may be starting too.
-pub(crate) fn join_timeout() -> u64 {
-    30
-}
-
-pub(crate) fn weight() -> u32 {
-    NodeInfo::DEFAULT_WEIGHT
-}
-
-pub(crate) fn rebalance() -> bool {
-    true
-}
 
 impl Config {
     pub(super) fn check_placement(&self) -> Result<(), String> {

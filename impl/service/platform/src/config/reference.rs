@@ -1,7 +1,7 @@
 //! Holds the configuration reference against the real settings, defaults and flags.
 
 use super::Config;
-use super::flags::Flags;
+use super::Flags;
 use super::tests::GOOD;
 use super::toml_format::Toml;
 use clap::Args as _;

@@ -7,14 +7,6 @@ use std::collections::BTreeMap;
 const BACKLOG_BYTES_MIN: u64 = 1 << 10;
 const DELAY_MS_MAX: u64 = 10_000;
 
-pub(super) fn backlog_bytes() -> u64 {
-    256 << 20
-}
-
-pub(super) fn tombstone_seconds() -> u64 {
-    60
-}
-
 /// Refuses a name that could not stand in an ARN, a metric or a folder name.
 pub fn check_name(name: &str) -> Result<(), String> {
     let is_valid = (1..=64).contains(&name.len())

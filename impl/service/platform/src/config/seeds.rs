@@ -28,6 +28,13 @@ pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D:
     text.split(',').map(|it| parse(it.trim()).map_err(serde::de::Error::custom)).collect()
 }
 
+/// Does the same as [`deserialize`] for a field that is `None` unless the setting is given.
+pub(super) fn deserialize_given<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Option<Vec<String>>, D::Error> {
+    deserialize(from).map(Some)
+}
+
 fn parse(seed: &str) -> Result<String, String> {
     if seed.starts_with("https://") {
         return Err("for a node with api_tls, name its peer address".to_owned());
