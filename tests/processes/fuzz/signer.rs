@@ -47,18 +47,10 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// A time like `20150830T123600Z`. The days are those of a calendar whose years begin in March
-/// (Hinnant, "chrono-compatible low-level date algorithms").
+/// A time like `20150830T123600Z`.
 fn basic_format(unix: u64) -> String {
-    let (days, seconds) = (unix / 86_400 + 719_468, unix % 86_400);
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (year, month) = (era * 400 + year + month / 10, (month + 2) % 12 + 1);
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
+    let time = chrono::DateTime::from_timestamp(unix.cast_signed(), 0).expect("a time of this era");
+    time.format("%Y%m%dT%H%M%SZ").to_string()
 }
 
 #[test]

@@ -8,9 +8,9 @@ use ringleader_platform::auth::signature::Verifier;
 use ringleader_platform::config::Config;
 use ringleader_platform::config::tls::{ApiTls, NodeTls};
 use ringleader_platform::exit::Failure;
+use ringleader_platform::metrics::Page;
 use ringleader_platform::system::{Work, blocking, files};
 use std::cell::{Cell, RefCell};
-use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -164,21 +164,15 @@ impl Keys {
     }
 
     /// The metrics, in Prometheus's text format.
-    pub fn metrics(&self) -> String {
-        let (failures, expiry) =
-            ("ringleader_reload_failures_total", "ringleader_certificate_expiry_seconds");
-        let mut text = format!(
-            "# HELP {failures} Failed reloads of certificates, secrets or credentials.\n\
-             # TYPE {failures} counter\n{failures} {}\n\
-             # HELP {expiry} When the chain of certificates in use expires, in Unix time.\n# TYPE {expiry} gauge\n",
-            self.failures.get()
-        );
+    pub fn write_metrics(&self, page: &mut Page) {
+        let help = "Failed reloads of certificates, secrets or credentials.";
+        page.counter("ringleader_reload_failures_total", help).value(self.failures.get());
+        let help = "When the chain of certificates in use expires, in Unix time.";
+        let mut expiry = page.gauge("ringleader_certificate_expiry_seconds", help);
         for (port, seconds) in [("api", &self.api_expiry), ("peer", &self.peer_expiry)] {
             if let Some(seconds) = seconds.get() {
-                writeln!(text, "{expiry}{{port=\"{port}\"}} {seconds}")
-                    .expect("a string takes any text");
+                expiry.sample(&[("port", port)], seconds);
             }
         }
-        text
     }
 }

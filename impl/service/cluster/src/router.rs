@@ -51,10 +51,10 @@ use ringleader_core::history::Era;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_item::{TableId, TableName};
 use ringleader_node::Node;
+use ringleader_platform::metrics::Page;
 use ringleader_state::NodeState;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -143,7 +143,7 @@ impl Router {
     }
 
     /// The router's counters, in the text format of Prometheus.
-    pub fn metrics(&self) -> String {
+    pub fn write_metrics(&self, page: &mut Page) {
         let Counters { hits, misses, resends, look_ups } = &self.0.counters;
         let all = [
             ("map_hits", "Commands and reads that reached the owner of their keys.", hits),
@@ -151,11 +151,8 @@ impl Router {
             ("resends", "Commands that were sent again after an unknown outcome.", resends),
             ("look_ups", "Requests to the control plane for the map of a table.", look_ups),
         ];
-        all.iter().fold(ringleader_platform::clock::metrics(), |mut text, (name, help, counter)| {
-            let (name, count) = (format!("ringleader_router_{name}_total"), counter.get());
-            writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter\n{name} {count}\n")
-                .expect("a String takes every text");
-            text
-        })
+        for (name, help, counter) in all {
+            page.counter(&format!("ringleader_router_{name}_total"), help).value(counter.get());
+        }
     }
 }

@@ -46,6 +46,7 @@ use ringleader_api::{ApiError, ErrorKind, Place};
 use ringleader_cluster::router::Consistency;
 use ringleader_cluster::service::Service;
 use ringleader_item::TableName;
+use ringleader_platform::metrics::Page;
 use std::cell::Cell;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -141,11 +142,10 @@ impl Access {
     }
 
     /// In Prometheus's text format.
-    pub(crate) fn metrics(&self) -> String {
-        let (name, count) = ("ringleader_access_denied_total", self.denials.get());
-        format!(
-            "# HELP {name} Requests refused for their key or by a policy.\n# TYPE {name} counter\n{name} {count}\n"
-        ) + &self.log.metrics()
+    pub(crate) fn write_metrics(&self, page: &mut Page) {
+        let help = "Requests refused for their key or by a policy.";
+        page.counter("ringleader_access_denied_total", help).value(self.denials.get());
+        self.log.write_metrics(page);
     }
 }
 

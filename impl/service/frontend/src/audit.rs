@@ -11,6 +11,7 @@ use ringleader_api::{ApiError, ErrorKind};
 use ringleader_platform::config::Config;
 use ringleader_platform::config::access::WhenFull;
 use ringleader_platform::exit::Failure;
+use ringleader_platform::metrics::Page;
 use ringleader_platform::system::task::spawn;
 use ringleader_platform::system::{self, Work, blocking};
 use serde_json::Value;
@@ -229,30 +230,15 @@ impl AuditLog {
     }
 
     /// In Prometheus's text format.
-    pub(crate) fn metrics(&self) -> String {
-        let all = [
-            (
-                "ringleader_audit_dropped_total",
-                "counter",
-                "Audit records that were dropped or deleted.",
-                self.dropped.get(),
-            ),
-            (
-                "ringleader_audit_bytes",
-                "gauge",
-                "The size of the audit log.",
-                self.stored_bytes.get(),
-            ),
-            (
-                "ringleader_audit_blocked",
-                "gauge",
-                "Whether the audit log takes no more records.",
-                self.is_full().into(),
-            ),
-        ];
-        all.map(|(name, kind, help, value)| {
-            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
-        })
-        .concat()
+    pub(crate) fn write_metrics(&self, page: &mut Page) {
+        page.counter(
+            "ringleader_audit_dropped_total",
+            "Audit records that were dropped or deleted.",
+        )
+        .value(self.dropped.get());
+        page.gauge("ringleader_audit_bytes", "The size of the audit log.")
+            .value(self.stored_bytes.get());
+        page.gauge("ringleader_audit_blocked", "Whether the audit log takes no more records.")
+            .value(u8::from(self.is_full()));
     }
 }

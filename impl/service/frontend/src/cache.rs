@@ -29,10 +29,10 @@ use ringleader_core::history::Era;
 use ringleader_core::ids::Tick;
 use ringleader_item::{TableId, TableName};
 use ringleader_platform::config::cache::Settings;
+use ringleader_platform::metrics::Page;
 use ringleader_subsystems::admission::{self, Admission};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::rc::Rc;
 use store::{Hasher, Key, Kind, Store};
 use tokio::time::Instant;
@@ -171,42 +171,29 @@ impl Cache {
     }
 
     /// In Prometheus's text format.
-    pub(crate) fn metrics(&self) -> String {
-        let (mut text, rules) = (String::new(), self.rules.borrow());
-        let mut add = |name: &str, kind: &str, help: &str, samples: &[(&str, u64)]| {
-            let name = format!("ringleader_cache_{name}");
-            let mut written = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-            for (labels, value) in samples {
-                written = written.and(writeln!(text, "{name}{labels} {value}"));
+    pub(crate) fn write_metrics(&self, page: &mut Page) {
+        let mut by_kind = |name, help, count: fn(&Counters) -> &Cell<u64>| {
+            let mut family = page.counter(name, help);
+            for (label, kind) in [("item", Kind::Item), ("query", Kind::Query)] {
+                family.sample(&[("kind", label)], count(self.counters(kind)).get());
             }
-            written.expect("a String takes every text");
         };
-        let by_kind = |count: fn(&Counters) -> &Cell<u64>| {
-            [("{kind=\"item\"}", Kind::Item), ("{kind=\"query\"}", Kind::Query)]
-                .map(|(label, kind)| (label, count(self.counters(kind)).get()))
-        };
-        add(
-            "hits_total",
-            "counter",
-            "Reads that the cache answered at once.",
-            &by_kind(|it| &it.hits),
-        );
-        add("misses_total", "counter", "Reads that waited for a fill.", &by_kind(|it| &it.misses));
-        add(
-            "fills_total",
-            "counter",
-            "Reads of tables that misses have made.",
-            &by_kind(|it| &it.fills),
-        );
-        let (entries, bytes) = rules.entries().size();
-        add(
-            "entries",
-            "gauge",
+        by_kind("ringleader_cache_hits_total", "Reads that the cache answered at once.", |it| {
+            &it.hits
+        });
+        by_kind("ringleader_cache_misses_total", "Reads that waited for a fill.", |it| &it.misses);
+        by_kind("ringleader_cache_fills_total", "Reads of tables that misses have made.", |it| {
+            &it.fills
+        });
+        let (entries, bytes) = self.rules.borrow().entries().size();
+        page.gauge(
+            "ringleader_cache_entries",
             "Entries, including those that are no longer valid.",
-            &[("", entries)],
-        );
-        add("bytes", "gauge", "The memory that the router's cache takes.", &[("", bytes)]);
-        add("limit_bytes", "gauge", "The setting cache_bytes.", &[("", self.settings.bytes)]);
-        text
+        )
+        .value(entries);
+        page.gauge("ringleader_cache_bytes", "The memory that the router's cache takes.")
+            .value(bytes);
+        page.gauge("ringleader_cache_limit_bytes", "The setting cache_bytes.")
+            .value(self.settings.bytes);
     }
 }

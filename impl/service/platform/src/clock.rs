@@ -217,10 +217,9 @@ pub fn note_release(peer: NodeId, is_earlier: bool) {
 }
 
 /// How far the node's own clock is ahead of the reference, in the text format of Prometheus.
-pub fn metrics() -> String {
-    let (name, help) =
-        ("ringleader_clock_offset_milliseconds", "How far this clock is ahead of its peers'.");
-    format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {}\n\n", offset_ms())
+pub fn write_metrics(page: &mut crate::metrics::Page) {
+    let help = "How far this clock is ahead of its peers'.";
+    page.gauge("ringleader_clock_offset_milliseconds", help).value(offset_ms());
 }
 
 /// The machine's clock with any injected fault, in microseconds since 1970. It is not checked against the peers.

@@ -4,7 +4,8 @@
 //!
 //! | Modules | Job |
 //! |---|---|
-//! | `clock`, `config`, `metrics` | Provide the checked time of day, the settings and the counters. |
+//! | `clock`, `config` | Provide the checked time of day and the settings. |
+//! | `metrics` | Counts requests, and renders all metrics for Prometheus. |
 //! | `auth`, `faults`, `workers` | Verify signatures, inject faults, and bound the work on other threads. |
 //! | `system` | Reaches the operating system: clocks, randomness, sockets, files, tasks and process limits. |
 //! | `exit`, `limits`, `peer_service` | Name the exit codes, the bounds and the services between nodes. |

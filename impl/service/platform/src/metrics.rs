@@ -4,10 +4,13 @@
 //! a client asks.
 
 mod by_table;
+mod page;
 mod slow_calls;
 mod usage;
 pub mod waits;
 pub mod written;
+
+pub use page::{Family, Page};
 
 use hyper::StatusCode;
 use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Recorder, Unit};
@@ -150,9 +153,10 @@ impl Metrics {
         self.usage.borrow_mut().count_kv(path, is_read);
     }
 
-    /// The reads and writes of each table, as text.
-    pub fn usage(&self, node: &Node<NodeState>) -> String {
-        self.usage.borrow_mut().scrape(node) + &self.requests.tables.text()
+    /// Adds the reads, the writes and the latency of each table to the page.
+    pub fn write_usage(&self, node: &Node<NodeState>, page: &mut Page) {
+        self.usage.borrow_mut().scrape(node, page);
+        self.requests.tables.write_metrics(page);
     }
 
     /// Everything, as text. Only home groups have gauges, so a halted partition shows in all of theirs.

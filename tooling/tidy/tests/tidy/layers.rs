@@ -13,7 +13,8 @@ struct Layers {
 const PLATFORM: Layers = Layers {
     folder: "impl/service/platform/src/",
     rows: &[
-        &["clock", "config", "metrics"],
+        &["clock", "config"],
+        &["metrics"],
         &["auth", "faults", "workers"],
         &["system"],
         &["exit", "limits", "peer_service"],

@@ -1,19 +1,15 @@
 //! The Prometheus metrics of the shared store.
 
 use ringleader_node::DiskReport;
+use ringleader_platform::metrics::Page;
 use ringleader_storage::store::StoreStats;
-use std::fmt::Write as _;
 use std::time::Duration;
 
-/// The store's figures in Prometheus's text format.
-pub fn text(stats: &StoreStats, disk: Option<DiskReport>) -> String {
+/// Adds the store's figures to the page.
+pub fn write_metrics(stats: &StoreStats, disk: Option<DiskReport>, page: &mut Page) {
     let seconds = |micros| Duration::from_micros(micros).as_secs_f64();
-    let mut text = String::new();
     let mut add = |name: &str, help: &str, value: &dyn std::fmt::Display| {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let name = format!("ringleader_store_{name}");
-        writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
-            .expect("writing to a string succeeds");
+        page.by_name(&format!("ringleader_store_{name}"), help).value(value);
     };
     add("memory_budget_bytes", "The memory budget.", &stats.memory_bytes);
     add("delta_bytes", "Memory of changes that are not flushed yet.", &stats.delta_bytes);
@@ -54,5 +50,4 @@ pub fn text(stats: &StoreStats, disk: Option<DiskReport>) -> String {
         );
         add("disk_full", "1 if writes that add data are refused.", &u8::from(disk.is_full));
     }
-    text
 }

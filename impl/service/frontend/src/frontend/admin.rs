@@ -12,6 +12,7 @@ mod drain;
 mod flight;
 mod health;
 mod members;
+mod metrics;
 mod page;
 mod partitions;
 mod query;
@@ -20,7 +21,6 @@ mod regions;
 mod routes;
 mod settings;
 mod status;
-mod table_metrics;
 
 use super::connections::Activity;
 use super::response::{HttpResponse, line, plain};
@@ -74,32 +74,7 @@ impl Server {
                 plain(StatusCode::OK, "application/json", self.kv.status()?.to_string())
             }
             (&Method::GET, "/metrics") => {
-                let mut text = self
-                    .metrics
-                    .text(&service.home_statuses(), health::has_halted_partition(service))
-                    + &service.router.metrics();
-                text += &self.health.metrics(self.settings.lacks_credentials());
-                text += &self.backups.metrics();
-                text += &self.keys.metrics();
-                text += &self.global.metrics();
-                text += &self.access.metrics();
-                text.extend(self.cache.as_ref().map(|it| it.metrics()));
-                text += &table_metrics::text(&service.node);
-                text += &self.metrics.usage(&service.node);
-                text += &ringleader_platform::metrics::waits::text(
-                    &service.node.waits(),
-                    !service.node.is_client(),
-                );
-                text += &ringleader_platform::metrics::written::text(&service.node);
-                text.extend(self.service.node.store().map(|it| {
-                    ringleader_cluster::store::metrics::text(
-                        &it.stats(),
-                        service.node.disk_report(),
-                    )
-                }));
-                let capacity = self.admission.as_ref().map(|it| it.metrics());
-                let text = text + &capacity.unwrap_or_default();
-                plain(StatusCode::OK, "text/plain; version=0.0.4", text)
+                plain(StatusCode::OK, "text/plain; version=0.0.4", self.metrics_text())
             }
             (method, path) if let Some(route) = backups::Route::of(method, path) => {
                 Box::pin(self.answer_backups(route, query, authorized, activity)).await

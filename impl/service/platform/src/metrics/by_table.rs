@@ -2,10 +2,10 @@
 //!
 //! Clients choose the names, so the series cannot be those of the recorder, which never forgets one.
 
+use crate::metrics::Page;
 use hyper::StatusCode;
 use ringleader_item::TableName;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -60,37 +60,24 @@ impl ByTable {
         }
     }
 
-    /// The metrics in Prometheus's text format. Names of tables need no escaping.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn write_metrics(&self, page: &mut Page) {
         let tables = self.0.lock().unwrap_or_else(PoisonError::into_inner).1.clone();
-        let mut requests = format!(
-            "# HELP {REQUESTS} Requests on the items of a table that ended.\n# TYPE {REQUESTS} counter\n"
-        );
-        let mut seconds = format!(
-            "# HELP {SECONDS} The latency of requests on items, by table.\n# TYPE {SECONDS} histogram\n"
-        );
-        // Writing to a string cannot fail.
-        for (table, counts) in tables {
+        let mut requests = page.counter(REQUESTS, "Requests on the items of a table that ended.");
+        for (table, counts) in &tables {
             for (ended, count) in ["done", "refused", "failed"].into_iter().zip(counts.requests) {
-                let _ =
-                    writeln!(requests, r#"{REQUESTS}{{table="{table}",ended="{ended}"}} {count}"#);
+                requests.sample(&[("table", table.as_str()), ("ended", ended)], count);
             }
-            let (mut below, all) = (0, counts.requests.iter().sum::<u64>());
-            for (ms, count) in BUCKETS_MS.into_iter().zip(counts.buckets) {
-                below += count;
-                let end = Duration::from_millis(ms).as_secs_f64();
-                let _ =
-                    writeln!(seconds, r#"{SECONDS}_bucket{{table="{table}",le="{end}"}} {below}"#);
-            }
-            let _ = writeln!(seconds, r#"{SECONDS}_bucket{{table="{table}",le="+Inf"}} {all}"#);
-            let _ = writeln!(
-                seconds,
-                r#"{SECONDS}_sum{{table="{table}"}} {}"#,
-                counts.sum.as_secs_f64()
-            );
-            let _ = writeln!(seconds, r#"{SECONDS}_count{{table="{table}"}} {all}"#);
         }
-        format!("{requests}\n{seconds}\n")
+        let mut seconds = page.histogram(SECONDS, "The latency of requests on items, by table.");
+        for (table, counts) in &tables {
+            let buckets = BUCKETS_MS.map(Duration::from_millis).into_iter().zip(counts.buckets);
+            seconds.buckets(
+                &[("table", table.as_str())],
+                buckets,
+                counts.requests.iter().sum(),
+                counts.sum,
+            );
+        }
     }
 }
 
@@ -107,7 +94,9 @@ mod tests {
             let status = [StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE][number % 2];
             metrics.count(&name("songs"), status, Duration::from_millis(7));
         }
-        let text = metrics.text();
+        let mut page = Page::default();
+        metrics.write_metrics(&mut page);
+        let text = page.into_text();
         assert!(text.contains(r#"requests_total{table="songs",ended="failed"} 1024"#));
         assert!(
             text.contains(r#"bucket{table="songs",le="0.005"} 0"#)

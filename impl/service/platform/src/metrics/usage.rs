@@ -3,10 +3,10 @@
 //! Replicas already count what they evaluate, so the `DynamoDB` API pays nothing for these counters. Each scrape
 //! adds what the replicas have counted since the last one. Every replica applies a write, so only a leader adds writes.
 
+use crate::metrics::Page;
 use ringleader_node::Node;
 use ringleader_state::NodeState;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 const NAME: &str = "ringleader_table_operations_total";
 
@@ -59,10 +59,10 @@ impl Usage {
         counts.writes += u64::from(!is_read);
     }
 
-    /// Brings the counters up to date, and returns them in Prometheus's text format.
-    pub(super) fn scrape(&mut self, node: &Node<NodeState>) -> String {
+    /// Brings the counters up to date, and adds them to the page.
+    pub(super) fn scrape(&mut self, node: &Node<NodeState>, page: &mut Page) {
         self.add(samples(node));
-        self.text()
+        self.write_metrics(page);
     }
 
     fn add(&mut self, samples: Vec<Sample>) {
@@ -87,22 +87,19 @@ impl Usage {
         self.previous = Some(current);
     }
 
-    /// Names of tables and indexes need no escaping.
-    fn text(&self) -> String {
-        let mut text =
-            format!("# HELP {NAME} Reads and writes of a table.\n# TYPE {NAME} counter\n");
+    fn write_metrics(&self, page: &mut Page) {
+        let mut operations = page.counter(NAME, "Reads and writes of a table.");
         let tables =
             self.totals.iter().map(|((table, index), it)| ("dynamodb", table, &**index, it));
         let kv = self.kv.iter().map(|(table, it)| ("kv", table, "", it));
         for (api, table, index, counts) in tables.chain(kv) {
             for (access, count) in [("read", counts.reads), ("write", counts.writes)] {
-                let _ = writeln!(
-                    text,
-                    r#"{NAME}{{api="{api}",table="{table}",index="{index}",access="{access}"}} {count}"#
+                operations.sample(
+                    &[("api", api), ("table", table), ("index", index), ("access", access)],
+                    count,
                 );
             }
         }
-        text + "\n"
     }
 }
 
@@ -146,7 +143,9 @@ mod tests {
         assert_eq!(scrape(true, 5, 901), (5, 11));
         assert_eq!(scrape(true, 1, 2), (6, 13), "a snapshot was installed");
         usage.add(Vec::new());
-        assert!(!usage.text().contains("songs"));
+        let mut page = Page::default();
+        usage.write_metrics(&mut page);
+        assert!(!page.into_text().contains("songs"));
     }
 
     #[test]

@@ -1,58 +1,53 @@
 //! The histograms of where requests wait, and of the commits of the log.
 
+use crate::metrics::{Family, Page};
 use ringleader_node::waits::{Histogram, Wait, Waits};
-use std::fmt::Write as _;
 use std::time::Duration;
 
 const WAITS: &str = "ringleader_wait_seconds";
 const LOG_SYNCS: &str = "ringleader_log_sync_seconds";
 const BUSY: &str = "ringleader_protocol_thread_cpu_seconds_total";
 
-/// Returns the histograms in Prometheus's text format. A router has no log, and so no histogram of its commits.
-pub fn text(waits: &Waits, has_log: bool) -> String {
-    let mut text = header(WAITS, "How long the requests to groups have waited in each stage.");
+/// Adds the histograms to the page. A router has no log, and so no histogram of its commits.
+pub fn write_metrics(waits: &Waits, has_log: bool, page: &mut Page) {
+    let mut stages =
+        page.histogram(WAITS, "How long the requests to groups have waited in each stage.");
     for (kind, histograms) in [("write", &waits.writes), ("read", &waits.reads)] {
         for (wait, histogram) in Wait::ALL.into_iter().zip(histograms) {
-            text += &series(WAITS, &format!(r#"kind="{kind}",stage="{}""#, wait.name()), histogram);
+            add_series(&mut stages, &[("kind", kind), ("stage", wait.name())], histogram);
         }
     }
     if has_log {
-        text += "\n";
-        text += &header(LOG_SYNCS, "How long the commits of this node's log have taken.");
-        text += &series(LOG_SYNCS, "", &waits.log_syncs);
+        let mut syncs =
+            page.histogram(LOG_SYNCS, "How long the commits of this node's log have taken.");
+        add_series(&mut syncs, &[], &waits.log_syncs);
     }
     if let Some(busy) = waits.thread_cpu_time {
         let help = "The CPU time of the thread that runs the groups and evaluates all calls.";
-        let seconds = busy.as_secs_f64();
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "\n# HELP {BUSY} {help}\n# TYPE {BUSY} counter\n{BUSY} {seconds}");
+        page.counter(BUSY, help).value(busy.as_secs_f64());
     }
-    text + "\n"
 }
 
-fn header(name: &str, help: &str) -> String {
-    format!("# HELP {name} {help}\n# TYPE {name} histogram\n")
-}
-
-fn series(name: &str, labels: &str, histogram: &Histogram) -> String {
-    let seconds = |micros| Duration::from_micros(micros).as_secs_f64().to_string();
-    let bounds = Histogram::BOUNDS_MICROS.into_iter().map(seconds).chain(["+Inf".to_owned()]);
-    let (comma, braced) =
-        if labels.is_empty() { ("", String::new()) } else { (",", format!("{{{labels}}}")) };
-    let (mut text, mut count) = (String::new(), 0);
-    // Writing to a string cannot fail.
-    for (bound, in_bucket) in bounds.zip(histogram.counts) {
-        count += in_bucket;
-        let _ = writeln!(text, r#"{name}_bucket{{{labels}{comma}le="{bound}"}} {count}"#);
-    }
-    let _ = writeln!(text, "{name}_sum{braced} {}", seconds(histogram.sum_micros));
-    let _ = writeln!(text, "{name}_count{braced} {count}");
-    text
+fn add_series(family: &mut Family<'_>, labels: &[(&'static str, &str)], histogram: &Histogram) {
+    let buckets =
+        Histogram::BOUNDS_MICROS.map(Duration::from_micros).into_iter().zip(histogram.counts);
+    family.buckets(
+        labels,
+        buckets,
+        histogram.counts.iter().sum(),
+        Duration::from_micros(histogram.sum_micros),
+    );
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn text(waits: &Waits, has_log: bool) -> String {
+        let mut page = Page::default();
+        write_metrics(waits, has_log, &mut page);
+        page.into_text()
+    }
 
     #[test]
     fn buckets_are_cumulative_and_only_a_node_has_a_log() {

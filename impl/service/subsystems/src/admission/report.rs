@@ -8,11 +8,11 @@ use ringleader_cluster::control::LoadAdvisor as _;
 use ringleader_core::admission::{Cause, UNIT};
 use ringleader_item::{IndexName, TableId, TableName};
 use ringleader_platform::clock::unix_ms;
+use ringleader_platform::metrics::Page;
 use ringleader_platform::peer_service::PeerService;
 use ringleader_platform::system::task::concurrently;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::rc::Rc;
 
 const HOTTEST_KEYS_SHOWN: usize = 10;
@@ -151,52 +151,47 @@ impl Admission {
     }
 
     /// This node's metrics, in the text format of Prometheus. Names of tables and indexes need no escapes.
-    pub fn metrics(&self) -> String {
-        let families = [
-            ("capacity_limit_units", "gauge", "Units per second that a table or index may use."),
+    pub fn write_metrics(&self, page: &mut Page) {
+        let tables = self.tables.borrow();
+        let mut rows = Vec::new();
+        for source in tables.values().flat_map(|table| &table.sources) {
+            let index = source.index.as_ref().map_or("", IndexName::as_str);
+            for (access, traffic) in Access::BOTH.into_iter().zip(&source.usage.borrow().traffic) {
+                let labels =
+                    [("table", source.table.as_str()), ("index", index), ("access", access.name())];
+                let throttled_tokens = traffic.throttled.values().map(|(_, tokens)| tokens).sum();
+                let tokens = [source.meter(access).plan.rate, traffic.consumed, throttled_tokens];
+                rows.push((labels, tokens, traffic.throttled.clone()));
+            }
+        }
+        let in_units = [
+            ("ringleader_capacity_limit_units", "Units per second that a table or index may use."),
             (
-                "consumed_capacity_units_total",
-                "counter",
+                "ringleader_consumed_capacity_units_total",
                 "Units that this node's requests consumed.",
             ),
             (
-                "throttled_capacity_units_total",
-                "counter",
+                "ringleader_throttled_capacity_units_total",
                 "Estimated units of throttled operations.",
             ),
-            ("throttled_operations_total", "counter", "Operations that this node throttled."),
-            ("node_load_percent", "gauge", "Load on the partitions that this node leads."),
         ];
-        let mut samples: [Vec<(String, f64)>; 5] = Default::default();
-        for source in self.tables.borrow().values().flat_map(|table| &table.sources) {
-            let index = source.index.as_ref().map_or("", IndexName::as_str);
-            for (access, traffic) in Access::BOTH.into_iter().zip(&source.usage.borrow().traffic) {
-                let labels = format!(
-                    r#"table="{}",index="{index}",access="{}""#,
-                    source.table,
-                    access.name()
-                );
-                samples[0]
-                    .push((format!("{{{labels}}}"), ratio(source.meter(access).plan.rate, UNIT)));
-                samples[1].push((format!("{{{labels}}}"), ratio(traffic.consumed, UNIT)));
-                let units = traffic.throttled.values().map(|(_, tokens)| tokens).sum();
-                samples[2].push((format!("{{{labels}}}"), ratio(units, UNIT)));
-                for (cause, (operations, _)) in &traffic.throttled {
-                    let labels = format!(r#"{{{labels},cause="{}"}}"#, cause_name(*cause));
-                    samples[3].push((labels, ratio(*operations, 1)));
-                }
+        for (at, (name, help)) in in_units.into_iter().enumerate() {
+            let mut family = page.by_name(name, help);
+            for (labels, tokens, _) in &rows {
+                family.sample(labels, ratio(tokens[at], UNIT));
             }
         }
-        samples[4].push((String::new(), self.load_percent().into()));
-        let mut text = String::new();
-        for ((name, kind, help), samples) in families.into_iter().zip(samples) {
-            let _ =
-                writeln!(text, "# HELP ringleader_{name} {help}\n# TYPE ringleader_{name} {kind}");
-            for (labels, value) in samples {
-                let _ = writeln!(text, "ringleader_{name}{labels} {value}");
+        let mut operations = page.counter(
+            "ringleader_throttled_operations_total",
+            "Operations that this node throttled.",
+        );
+        for &([table, index, access], _, ref throttled) in &rows {
+            for (cause, (count, _)) in throttled {
+                operations.sample(&[table, index, access, ("cause", cause_name(*cause))], count);
             }
         }
-        text
+        page.gauge("ringleader_node_load_percent", "Load on the partitions that this node leads.")
+            .value(self.load_percent());
     }
 }
 

@@ -6,8 +6,8 @@ use super::expiry::UNDELETED;
 use super::records::{Archived, Job, Stage};
 use ringleader_archive::time_text;
 use ringleader_platform::clock::{expiry_ms, unix_ms};
+use ringleader_platform::metrics::Page;
 use serde_json::{Value, json};
-use std::fmt::Write as _;
 
 /// The report lists every unfinished job, and so many of the latest others.
 const ENDED_JOBS_MAX: usize = 200;
@@ -131,28 +131,22 @@ impl Backups {
     }
 
     /// In the text format of Prometheus. Only the coordinator has samples.
-    pub fn metrics(&self) -> String {
-        let Some(coordinator) = self.coordinator.borrow().upgrade() else { return String::new() };
-        let (documents, now_ms, mut text) =
-            (coordinator.ledger.documents(), unix_ms(), String::new());
-        let mut line = |line: std::fmt::Arguments<'_>| {
-            writeln!(text, "{line}").expect("a String takes every text");
-        };
+    pub fn write_metrics(&self, page: &mut Page) {
+        let Some(coordinator) = self.coordinator.borrow().upgrade() else { return };
+        let (documents, now_ms) = (coordinator.ledger.documents(), unix_ms());
         // A deleted table may still have files when another has its name.
         let current =
             documents.tables.values().filter(|it| it.guard.is_some() || it.recovery_days.is_some());
         let tables: std::collections::BTreeMap<_, _> =
             current.map(|it| (&it.name, coordinator.measure(it, now_ms))).collect();
         for (at, (name, help)) in TABLE_METRICS.iter().enumerate() {
-            line(format_args!("# HELP {name} {help}\n# TYPE {name} gauge"));
+            let mut family = page.gauge(name, help);
             for (table, values) in &tables {
-                line(format_args!("{name}{{table=\"{table}\"}} {}", values[at]));
+                family.sample(&[("table", table.as_str())], &values[at]);
             }
         }
-        let name = "ringleader_backup_jobs";
-        line(format_args!(
-            "# HELP {name} Jobs that run, wait after an error, or have failed.\n# TYPE {name} gauge"
-        ));
+        let mut jobs = page
+            .gauge("ringleader_backup_jobs", "Jobs that run, wait after an error, or have failed.");
         for kind in ["backup", "restore", "export", "import"] {
             let mut counts = [0; 3];
             for job in
@@ -162,9 +156,8 @@ impl Backups {
                     + usize::from(job.state() == "failed")] += 1;
             }
             for (state, count) in ["running", "waiting", "failed"].iter().zip(counts) {
-                line(format_args!("{name}{{kind=\"{kind}\",state=\"{state}\"}} {count}"));
+                jobs.sample(&[("kind", kind), ("state", state)], count);
             }
         }
-        text + "\n"
     }
 }

@@ -8,6 +8,7 @@ use ringleader_cluster::service::notices::Condition;
 use ringleader_core::control::NodeState;
 use ringleader_core::global::coordinator::Duty;
 use ringleader_platform::clock::{dispute, unix_ms};
+use ringleader_platform::metrics::Page;
 use ringleader_platform::peer_service::PeerService;
 use ringleader_platform::system::paced_timeout;
 use serde::{Deserialize, Serialize};
@@ -150,37 +151,33 @@ impl Global {
     }
 
     /// This node's share, in Prometheus's text format.
-    pub fn metrics(&self) -> String {
+    pub fn write_metrics(&self, page: &mut Page) {
         let lags = self.lags();
-        let gauge = |name: &str, help: &str, value: fn(&Lag) -> String| {
-            let lines: Vec<_> = lags
-                .iter()
-                .map(|(region, it)| format!("{name}{{to={region:?}}} {}\n", value(it)))
-                .collect();
-            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{}", lines.concat())
+        let mut gauge = |name, help, value: fn(&Lag) -> String| {
+            let mut family = page.gauge(name, help);
+            for (region, lag) in &lags {
+                family.sample(&[("to", region)], value(lag));
+            }
         };
-        [
-            gauge(
-                "ringleader_replication_lag_seconds",
-                "The age of the oldest write that a region lacks.",
-                |it| Duration::from_millis(it.age_ms).as_secs_f64().to_string(),
-            ),
-            gauge(
-                "ringleader_replication_backlog_bytes",
-                "The logged changes that a region lacks.",
-                |it| it.backlog_bytes.to_string(),
-            ),
-            gauge(
-                "ringleader_replication_seeding",
-                "Groups that copy or resend items to a region.",
-                |it| it.seeding.to_string(),
-            ),
-            gauge(
-                "ringleader_replication_failing",
-                "Whether a message to a region, or a shared setting, has failed.",
-                |it| u8::from(it.error.is_some()).to_string(),
-            ),
-        ]
-        .concat()
+        gauge(
+            "ringleader_replication_lag_seconds",
+            "The age of the oldest write that a region lacks.",
+            |it| Duration::from_millis(it.age_ms).as_secs_f64().to_string(),
+        );
+        gauge(
+            "ringleader_replication_backlog_bytes",
+            "The logged changes that a region lacks.",
+            |it| it.backlog_bytes.to_string(),
+        );
+        gauge(
+            "ringleader_replication_seeding",
+            "Groups that copy or resend items to a region.",
+            |it| it.seeding.to_string(),
+        );
+        gauge(
+            "ringleader_replication_failing",
+            "Whether a message to a region, or a shared setting, has failed.",
+            |it| u8::from(it.error.is_some()).to_string(),
+        );
     }
 }

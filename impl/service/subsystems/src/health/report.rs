@@ -9,10 +9,10 @@ use ringleader_cluster::control::history::Compared;
 use ringleader_cluster::service::notices::Condition;
 use ringleader_core::control::NodeState;
 use ringleader_core::host::NodeId;
+use ringleader_platform::metrics::Page;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -291,46 +291,32 @@ impl Survey {
 
 impl Monitor {
     /// The gauges in Prometheus's text format. Those of the cluster are absent until the first survey has ended.
-    pub fn metrics(&self, lacks_credentials: bool) -> String {
-        let mut text = String::new();
-        let mut gauge = |name: &str, help: &str, series: &[(&str, u64)]| {
-            // Writing to a string cannot fail.
-            let _ =
-                writeln!(text, "# HELP ringleader_{name} {help}\n# TYPE ringleader_{name} gauge");
-            for (labels, value) in series {
-                let _ = writeln!(text, "ringleader_{name}{labels} {value}");
-            }
-            text.push('\n');
+    pub fn write_metrics(&self, lacks_credentials: bool, page: &mut Page) {
+        let mut gauge = |name: &str, help: &str, value: u64| {
+            page.gauge(&format!("ringleader_{name}"), help).value(value)
         };
         let is_ready = !lacks_credentials && self.readiness().is_ok();
-        gauge("ready", "1 if /readyz succeeds.", &[("", is_ready.into())]);
-        gauge("kv_hint_bytes", "Hints that this node holds.", &[("", self.kv.hint_bytes())]);
+        gauge("ready", "1 if /readyz succeeds.", is_ready.into());
+        gauge("kv_hint_bytes", "Hints that this node holds.", self.kv.hint_bytes());
         let impairments = self.node.impairments();
         let wait = impairments.disk_wait.as_secs();
         gauge(
             "disk_wait_seconds",
             "How long this node has waited for its disk without any result.",
-            &[("", wait)],
+            wait,
         );
         gauge(
             "disk_slow",
             "1 while this node's disk is slow or hangs.",
-            &[("", impairments.is_disk_slow.into())],
+            impairments.is_disk_slow.into(),
         );
         let broken = impairments.broken_links.len() as u64;
-        gauge("broken_links", "Nodes that this node reaches only through others.", &[("", broken)]);
-        let Some(survey) = self.latest.borrow().clone() else { return text };
+        gauge("broken_links", "Nodes that this node reaches only through others.", broken);
+        let Some(survey) = self.latest.borrow().clone() else { return };
         let Survey { census, ring, .. } = &*survey;
-        let count = |health| survey.nodes_that_are(health).len() as u64;
-        let nodes = [
-            ("{health=\"live\"}", count("live")),
-            ("{health=\"silent\"}", count("silent")),
-            ("{health=\"dead\"}", count("dead")),
-        ];
-        gauge("cluster_nodes", "Nodes, without the empty ones that are dead or removed.", &nodes);
         if let Some(losses) = survey.survives() {
             let help = "How many further nodes the cluster can lose and still serve every request.";
-            gauge("cluster_survives", help, &[("", losses as u64)]);
+            gauge("cluster_survives", help, losses as u64);
         }
         let low = survey.nodes_with(&|it| it.disk.is_some_and(Disk::is_low)).len();
         let is_up = survey.control_plane != ControlPlane::Down;
@@ -360,8 +346,14 @@ impl Monitor {
                 survey.is_rebuilding.into(),
             ),
         ] {
-            gauge(name, help, &[("", value as u64)]);
+            gauge(name, help, value as u64);
         }
-        text
+        let mut nodes = page.gauge(
+            "ringleader_cluster_nodes",
+            "Nodes, without the empty ones that are dead or removed.",
+        );
+        for health in ["live", "silent", "dead"] {
+            nodes.sample(&[("health", health)], survey.nodes_that_are(health).len());
+        }
     }
 }

@@ -155,7 +155,9 @@ fn a_cold_router_learns_all_tables_of_a_transaction_at_once() {
             shop.ask("TransactWriteItems", &json!({"TransactItems": puts})).await,
             json!({})
         );
-        let metrics = shop.router.metrics();
+        let mut page = ringleader_platform::metrics::Page::default();
+        shop.router.write_metrics(&mut page);
+        let metrics = page.into_text();
         assert!(metrics.contains("\nringleader_router_map_misses_total 1\n"), "{metrics}");
     });
 }
