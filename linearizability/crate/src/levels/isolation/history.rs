@@ -76,6 +76,8 @@ pub struct History {
     pub(super) initial: Option<Token>,
     pub(super) names: Names,
     pub(super) faults: Vec<Fault>,
+    /// Whether the values are version numbers, which give the order of the writes.
+    pub(super) is_numbered: bool,
     /// The source of a history whose "values" are version numbers.
     pub(super) numbered: Option<(TransactionDocument<VersionedOperation>, Inferred)>,
 }
@@ -95,6 +97,7 @@ impl History {
             initial: None,
             names: Names::default(),
             faults: Vec::new(),
+            is_numbered: false,
             numbered: None,
         }
     }
@@ -137,6 +140,7 @@ impl History {
         history.keys.clone_from(&inferred.keys);
         history.names = document.names.clone();
         history.faults.clone_from(&document.faults);
+        history.is_numbered = true;
         history.numbered = Some((document, inferred));
         Ok(history)
     }
@@ -190,7 +194,7 @@ impl History {
     }
 
     pub(super) fn value_words(&self, value: Option<Token>) -> String {
-        match (value, self.numbered.is_some()) {
+        match (value, self.is_numbered) {
             (None, false) => "nil".to_owned(),
             (None, true) => "version 0".to_owned(),
             (Some(Token::Unobserved), _) => "an unknown version".to_owned(),

@@ -33,7 +33,7 @@ fn name(history: &History, transaction: u32) -> String {
 
 /// Finds updates whose version is known not to follow the version that their transaction read.
 fn overwritten_cursors(history: &History, versions: &Versions) -> Vec<Found> {
-    if history.objects == Objects::Registers && history.numbered.is_none() {
+    if history.objects == Objects::Registers && !history.is_numbered {
         return Vec::new();
     }
     // A version has several known successors only where their order is open.

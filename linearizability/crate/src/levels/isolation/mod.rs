@@ -18,6 +18,7 @@
 //! A transaction of unknown outcome counts as committed exactly if one of its writes was read: any
 //! other can be removed from a valid execution. What it read is not known.
 
+pub(super) mod adapter;
 mod anomaly;
 mod cycles;
 mod graph;
@@ -80,9 +81,8 @@ pub fn judge(
     limits: &ResourceLimits,
 ) -> Result<Report, Ambiguous> {
     let start = Instant::now();
-    let bytes =
-        history.transactions.len() * BYTES_PER_TRANSACTION + history.steps.len() * BYTES_PER_STEP;
-    if let Err(shortage) = limits.look_ahead(bytes as u64) {
+    let bytes = bytes_needed(history.transactions.len(), history.steps.len());
+    if let Err(shortage) = limits.look_ahead(bytes) {
         return Ok(Report::undecided(history, format!("{shortage} ran out"), start.elapsed()));
     }
     let mut versions = Versions::infer(history)?;
@@ -100,6 +100,11 @@ pub fn judge(
         check.anomalies(level, outcome.as_ref())
     };
     Ok(Report::new(history, &versions, level, (outcome, &found), elapsed))
+}
+
+/// Returns the most memory that the check of a history of this size holds.
+fn bytes_needed(transactions: usize, steps: usize) -> u64 {
+    (transactions * BYTES_PER_TRANSACTION + steps * BYTES_PER_STEP) as u64
 }
 
 struct Check<'a> {

@@ -99,7 +99,7 @@ impl Report {
         let is_ruled_out = |level: &Isolation| found.iter().any(|it| it.rules_out(*level));
         report.ruled_out = words.levels().filter(is_ruled_out).collect();
         report.is_ambiguous = versions.ambiguous.is_some();
-        if let ([value @ Some(_)], None) = (versions.unwritten.as_slice(), &history.numbered) {
+        if let ([value @ Some(_)], false) = (versions.unwritten.as_slice(), history.is_numbered) {
             report.unwritten = Some(history.value_words(*value));
         }
         report.judgement.finding = match (outcome, &versions.ambiguous) {
@@ -142,7 +142,7 @@ impl Report {
     }
 }
 
-fn commits(events: &[Event]) -> Vec<usize> {
+pub(super) fn commits(events: &[Event]) -> Vec<usize> {
     let commit =
         |event: &Event| if let Event::Commit(at) = event { Some(*at as usize) } else { None };
     events.iter().filter_map(commit).collect()

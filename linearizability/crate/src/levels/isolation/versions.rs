@@ -258,7 +258,7 @@ impl Inference<'_> {
             let mut others = writes.to_vec();
             others.retain(|it| self.version(*it).is_final);
             let mut first = key;
-            if self.history.numbered.is_some() {
+            if self.history.is_numbered {
                 if self.order_by_number(key, writes) {
                     continue;
                 }

@@ -148,10 +148,10 @@ pub fn as_operations<O: Judged>(document: &TransactionDocument<O>) -> Vec<Operat
     document.transactions.iter().map(operation).collect()
 }
 
-/// What inferring versions and ordering takes at most, measured: for each transaction,
+/// The most bytes that inferring versions takes for each transaction. `isolation` checks its own needs.
 const BYTES_PER_TRANSACTION: usize = 96;
 
-/// and for each access.
+/// The most bytes that inferring versions takes for each access.
 const BYTES_PER_ACCESS: usize = 48;
 
 /// Decides transactions and tells the evidence.

@@ -22,9 +22,8 @@
 //! A serial order that explains all reads contains every edge, so a cycle is a violation. And if
 //! there is no cycle, any topological order explains all reads: between the installer of a version
 //! and the installer of the next one stand exactly the readers of that version. So the check is
-//! complete as well, in time linear in the history (plus sorting): the order is found by
-//! executing transactions as soon as all before them are, edges are never stored, and real time
-//! costs a look at the earliest return of those that wait.
+//! complete as well. `levels::isolation` finds the order or the cycle, and this module gives the
+//! result in its own types.
 //!
 //! Transactions of unknown outcome count only if a read saw a version that they installed: one
 //! that was never observed can be taken out of any serial order. What they read is not known.
@@ -38,17 +37,13 @@ pub mod list_append;
 pub mod read_write;
 pub mod replay;
 
-mod cycles;
-mod order;
-mod versions;
+mod accesses;
 
 pub use anomaly::{Anomaly, AnomalyClass, Dependency, Reason};
 pub use list_append::{Ending, Inferred, ListOperation, Observed};
 pub use read_write::VersionedOperation;
 
-use order::{Way, take};
-use versions::Versions;
-
+use super::isolation::adapter;
 use crate::limits::ResourceLimits;
 use crate::search::Shortage;
 
@@ -165,12 +160,18 @@ impl Transactions {
     /// The accesses of the transaction at that position, in their order.
     #[must_use]
     pub fn accesses(&self, at: usize) -> &[Access] {
-        &self.accesses[self.range(at)]
+        let start = if at == 0 { 0 } else { self.list[at - 1].end };
+        &self.accesses[start as usize..self.list[at].end as usize]
     }
 
-    fn range(&self, at: usize) -> std::ops::Range<usize> {
-        let start = if at == 0 { 0 } else { self.list[at - 1].end };
-        start as usize..self.list[at].end as usize
+    /// Returns the accesses of each transaction in turn.
+    pub(crate) fn each(&self) -> impl Iterator<Item = &[Access]> {
+        (0..self.len()).map(|at| self.accesses(at))
+    }
+
+    /// Returns one more than the greatest key.
+    pub(crate) fn key_count(&self) -> usize {
+        self.accesses.iter().map(|it| it.key as usize + 1).max().unwrap_or(0)
     }
 
     /// Whether `earlier` returned strictly before `later` was invoked.
@@ -225,33 +226,25 @@ pub fn check_within(
     real_time: RealTime,
     limits: &ResourceLimits,
 ) -> Result<Verdict, Shortage> {
-    let mut versions = match Versions::of(transactions) {
-        Ok(versions) => versions,
-        Err(anomalies) => return Ok(Verdict::Illegal(anomalies)),
-    };
-    limits.look()?;
-    let nothing = vec![false; transactions.len()];
-    let forward = (Way::Forward, nothing);
-    let (order, done) = take(transactions, &mut versions, forward, real_time, limits)?;
-    limits.look()?;
-    if order.len() < transactions.len() {
-        let worst = cycles::worst(transactions, &mut versions, done, real_time, limits)?;
-        return Ok(Verdict::Illegal(vec![worst]));
+    let anomalies = accesses::anomalies(transactions);
+    if !anomalies.is_empty() {
+        return Ok(Verdict::Illegal(anomalies));
     }
-    Ok(match replay::replay(transactions, &order, real_time) {
-        Ok(()) => {
-            let mut order = order;
-            order.retain(|at| !transactions.is_marker(*at));
-            Verdict::Legal(order)
+    let mut order = match adapter::order_known_versions(transactions, real_time, limits)? {
+        Ok(order) => order,
+        Err(cycle) => return Ok(Verdict::Illegal(vec![cycle])),
+    };
+    if let Err(error) = replay::replay(transactions, &order, real_time) {
+        // Only a write that could not be placed can hide a read's version.
+        let (transaction, key) = first_unplaced(transactions)
+            .unwrap_or_else(|| panic!("the serial order does not replay: {error}"));
+        match adapter::order_all_versions(transactions, real_time, limits)? {
+            Some(other) if replay::replay(transactions, &other, real_time).is_ok() => order = other,
+            _ => return Ok(Verdict::Undecided { transaction, key }),
         }
-        Err(error) => {
-            // Only a write that could not be placed can hide a read's version.
-            let unplaced = first_unplaced(transactions);
-            let (transaction, key) =
-                unplaced.unwrap_or_else(|| panic!("the serial order does not replay: {error}"));
-            Verdict::Undecided { transaction, key }
-        }
-    })
+    }
+    order.retain(|at| !transactions.is_marker(*at));
+    Ok(Verdict::Legal(order))
 }
 
 /// Checks transactions whose versions were inferred from values: see [`list_append::infer`] and [`read_write::infer`].

@@ -45,7 +45,7 @@ pub fn replay(
     let all = transactions.len();
     let not_all = ReplayError::NotAll { found: order.len(), expected: all };
     let mut executed = vec![false; all];
-    let keys = transactions.accesses.iter().map(|it| it.key as usize + 1).max().unwrap_or(0);
+    let keys = transactions.key_count();
     // The current version of each key, and the greatest so far: a write of unknown version hides
     // the current one, and does not change which ones may follow.
     let mut current = vec![0_u64; keys];

@@ -162,8 +162,7 @@ impl Inference<'_> {
 
     /// Notes that one write of a register came before another, if both are of one key.
     fn overwrite(&mut self, before: u32, after: u32, basis: Basis) {
-        let is_register =
-            self.history.objects == Objects::Registers && self.history.numbered.is_none();
+        let is_register = self.history.objects == Objects::Registers && !self.history.is_numbered;
         let (earlier, later) = (self.version(before), self.version(after));
         if is_register && earlier.key == later.key && earlier.writer != NONE && later.writer != NONE
         {
@@ -249,7 +248,7 @@ impl Inference<'_> {
             }
             Some(version) => return Some(version),
             None => {
-                let is_aborted_read = history.numbered.is_some()
+                let is_aborted_read = history.is_numbered
                     && (self.versions.anomalies.iter())
                         .any(|it| it.class == Class::G1a && it.transactions.ends_with(&[reader]));
                 if !is_aborted_read {
