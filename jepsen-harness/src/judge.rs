@@ -15,8 +15,8 @@ use lincheck::format::{
     transactions,
 };
 use lincheck::judge::Finding;
+use lincheck::levels::isolation::{self, History, Isolation, Listing, Objects};
 use lincheck::levels::session::{self, Guarantee};
-use lincheck::levels::transactions::{ListOperation, RealTime, VersionedOperation, judgement};
 use lincheck::models::counter::Counter;
 use lincheck::models::set::Set;
 use lincheck::{Budget, Cell, ResourceLimits};
@@ -83,13 +83,17 @@ fn has_success(text: &str) -> bool {
 pub(crate) fn judge_lists(history: &Path) -> Result<Judgement> {
     let name = || format!("history {}", history.display());
     let text = fs::read_to_string(history).with_context(name)?;
-    let document = transactions::read_with::<ListOperation>(|each| json_lines::read(&text, each));
-    let (document, limits) =
-        (document.with_context(name)?, ResourceLimits::new(Some(SEARCH_MAX), None));
-    Ok(match judgement::judge(&document, RealTime::Respected, &limits) {
-        Ok(judgement) => converted(judgement),
+    let lists = History::read(Objects::Lists, None, |each| json_lines::read(&text, each));
+    Ok(strictly_serializable(&lists.with_context(name)?))
+}
+
+fn strictly_serializable(history: &History) -> Judgement {
+    let [.., strict] = Isolation::ALL;
+    let limits = ResourceLimits::new(Some(SEARCH_MAX), None);
+    match isolation::judge(history, strict, Listing::IfViolated, &limits) {
+        Ok(report) => converted(report.judgement),
         Err(ambiguous) => Judgement::Undecided { reason: ambiguous.to_string() },
-    })
+    }
 }
 
 /// Judges the items in a file by all four session guarantees, as `lincheck check --model item --level session` does.
@@ -109,7 +113,6 @@ fn sessions(text: &str, guarantees: &[Guarantee]) -> Result<Judgement, FormatErr
 
 fn judged(text: &str, question: Question) -> Result<Judgement, FormatError> {
     let budget = Budget::time(SEARCH_MAX);
-    let limits = ResourceLimits::new(Some(SEARCH_MAX), None);
     Ok(match question {
         Question::Items => cells(text, Vocabulary::Item, &budget)?,
         Question::Registers => cells(text, Vocabulary::CasRegister, &budget)?,
@@ -124,10 +127,9 @@ fn judged(text: &str, question: Question) -> Result<Judgement, FormatError> {
             converted(lincheck::judge::judge(&document, &Set, &formatter, &budget))
         }
         Question::Transactions => {
-            let document =
-                transactions::read_with::<VersionedOperation>(|each| json_lines::read(text, each))?;
-            match judgement::judge(&document, RealTime::Respected, &limits) {
-                Ok(judgement) => converted(judgement),
+            let document = transactions::read_with(|each| json_lines::read(text, each))?;
+            match History::of_versioned(document) {
+                Ok(history) => strictly_serializable(&history),
                 Err(ambiguous) => Judgement::Undecided { reason: ambiguous.to_string() },
             }
         }
