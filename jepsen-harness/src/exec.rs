@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 use crate::generator::Random;
 use crate::history::Line;
-use crate::nemesis::{Fault, FaultReport, catalog};
+use crate::nemesis::{Fault, FaultReport, catalog, injection};
 use crate::recorder::Histories;
 use crate::run::{Outcome, faults_verdict};
 use crate::schedule;
@@ -212,7 +212,8 @@ impl Test {
 
         let (start, mut faults) = (Instant::now(), Vec::new());
         let injected = async {
-            faults::inject(&mut nodes, &histories, &planned, start, progress, &mut faults).await?;
+            injection::inject(&mut nodes, &histories, &planned, start, progress, &mut faults)
+                .await?;
             tokio::time::sleep_until((start + run.load_time).max(Instant::now() + faults::CALM))
                 .await;
             nodes.settle().await

@@ -9,18 +9,18 @@ mod clock_and_disk;
 mod corruption;
 #[doc(hidden)]
 pub mod data_loss;
+pub(crate) mod injection;
 mod lifecycle;
 mod packet_faults;
 mod partition;
 mod process;
 pub mod scaling;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, RECOVERY_MAX};
-use crate::history::Phase;
+use crate::cluster::Cluster;
 use crate::recorder::Histories;
 use crate::schedule::PlannedFault;
 #[doc(hidden)]
@@ -55,7 +55,7 @@ impl FaultReport {
     }
 }
 
-pub(crate) fn title(kind: &str, node: Option<usize>) -> String {
+fn title(kind: &str, node: Option<usize>) -> String {
     node.map_or(kind.to_owned(), |node| format!("{kind} {node}"))
 }
 
@@ -102,63 +102,11 @@ pub async fn inject_faults(
     progress: &dyn Fn(&str),
     reports: &mut Vec<FaultReport>,
 ) -> Result<()> {
-    for planned in plan {
-        // Later than planned if the last recovery took long; never while still recovering.
-        tokio::time::sleep_until(start + planned.at).await;
-        let kind = planned.fault.to_string();
-        let start_ns = histories.now();
-        let (effect, node, struck_ns) = inject_and_heal(cluster, histories, planned, progress)
-            .await
-            .with_context(|| format!("fault {kind}"))?;
-        let end_ns = histories.now();
-
-        let title = title(&kind, node);
-        cluster.settled(RECOVERY_MAX).await.with_context(|| format!("after the fault {title}"))?;
-        let recovered_ns = histories.now();
-        let took_ms = (recovered_ns - end_ns) / 1_000_000;
-        progress(&format!("healed: {title}; all nodes follow one leader {took_ms} ms later"));
-        reports.push(FaultReport { kind, node, start_ns, struck_ns, end_ns, recovered_ns, effect });
-    }
-    Ok(())
+    injection::inject(cluster, histories, plan, start, progress, reports).await
 }
 
 // The name of version 0.1.0.
 pub use inject_faults as torment;
-
-/// Injects every part of a fault, holds them, and heals them in the opposite order. Returns
-/// what they did together, whom the first of them hit, and when the last was injected.
-async fn inject_and_heal(
-    cluster: &mut Cluster,
-    histories: &Histories,
-    planned: &PlannedFault,
-    progress: &dyn Fn(&str),
-) -> Result<(Effect, Option<usize>, u64)> {
-    let mut held = Vec::new();
-    let mut hit = Vec::new();
-    let mut until = Instant::now();
-    for nemesis in planned.fault.parts() {
-        let victim = lifecycle::victim(nemesis, cluster, planned.node, &hit).await?;
-        hit.extend(victim);
-        progress(&format!("fault: {}", title(nemesis.name, victim)));
-        histories.fault(nemesis.name, victim, Phase::Start);
-        // The time counts from here, because the search for a leader can take longer than the fault is to last.
-        until = Instant::now() + planned.hold;
-        let began = lifecycle::begin(nemesis, cluster, victim).await?;
-        if matches!(began, lifecycle::Held::Done(_)) && planned.fault.parts().len() == 1 {
-            until = Instant::now();
-        }
-        held.push((nemesis.name, victim, began));
-    }
-    let struck_ns = histories.now();
-    tokio::time::sleep_until(until).await;
-    let first = held.first().and_then(|(_, victim, _)| *victim);
-    let mut effect = Effect::Measured(String::new());
-    for (name, victim, held) in held.into_iter().rev() {
-        effect = effect.and(&lifecycle::end(held, cluster).await?);
-        histories.fault(name, victim, Phase::End);
-    }
-    Ok((effect, first, struck_ns))
-}
 
 #[cfg(test)]
 mod tests {

@@ -10,11 +10,10 @@ use super::config::Config;
 use super::damage::Damaged;
 use super::nodes::Nodes;
 use super::process::Process;
-use crate::history::Phase;
 use crate::nemesis::catalog::{Harm, Order, Reach, Victim};
-use crate::nemesis::{Effect, Fault, FaultReport, Nemesis, link_effect, title};
+use crate::nemesis::injection::{FaultTarget, Part};
+use crate::nemesis::{Effect, Fault, Nemesis, link_effect};
 use crate::proxy::{Condition, Imposed};
-use crate::recorder::Histories;
 use crate::schedule::PlannedFault;
 
 /// The clients work undisturbed for at least this long after a recovery, however long that took.
@@ -50,7 +49,7 @@ pub(super) fn loses_data(fault: &Fault) -> bool {
 }
 
 /// A nemesis that is in effect.
-enum Held {
+pub(super) enum Held {
     Down(Effect),
     Paused,
     Links(Vec<Imposed>, Condition),
@@ -61,54 +60,67 @@ enum Held {
     Refused(Damaged),
 }
 
-/// Injects the planned faults, timed from `start`. After each, the system must become ready again.
-pub(super) async fn inject(
-    nodes: &mut Nodes<'_>,
-    histories: &Histories,
-    plan: &[PlannedFault],
-    start: Instant,
-    progress: &dyn Fn(&str),
-    reports: &mut Vec<FaultReport>,
-) -> Result<()> {
-    let hooks = &nodes.config.node;
-    for planned in plan {
-        tokio::time::sleep_until((start + planned.at).max(Instant::now() + CALM)).await;
+impl FaultTarget for Nodes<'_> {
+    type Held = Held;
+
+    const ENDS_AT_RESUME: bool = true;
+
+    async fn await_turn(&mut self, due: Instant) -> Result<()> {
+        tokio::time::sleep_until(due.max(Instant::now() + CALM)).await;
         // A node that has exited by itself must not be mistaken for a victim.
-        nodes.settle().await?;
-        let (kind, start_ns) = (planned.fault.to_string(), histories.now());
-        let context = || format!("fault {kind}");
-        let mut parts: Vec<(&str, Option<usize>, Vec<usize>, Held)> = Vec::new();
-        for nemesis in planned.fault.parts() {
-            let hit: Vec<usize> = parts.iter().filter_map(|part| part.1).collect();
-            let victim = victim(nemesis, nodes, planned.node, &hit).await.with_context(context)?;
-            let victims: Vec<usize> = victim.map_or((0..nodes.all.len()).collect(), |id| vec![id]);
-            progress(&format!("fault: {}", title(nemesis.name, victim)));
-            histories.fault(nemesis.name, victim, Phase::Start);
-            let held = begin(nemesis.harm, nodes, victim, &victims).await.with_context(context)?;
-            for id in &victims {
-                nodes.hook("on_fault", hooks.on_fault.as_deref(), *id, nemesis.name).await?;
-            }
-            parts.push((nemesis.name, victim, victims, held));
-        }
-        let (struck_ns, node) = (histories.now(), parts.first().and_then(|part| part.1));
-        tokio::time::sleep(planned.hold).await;
-        let (mut effect, mut healed) = (Effect::Measured(String::new()), Vec::new());
-        for (name, victim, victims, held) in parts.into_iter().rev() {
-            effect = effect.and(&end(held, nodes, &victims).await.with_context(context)?);
-            healed.push((name, victim, victims));
-        }
-        nodes.start_stopped().await.with_context(|| format!("after the fault {kind}"))?;
-        for (name, victim, victims) in healed {
-            for id in victims {
-                nodes.hook("on_heal", hooks.on_heal.as_deref(), id, name).await?;
-            }
-            histories.fault(name, victim, Phase::End);
-        }
-        let end_ns = histories.now();
-        nodes.settle().await.with_context(|| format!("after the fault {kind}"))?;
-        progress(&format!("healed: {}", title(&kind, node)));
-        let recovered_ns = histories.now();
-        reports.push(FaultReport { kind, node, start_ns, struck_ns, end_ns, recovered_ns, effect });
+        self.settle().await
+    }
+
+    async fn victim(
+        &mut self,
+        nemesis: &Nemesis,
+        drawn: usize,
+        hit: &[usize],
+    ) -> Result<Option<usize>> {
+        victim(nemesis, self, drawn, hit).await
+    }
+
+    async fn begin(&mut self, part: Part<'_>) -> Result<Held> {
+        let victims = victims(self, part);
+        begin(part.nemesis.harm, self, part.victim, &victims).await
+    }
+
+    async fn after_begin(&mut self, part: Part<'_>) -> Result<()> {
+        run_hook(self, "on_fault", self.config.node.on_fault.as_deref(), part).await
+    }
+
+    fn hold_until(planned: &PlannedFault, _: &Held, _: Instant) -> Instant {
+        Instant::now() + planned.hold
+    }
+
+    async fn end(&mut self, part: Part<'_>, held: Held) -> Result<Effect> {
+        let victims = victims(self, part);
+        end(held, self, &victims).await
+    }
+
+    async fn resume(&mut self, part: Part<'_>) -> Result<()> {
+        self.start_stopped().await.with_context(|| format!("after the fault {}", part.fault))?;
+        run_hook(self, "on_heal", self.config.node.on_heal.as_deref(), part).await
+    }
+
+    async fn recover(&mut self, kind: &str, _: Option<usize>) -> Result<()> {
+        self.settle().await.with_context(|| format!("after the fault {kind}"))
+    }
+}
+
+fn victims(nodes: &Nodes<'_>, part: Part<'_>) -> Vec<usize> {
+    part.victim.map_or((0..nodes.all.len()).collect(), |id| vec![id])
+}
+
+/// Runs a hook of the configuration for each victim of a part.
+async fn run_hook(
+    nodes: &Nodes<'_>,
+    name: &str,
+    script: Option<&str>,
+    part: Part<'_>,
+) -> Result<()> {
+    for id in victims(nodes, part) {
+        nodes.hook(name, script, id, part.nemesis.name).await?;
     }
     Ok(())
 }

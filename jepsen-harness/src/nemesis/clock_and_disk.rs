@@ -26,7 +26,7 @@ const CLOSE: Duration = Duration::from_millis(4);
 const RATE_ERROR_PPM: f64 = 20_000.0;
 
 /// An order that is in force.
-pub(super) struct Injected {
+pub(crate) struct Injected {
     order: Order,
     victims: Vec<usize>,
     /// What each victim said when the order came into force, and when it said so.

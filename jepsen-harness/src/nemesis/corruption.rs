@@ -27,7 +27,7 @@ const LSM_TABLES: &str = "store.lsm/tables";
 const SCRUB_MAX: Duration = Duration::from_mins(2);
 
 /// A node that is down, with a damaged disk.
-pub(super) struct Damaged {
+pub(crate) struct Damaged {
     damage: Damage,
     victim: usize,
     /// There is at least one.

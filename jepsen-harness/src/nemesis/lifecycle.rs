@@ -1,16 +1,19 @@
 //! The lifecycle of one nemesis: choose its victim, inject it, then heal it and report its measured effect.
 
 use anyhow::{Context, Result};
+use tokio::time::{Instant, sleep_until};
 
 use super::catalog::{Harm, Nemesis, Reach, Victim};
 use super::clock_and_disk::{self, Injected};
 use super::corruption::{self, Damaged};
-use super::{Effect, data_loss, packet_faults, partition, process, scaling};
+use super::injection::{FaultTarget, Part};
+use super::{Effect, FaultReport, data_loss, packet_faults, partition, process, scaling, title};
 use crate::cluster::{Cluster, RECOVERY_MAX};
 use crate::proxy::{Condition, Imposed, Traffic};
+use crate::schedule::PlannedFault;
 
 /// A nemesis that was injected and is not healed yet.
-pub(super) enum Held {
+pub(crate) enum Held {
     /// These do not run.
     Down { victims: Vec<usize>, how: &'static str, answering: usize },
     /// These are stopped where they stand.
@@ -29,8 +32,51 @@ pub(super) enum Held {
     Done(Effect),
 }
 
+impl FaultTarget for Cluster {
+    type Held = Held;
+
+    const ENDS_AT_RESUME: bool = false;
+
+    async fn await_turn(&mut self, due: Instant) -> Result<()> {
+        sleep_until(due).await;
+        Ok(())
+    }
+
+    async fn victim(
+        &mut self,
+        nemesis: &Nemesis,
+        drawn: usize,
+        hit: &[usize],
+    ) -> Result<Option<usize>> {
+        victim(nemesis, self, drawn, hit).await
+    }
+
+    async fn begin(&mut self, part: Part<'_>) -> Result<Held> {
+        begin(part.nemesis, self, part.victim).await
+    }
+
+    fn hold_until(planned: &PlannedFault, last: &Held, began: Instant) -> Instant {
+        let is_over = matches!(last, Held::Done(_)) && planned.fault.parts().len() == 1;
+        if is_over { Instant::now() } else { began + planned.hold }
+    }
+
+    async fn end(&mut self, _: Part<'_>, held: Held) -> Result<Effect> {
+        end(held, self).await
+    }
+
+    async fn recover(&mut self, kind: &str, node: Option<usize>) -> Result<()> {
+        let settled = self.settled(RECOVERY_MAX).await;
+        settled.map(drop).with_context(|| format!("after the fault {}", title(kind, node)))
+    }
+
+    fn describe_recovery(report: &FaultReport) -> String {
+        let took_ms = (report.recovered_ns - report.end_ns) / 1_000_000;
+        format!("{}; all nodes follow one leader {took_ms} ms later", report.title())
+    }
+}
+
 /// Chooses the victim, by the seed or by role. `None`: all nodes.
-pub(super) async fn victim(
+async fn victim(
     nemesis: &Nemesis,
     cluster: &mut Cluster,
     drawn: usize,
@@ -57,11 +103,7 @@ pub(super) async fn victim(
 }
 
 /// Injects the fault.
-pub(super) async fn begin(
-    nemesis: &Nemesis,
-    cluster: &mut Cluster,
-    victim: Option<usize>,
-) -> Result<Held> {
+async fn begin(nemesis: &Nemesis, cluster: &mut Cluster, victim: Option<usize>) -> Result<Held> {
     if let Some(victim) = victim.filter(|_| data_loss::ALL.contains(nemesis)) {
         return data_loss::inject(nemesis.name, cluster, victim).await.map(Held::Done);
     }
@@ -109,7 +151,7 @@ pub(super) async fn begin(
 
 /// Heals it and says what was measured. What it stopped is started; [`Cluster::settled`] is for
 /// the caller, once everything is healed.
-pub(super) async fn end(held: Held, cluster: &mut Cluster) -> Result<Effect> {
+async fn end(held: Held, cluster: &mut Cluster) -> Result<Effect> {
     match held {
         Held::Down { victims, how, answering } => {
             cluster.start_stopped().await?;
