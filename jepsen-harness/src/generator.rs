@@ -10,22 +10,18 @@ use crate::history::{Fields, Function};
 /// A small, fast generator of pseudo-random numbers (`SplitMix64`: Steele, Lea, Flood 2014): the
 /// whole run follows from one seed, on every machine.
 #[derive(Clone, Debug)]
-pub struct Random(u64);
+pub struct Random(lincheck::random::Random);
 
 impl Random {
     /// The stream that follows from `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(lincheck::random::Random(seed))
     }
 
     /// The next number.
     pub fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
+        self.0.draw()
     }
 
     /// A number in `0..below`. The bias of the remainder is below 1 in 10^15 for our small ranges.
@@ -34,7 +30,7 @@ impl Random {
     ///
     /// If `below` is 0.
     pub fn below(&mut self, below: u64) -> u64 {
-        self.draw() % below
+        self.0.below(below)
     }
 
     /// An index into something of this length.

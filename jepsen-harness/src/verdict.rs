@@ -1,8 +1,8 @@
 //! Verdicts, the table that shows them, and the exit codes they become.
 
-use lincheck::page::escape_xml;
 use std::fmt::{self, Write as _};
 
+use lincheck::junit::{Case, Child, Suite};
 use serde::Serialize;
 
 /// The result of one check of a run, ordered by severity.
@@ -96,31 +96,22 @@ pub fn table(rows: &[Row]) -> String {
 /// The rows as a JUnit document. A void row is an error, because a skipped test would count as a pass.
 #[must_use]
 pub fn junit(suite: &str, rows: &[Row]) -> String {
-    let count = |verdict| rows.iter().filter(|row| row.verdict == verdict).count();
-    let mut text = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
-         <testsuite name=\"{}\" tests=\"{}\" failures=\"{}\" skipped=\"0\" errors=\"{}\">\n",
-        escape_xml(suite),
-        rows.len(),
-        count(Verdict::Violated),
-        count(Verdict::Void),
-    );
-    for row in rows {
-        let (open, close) = match row.verdict {
-            Verdict::Holds => ("<system-out>", "</system-out>"),
-            Verdict::Violated => ("<failure>", "</failure>"),
-            Verdict::Void => ("<error type=\"void\">", "</error>"),
+    let case = |row: &Row| {
+        let (text, attributes) = (row.detail.clone(), vec![("name", row.part.clone())]);
+        let child = match row.verdict {
+            Verdict::Holds => Child::output(text),
+            Verdict::Violated => Child::failure(Vec::new(), text),
+            Verdict::Void => Child::error(vec![("type", "void".to_owned())], text),
         };
-        writeln!(
-            text,
-            "  <testcase name=\"{}\">{open}{}{close}</testcase>",
-            escape_xml(&row.part),
-            escape_xml(&row.detail)
-        )
-        .expect("a string takes everything");
+        Case { attributes, children: vec![child] }
+    };
+    Suite {
+        name: suite,
+        cases: rows.iter().map(case).collect(),
+        counts_skipped: true,
+        output: None,
     }
-    text.push_str("</testsuite>\n");
-    text
+    .to_string()
 }
 
 /// A number with a comma between thousands.

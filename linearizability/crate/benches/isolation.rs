@@ -9,8 +9,6 @@ use lincheck::format::Format;
 use lincheck::levels::isolation::{History, Isolation, Listing, Objects, judge};
 use stopwatch::cpu;
 
-#[path = "../tests/generator/random.rs"]
-mod generator;
 #[path = "../tests/snapshot_store/mod.rs"]
 mod snapshot_store;
 mod stopwatch;

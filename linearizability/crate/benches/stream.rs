@@ -5,13 +5,11 @@
 //! while it is checked; its own time is measured first and taken off. CPU time of one thread.
 //! `cargo bench -p ringleader-lincheck --bench stream`; an argument is the number of operations.
 
-use generator::Random;
 use lincheck::history::Event;
+use lincheck::random::Random;
 use lincheck::{Cell, CellAction, Stream, StreamVerdict, Token};
 use stopwatch::cpu;
 
-#[path = "../tests/generator/random.rs"]
-mod generator;
 mod stopwatch;
 
 /// A run of clients against perfect registers.

@@ -12,11 +12,9 @@ use std::fs;
 use lincheck::levels::transactions::{Access, Action, RealTime, Transactions, Verdict, check};
 use stopwatch::{least_of, milliseconds};
 
-#[path = "../tests/generator/random.rs"]
-mod random;
 mod stopwatch;
 
-use random::Random;
+use lincheck::random::Random;
 
 const TRANSACTIONS: u64 = 1_000_000;
 const KEYS: u64 = 100_000;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use crate::format::Vocabulary;
 use crate::history::Operation;
 use crate::models::cell::{CellAction, CellCall, CellValue, Condition, PutIfOutcome};
+use crate::random::Random;
 use crate::token::Token;
 
 /// What the history is to look like.
@@ -48,31 +49,6 @@ pub struct Generated {
     pub operations: Vec<Operation<CellAction>>,
     /// The position of the read that was changed.
     pub planted: Option<usize>,
-}
-
-/// The generator `SplitMix64` (Steele, Lea, Flood 2014, figure 1).
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// Below `bound`, which is not 0.
-    fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-
-    /// True in that share of cases.
-    fn chance(&mut self, share: f64) -> bool {
-        #[expect(clippy::cast_precision_loss, reason = "53 bits are exact")]
-        let drawn = (self.next() >> 11) as f64 / (1_u64 << 53) as f64;
-        drawn < share
-    }
 }
 
 /// An operation before it is executed.

@@ -83,6 +83,12 @@ pub mod generate;
 
 pub mod page;
 
+// The workspace shares these two modules. They are not part of the public API.
+#[doc(hidden)]
+pub mod junit;
+#[doc(hidden)]
+pub mod random;
+
 pub use checker::{
     Budget, Cost, Illegal, Legal, Ruling, Undecided, Verdict, check, check_and_count,
     check_by_search, check_by_zones, check_quickly, decide,

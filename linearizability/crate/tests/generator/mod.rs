@@ -1,9 +1,7 @@
 //! Generates legal histories of any size: operations with random intervals, each executed at a
 //! random moment of its interval. Shared by the tests and the benches.
 
-pub(crate) mod random;
-
-pub(crate) use random::Random;
+pub(crate) use lincheck::random::Random;
 
 use lincheck::{CellAction, Condition, Operation, PutIfOutcome, Token};
 

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
-use crate::generator::Random;
+use lincheck::random::Random;
 
 const CLIENTS: u64 = 10;
 

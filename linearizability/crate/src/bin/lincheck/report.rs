@@ -1,9 +1,7 @@
 //! The verdicts as JSON and as `JUnit` XML.
 
-use lincheck::page::escape_xml;
-use std::fmt::Write as _;
-
 use lincheck::judge::Finding;
+use lincheck::junit::{Case, Child, Suite};
 use lincheck::levels::isolation::{Anomaly, Dependency, Isolation};
 use serde_json::{Value, json};
 
@@ -97,54 +95,38 @@ fn placed(Placed { line, process, key, operation, state }: &Placed) -> Value {
 /// One test case for each file: an illegal one is a failure, one that was refused or is undecided
 /// an error. Notes are the output of their test case, and skipped files that of the suite.
 pub(crate) fn as_junit(checked: &[Checked], inputs: &Inputs) -> String {
-    let verdict = |one: &Checked| one.result.as_ref().ok().map(Decided::verdict);
-    let failures = checked.iter().filter(|one| verdict(one) == Some("illegal")).count();
-    let errors =
-        checked.iter().filter(|one| matches!(verdict(one), None | Some("undecided"))).count();
-    let mut xml = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    let _ = writeln!(
-        xml,
-        "<testsuite name=\"lincheck\" tests=\"{}\" failures=\"{failures}\" errors=\"{errors}\">",
-        checked.len()
-    );
-    for one in checked {
-        let file = escape_xml(&one.file);
-        let (level, time) = one.result.as_ref().map_or((String::new(), 0.0), |decided| {
-            let seconds = decided.answer.judgement.elapsed.as_secs_f64();
-            (decided.answer.asked.map(|(_, level)| name(level)).unwrap_or_default(), seconds)
-        });
-        let _ = write!(
-            xml,
-            "  <testcase classname=\"lincheck {level}\" name=\"{file}\" time=\"{time:.6}\">"
-        );
-        let body = match &one.result {
-            Err(error) => element("error", "unusable", error, ""),
-            Ok(decided) => match decided.answer.reported() {
-                Finding::Legal(_) => String::new(),
-                Finding::Undecided { reason } => element("error", "undecided", reason, ""),
-                Finding::Illegal { listing, explanation, .. } => {
-                    let text = format!("{listing}\n{}", explanation.prose);
-                    element("failure", "illegal", &explanation.summary, &text)
-                }
-            },
-        };
-        let remarks = one.result.as_ref().map(|it| text::remarks(&it.answer)).unwrap_or_default();
-        let _ = writeln!(xml, "{body}{}</testcase>", output(&remarks));
-    }
-    xml.push_str(&output(&inputs.skipped_text()));
-    xml.push_str("</testsuite>\n");
-    xml
+    let (cases, output) = (checked.iter().map(case).collect(), output(inputs.skipped_text()));
+    Suite { name: "lincheck", cases, counts_skipped: false, output }.to_string()
 }
 
-fn output(text: &str) -> String {
-    if text.is_empty() {
-        String::new()
-    } else {
-        format!("<system-out>{}</system-out>", escape_xml(text))
-    }
+fn case(one: &Checked) -> Case {
+    let (level, time) = one.result.as_ref().map_or((String::new(), 0.0), |decided| {
+        let seconds = decided.answer.judgement.elapsed.as_secs_f64();
+        (decided.answer.asked.map(|(_, level)| name(level)).unwrap_or_default(), seconds)
+    });
+    let about = |kind: &str, message: &str| {
+        vec![("type", kind.to_owned()), ("message", message.to_owned())]
+    };
+    let problem = match one.result.as_ref().map(|decided| decided.answer.reported()) {
+        Err(error) => Some(Child::error(about("unusable", error), String::new())),
+        Ok(Finding::Legal(_)) => None,
+        Ok(Finding::Undecided { reason }) => {
+            Some(Child::error(about("undecided", reason), String::new()))
+        }
+        Ok(Finding::Illegal { listing, explanation, .. }) => {
+            let text = format!("{listing}\n{}", explanation.prose);
+            Some(Child::failure(about("illegal", &explanation.summary), text))
+        }
+    };
+    let remarks = one.result.as_ref().map(|it| text::remarks(&it.answer)).unwrap_or_default();
+    let attributes = vec![
+        ("classname", format!("lincheck {level}")),
+        ("name", one.file.clone()),
+        ("time", format!("{time:.6}")),
+    ];
+    Case { attributes, children: problem.into_iter().chain(output(remarks)).collect() }
 }
 
-fn element(element: &str, kind: &str, message: &str, text: &str) -> String {
-    let (message, text) = (escape_xml(message), escape_xml(text));
-    format!("<{element} type=\"{kind}\" message=\"{message}\">{text}</{element}>")
+fn output(text: String) -> Option<Child> {
+    (!text.is_empty()).then(|| Child::output(text))
 }
