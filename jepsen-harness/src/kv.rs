@@ -1,9 +1,9 @@
 //! Runs against Dynamo mode. Every run has a network partition and a long outage of one node, and ends
 //! by comparing the replicas of every key, without reads that would repair them.
 
+mod attempted_writes;
 mod client;
 mod command;
-mod ledger;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Access, Cluster, Injection, Make, NODES, Network, Reads, Setup};
+use crate::cluster::{Cluster, NODES, Setup};
 use crate::generator::Random;
 use crate::judge::{Judgement, judge};
 use crate::nemesis::{Effect, Fault, FaultReport, catalog, inject_faults};
@@ -26,9 +26,9 @@ use crate::recorder::Histories;
 use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::Question;
+use attempted_writes::AttemptedWrites;
 use client::Client;
 pub use command::Arguments;
-use ledger::Ledger;
 
 /// Tombstones are collected this soon, so that a run sees it happen and an outage can outlast it.
 const TOMBSTONE_GRACE: Duration = Duration::from_secs(6);
@@ -113,25 +113,15 @@ impl Plan {
 
     /// Starts a fresh cluster of three nodes with a table for each workload.
     async fn start(&self) -> Result<Cluster> {
-        let any = |test: fn(&Fault) -> bool| self.faults.iter().any(test);
         crate::run::prepare(&self.directory)?;
-        let setup = Setup {
-            network: if any(Fault::needs_plugs) { Network::Namespaces } else { Network::Loopback },
-            make: Make::Ringleader,
-            server: self.server.clone(),
-            directory: self.directory.clone(),
-            access: if any(Fault::concerns_clients) { Access::Links } else { Access::Direct },
-            injection: if any(Fault::is_injected) { Injection::On } else { Injection::Off },
-            reads: Reads::Lease,
-        };
+        let setup = Setup::for_faults(&self.faults, &self.server, &self.directory);
+        let ids_change = self.faults.iter().any(Fault::changes_ids);
         let mut settings =
             format!("kv_tombstone_grace = {}\nkv_timeout_ms = 1500\n", TOMBSTONE_GRACE.as_secs());
         if self.encrypted {
             settings += &crate::encryption::setting(&self.directory)?;
         }
-        let cluster =
-            Cluster::start_with(&setup, &settings, crate::cluster::NODES, any(Fault::changes_ids))
-                .await?;
+        let cluster = Cluster::start_with(&setup, &settings, NODES, ids_change).await?;
         let mut client = KvClient::new(cluster.apis()[0], Duration::from_secs(30));
         for workload in &self.workloads {
             let created = client.create_table(&workload.name(), &workload.settings()).await;
@@ -172,14 +162,15 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
     let (mut random, apis) = (Random::new(plan.seed), cluster.apis());
     let planned = plan.schedule(&mut random)?;
     let (stop, mut clients) = (watch::Sender::new(false), JoinSet::new());
-    let ledgers: Vec<Arc<Mutex<Ledger>>> = plan.workloads.iter().map(|_| Arc::default()).collect();
-    for (workload, ledger) in plan.workloads.iter().zip(&ledgers) {
+    let per_workload: Vec<Arc<Mutex<AttemptedWrites>>> =
+        plan.workloads.iter().map(|_| Arc::default()).collect();
+    for (workload, attempted) in plan.workloads.iter().zip(&per_workload) {
         for node in (0..2 * NODES).map(|client| client % NODES) {
             let client = Client::new(
                 *workload,
                 &apis,
                 node,
-                Arc::clone(ledger),
+                Arc::clone(attempted),
                 histories.of(0),
                 random.draw(),
             );
@@ -197,33 +188,34 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
 
     let mut rows = vec![faults_row(&survived, &faults)];
     let deadline = Instant::now() + CONVERGENCE_MAX;
-    for (workload, ledger) in plan.workloads.iter().zip(&ledgers) {
+    for (workload, attempted) in plan.workloads.iter().zip(&per_workload) {
         let name = workload.name();
         progress(&format!("comparing the replicas of {name}"));
-        let ledger = std::mem::take(&mut *ledger.lock().unwrap_or_else(PoisonError::into_inner));
-        let replicas = converged(&name, &ledger.keys(), &apis, deadline).await;
+        let attempted =
+            std::mem::take(&mut *attempted.lock().unwrap_or_else(PoisonError::into_inner));
+        let replicas = converged(&name, &attempted.keys(), &apis, deadline).await;
         let agreed = replicas
             .as_ref()
             .map(|it| format!("{} keys on {NODES} nodes", it.len()))
             .map_err(String::clone);
         let mut findings = vec![("all replicas agree", agreed)];
         if let Ok(replicas) = &replicas {
-            findings.extend(ledger.check(*workload, replicas));
+            findings.extend(attempted.check(*workload, replicas));
         }
         if let (Workload::Siblings, Some(partition)) = (workload, faults.get(plan.faults.len())) {
             findings.push((
                 "writes succeed on both sides of a partition",
-                ledger.writes_during(partition),
+                attempted.writes_during(partition),
             ));
         }
-        rows.push(ledger.operations_row(&name));
+        rows.push(attempted.operations_row(&name));
         rows.extend(findings.into_iter().map(|(part, finding)| match finding {
             Ok(detail) => Row::new(format!("{name}: {part}"), Verdict::Holds, detail),
             Err(detail) => Row::new(format!("{name}: {part}"), Verdict::Violated, detail),
         }));
         fs::write(
             plan.directory.join(format!("writes-{name}.json")),
-            serde_json::to_vec(&ledger)?,
+            serde_json::to_vec(&attempted)?,
         )?;
     }
     histories.of(0).finish().context("cannot write the history")?;

@@ -343,18 +343,30 @@ fn progress_of(workloads: &[Workload]) -> String {
 
 /// The cluster that these faults need.
 fn setup(plan: &Plan) -> Setup {
-    let any = |test: fn(&Fault) -> bool| plan.faults.iter().any(test);
+    let make = match plan.target {
+        Target::Dynamo => Make::Ringleader,
+        Target::Etcd(_) => Make::Etcd,
+    };
     Setup {
-        network: if any(Fault::needs_plugs) { Network::Namespaces } else { Network::Loopback },
-        make: match plan.target {
-            Target::Dynamo => Make::Ringleader,
-            Target::Etcd(_) => Make::Etcd,
-        },
-        server: plan.server.clone(),
-        directory: plan.directory.clone(),
-        access: if any(Fault::concerns_clients) { Access::Links } else { Access::Direct },
-        injection: if any(Fault::is_injected) { Injection::On } else { Injection::Off },
+        make,
         reads: plan.reads,
+        ..Setup::for_faults(&plan.faults, &plan.server, &plan.directory)
+    }
+}
+
+impl Setup {
+    /// Returns a cluster of Ringleader nodes with leases, into which these faults can be injected.
+    pub(crate) fn for_faults(faults: &[Fault], server: &Path, directory: &Path) -> Self {
+        let any = |test: fn(&Fault) -> bool| faults.iter().any(test);
+        Self {
+            network: if any(Fault::needs_plugs) { Network::Namespaces } else { Network::Loopback },
+            make: Make::Ringleader,
+            server: server.to_owned(),
+            directory: directory.to_owned(),
+            access: if any(Fault::concerns_clients) { Access::Links } else { Access::Direct },
+            injection: if any(Fault::is_injected) { Injection::On } else { Injection::Off },
+            reads: Reads::Lease,
+        }
     }
 }
 

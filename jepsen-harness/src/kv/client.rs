@@ -11,7 +11,7 @@ use ringleader_client::kv::{KvClient, Options, Versions};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::ledger::Ledger;
+use super::attempted_writes::AttemptedWrites;
 use super::{TIMEOUT, TOMBSTONE_GRACE, Workload};
 use crate::generator::{Operation, Random};
 use crate::history::Function;
@@ -41,7 +41,7 @@ pub(super) struct Client {
     table: String,
     nodes: Vec<KvClient>,
     node: usize,
-    ledger: Arc<Mutex<Ledger>>,
+    attempted: Arc<Mutex<AttemptedWrites>>,
     recorder: Arc<Recorder>,
     random: Random,
     session: Option<Session>,
@@ -52,7 +52,7 @@ impl Client {
         workload: Workload,
         apis: &[SocketAddr],
         node: usize,
-        ledger: Arc<Mutex<Ledger>>,
+        attempted: Arc<Mutex<AttemptedWrites>>,
         recorder: Arc<Recorder>,
         seed: u64,
     ) -> Self {
@@ -62,15 +62,15 @@ impl Client {
             table: workload.name(),
             nodes,
             node,
-            ledger,
+            attempted,
             recorder,
             random: Random::new(seed),
             session: None,
         }
     }
 
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    fn attempted(&self) -> MutexGuard<'_, AttemptedWrites> {
+        self.attempted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) async fn run(mut self, stop: watch::Receiver<bool>) {
@@ -78,7 +78,7 @@ impl Client {
             let key = format!(
                 "{}{}",
                 crate::encryption::PLANTED,
-                self.ledger().writes() / WRITES_PER_KEY
+                self.attempted().writes() / WRITES_PER_KEY
             );
             // A session token expires with the grace period of tombstones.
             self.session.take_if(|it| it.key != key || it.renewed.elapsed() > TOMBSTONE_GRACE / 4);
@@ -112,10 +112,10 @@ impl Client {
             (options, seen) = (options.context(&session.context), session.seen.clone());
         }
         let outcome = self.nodes[self.node].get(&self.table, key.as_bytes(), &options).await;
-        self.ledger().count(&outcome);
+        self.attempted().count(&outcome);
         let Outcome::Ok(versions) = outcome else { return false };
         let found = numbers(&versions);
-        self.ledger().check_session(key, &seen, &found);
+        self.attempted().check_session(key, &seen, &found);
         seen.extend(found);
         self.renew(key, versions.context, seen);
         true
@@ -126,7 +126,7 @@ impl Client {
         if let Some(session) = &self.session {
             (options, seen) = (options.context(&session.context), session.seen.clone());
         }
-        let number = self.ledger().begin(key, is_delete, &seen, self.node, self.recorder.now());
+        let number = self.attempted().begin(key, is_delete, &seen, self.node, self.recorder.now());
         seen.extend((!is_delete).then_some(number));
         let items = seen.iter().filter(|it| self.workload == Workload::Cart || **it == number);
         let value = items.map(u64::to_string).collect::<Vec<_>>().join(" ");
@@ -136,7 +136,7 @@ impl Client {
         } else {
             node.put(&self.table, key.as_bytes(), value.as_bytes(), &options).await
         };
-        self.ledger().end(number, &outcome, self.recorder.now());
+        self.attempted().end(number, &outcome, self.recorder.now());
         if let Outcome::Ok(versions) = outcome {
             self.renew(key, versions.context, seen);
         }
@@ -145,14 +145,20 @@ impl Client {
     /// One operation on a strong table, recorded for the linearizability checker.
     async fn register(&mut self, key: &str, choice: u64) {
         let number = (choice >= 5).then(|| {
-            self.ledger().begin(key, choice == 5, &BTreeSet::new(), self.node, self.recorder.now())
+            self.attempted().begin(
+                key,
+                choice == 5,
+                &BTreeSet::new(),
+                self.node,
+                self.recorder.now(),
+            )
         });
         let operation = match number {
             None => Operation::on(Function::Get, key),
             Some(_) if choice == 5 => Operation::on(Function::Delete, key),
             Some(number) => Operation::on(Function::Put, key).with("value", number),
         };
-        let process = self.ledger().next_process();
+        let process = self.attempted().next_process();
         self.recorder.invoke(process, self.node, &operation);
         let (node, options) = (&mut self.nodes[self.node], Options::default());
         let outcome = match number {
@@ -173,8 +179,8 @@ impl Client {
         };
         self.recorder.complete(process, self.node, &operation, &end);
         match number {
-            Some(number) => self.ledger().end(number, &outcome, self.recorder.now()),
-            None => self.ledger().count(&outcome),
+            Some(number) => self.attempted().end(number, &outcome, self.recorder.now()),
+            None => self.attempted().count(&outcome),
         }
     }
 }

@@ -29,7 +29,7 @@ struct Write {
 
 /// A write's number is its position.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Ledger {
+pub(super) struct AttemptedWrites {
     writes: Vec<Write>,
     counts: Counts,
     processes: u64,
@@ -40,7 +40,7 @@ pub(super) struct Ledger {
 
 type Finding = Result<String, String>;
 
-impl Ledger {
+impl AttemptedWrites {
     pub(super) fn writes(&self) -> u64 {
         self.writes.len() as u64
     }
@@ -204,13 +204,13 @@ mod tests {
 
     #[test]
     fn lost_revived_and_invented_values_are_found() {
-        let mut ledger = Ledger::default();
+        let mut attempted = AttemptedWrites::default();
         for (is_delete, seen) in [(false, &[][..]), (false, &[]), (true, &[0])] {
-            let number = ledger.begin("k", is_delete, &seen.iter().copied().collect(), 0, 0);
-            ledger.end(number, &Outcome::Ok(()), 1);
+            let number = attempted.begin("k", is_delete, &seen.iter().copied().collect(), 0, 0);
+            attempted.end(number, &Outcome::Ok(()), 1);
         }
         let passes = |workload, found: &[u64]| {
-            ledger
+            attempted
                 .check(workload, &[("k".to_owned(), found.to_vec())])
                 .iter()
                 .all(|it| it.1.is_ok())
@@ -220,7 +220,7 @@ mod tests {
             assert!(!passes(Workload::Siblings, found), "{found:?}");
         }
         assert!(!passes(Workload::Cart, &[1]));
-        ledger.check_session("k", &[1].into(), &[0]);
-        assert!(ledger.session_violation.is_some());
+        attempted.check_session("k", &[1].into(), &[0]);
+        assert!(attempted.session_violation.is_some());
     }
 }
