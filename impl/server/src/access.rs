@@ -1,20 +1,22 @@
-//! Access control. Every request has a [`Caller`], which checks it and writes its audit record.
+//! Access control. Every request has a [`Caller`], which authorizes the request and writes its
+//! audit record.
 //!
-//! A request is broken into *needs*: one action on one resource each. A need is met if the user's policies or the
-//! resource's policy allow it, and none denies it. The keys of the credentials file, and all clients of a server
-//! without one, are the account's *root*, which needs no Allow.
+//! A request is broken into *needs*, each of which is the permission for one action on one
+//! resource. A need is met if the user's policies or the resource's policy allow it, and no policy
+//! denies it. The keys of the credentials file act as the account's *root*, which needs no Allow
+//! statement. On a server without a credentials file, every client is the root.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `need`, `subject` | the needs of each request, and the keys and attributes that they touch |
-//! | `requester` | who has sent it |
-//! | `caller`, `decision` | checking a request, and one need |
-//! | `precheck` | the share of that work that front-end threads do |
-//! | `record`, `changes` | its audit record, and what that says about a change of a table |
-//! | `regional` | checking and auditing what other regions ask of this one |
+//! | `requester` | the sender of a request |
+//! | `caller`, `decision` | checking a whole request, and checking one need |
+//! | `precheck` | the part of the check that runs on front-end threads |
+//! | `record`, `changes` | a request's audit record, and how the record describes a change to a table |
+//! | `regional` | checking and auditing requests from other regions |
 //! | `directory`, `tables` | the users and their policies; the policies and tags of tables |
-//! | `cached` | how old those may be |
-//! | `commands`, `explain` | what `ringleader access` asks for |
+//! | `cached` | how long cached users and policies may be used |
+//! | `commands`, `explain` | the commands of `ringleader access` |
 //! | `resource_policy` | AWS's operations on the policies of tables and streams |
 
 mod cached;
@@ -56,7 +58,7 @@ use tokio::time::{Instant, sleep};
 
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What policies may ask about the server.
+/// The properties of this server that a policy can refer to.
 #[derive(Clone)]
 pub(crate) struct Site {
     place: Place,
@@ -81,12 +83,13 @@ pub(crate) struct Access {
     pub(crate) log: Rc<AuditLog>,
     pub(crate) site: Site,
     denials: Cell<u64>,
-    /// The other regions, whose tables the policies of users may name too.
+    /// The names of the other regions. A user's policy may refer to tables in these regions too.
     pub(crate) other_regions: RefCell<BTreeSet<String>>,
 }
 
 impl Access {
-    /// `grace` is for how long users are served by keys and policies that cannot be confirmed.
+    /// Creates the server's access control. `grace` is how long cached keys and policies stay in
+    /// use when they cannot be confirmed to be current.
     pub(crate) fn new(
         service: &Rc<Service>,
         log: Rc<AuditLog>,
@@ -104,7 +107,8 @@ impl Access {
         })
     }
 
-    /// Confirms the users now and then, so that an idle server has its grace period too when an outage begins.
+    /// Periodically confirms that the cached users are current. Otherwise the grace period of an
+    /// idle server could already be over when an outage begins.
     pub(crate) async fn keep_confirmed(self: Rc<Self>) {
         loop {
             sleep(IDLE_INTERVAL).await;
@@ -118,15 +122,17 @@ impl Access {
         !self.directory.snapshot().by_key.is_empty()
     }
 
-    /// Precedes the creation of a table. Otherwise a server might judge users by the key and the policy of an earlier
-    /// table of the name.
+    /// Waits, before a table is created, until the servers' cached data about an earlier table of
+    /// the same name has expired. Otherwise a server might authorize users against the key schema
+    /// and the policy of that earlier table.
     pub(crate) async fn outwait_predecessor(&self, name: &TableName) {
         if self.has_keys() && self.service.table(name, Consistency::Strong).await.is_err() {
             sleep(cached::AGE_MAX).await;
         }
     }
 
-    /// Refuses a new policy that the server would not enforce as it is meant. Returns its warnings.
+    /// Validates a new policy and returns its warnings. Refuses a policy that the server would not
+    /// enforce as intended.
     fn check_policy(&self, text: &str, owner: Owner<'_>) -> Result<Vec<String>, String> {
         let policy = Policy::parse(text, owner)?;
         let Place { region, account } = &self.service.place;
@@ -140,7 +146,7 @@ impl Access {
         }
     }
 
-    /// In Prometheus's text format.
+    /// Returns the metrics of access control and of the audit log, in Prometheus's text format.
     pub(crate) fn metrics(&self) -> String {
         let (name, count) = ("ringleader_access_denied_total", self.denials.get());
         format!(

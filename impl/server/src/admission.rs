@@ -1,17 +1,18 @@
 //! Admission control: throttles requests that exceed the capacity of their tables.
 //!
-//! The rules are the machines of [`ringleader_core::admission`]. Every node plays three roles: its router
-//! leases tokens, it is the admission server of some tables, and it limits burst on the partitions that it
-//! leads. With `admission = "off"` none of this exists.
+//! The rules are implemented by the state machines of [`ringleader_core::admission`]. Every node
+//! has three roles. As a router, it leases tokens and spends them on requests. As the admission
+//! server of some tables, it grants those leases. As the leader of partitions, it limits the burst
+//! capacity that they use. With `admission = "off"`, none of this runs.
 //!
 //! | Module | Contents |
 //! |---|---|
 //! | `catalog` | cached tables, with their plans and leases |
-//! | `claims`, `gate` | what a request costs; admitting and settling it |
+//! | `claims`, `gate` | estimating a request's cost; admitting the request and settling the cost |
 //! | `leases`, `server` | the two ends of the lease protocol |
 //! | `tables`, `rules`, `switches`, `scaling` | changes of capacity by users and by the server |
-//! | `splits` | the node's load and the splits that the control plane is asked for |
-//! | `usage`, [`report`], `insights` | statistics, and the ways to see them |
+//! | `splits` | the node's load, and the splits that it requests from the control plane |
+//! | `usage`, [`report`], `insights` | statistics, and the interfaces that show them |
 
 mod catalog;
 mod claims;
@@ -59,10 +60,10 @@ use tokio::time::Instant;
 
 const MESSAGE_LENGTH_MAX: usize = 4 << 20;
 
-/// A partition counts as hot for this long after a grant said so.
+/// How long a partition counts as hot after a grant has marked it as hot.
 const HEAT_LIFETIME: Duration = Duration::from_secs(3);
 
-/// Reads and writes have separate capacity.
+/// The kind of access. Reads and writes have separate capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Access {
     Read,
@@ -81,11 +82,11 @@ impl Access {
     }
 }
 
-/// Names a budget.
+/// Identifies a budget: the read or write capacity of one table or global index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct BudgetId {
     table: TableId,
-    /// A global index. Local indexes use their table's capacity.
+    /// The global index, or `None` for the table itself. Local indexes use their table's capacity.
     index: Option<IndexName>,
     access: Access,
 }
@@ -102,14 +103,16 @@ pub(crate) struct Admission {
     node_budget: RefCell<NodeBudget>,
     /// When each partition that this node leads was last reported hot.
     heat: RefCell<BTreeMap<(GroupId, partition::Source), Instant>>,
-    /// The tables and indexes whose provisioned throughput needs more than one partition.
+    /// The number of partitions that provisioned throughput requires, for each table and index that
+    /// needs more than one.
     wanted_partitions: RefCell<BTreeMap<partition::Source, u32>>,
     /// Wakes the sender of heartbeats early.
     has_new_peer: Notify,
 }
 
 impl Admission {
-    /// Starts the peer services and the tasks of admission control. `None` if the mode is off.
+    /// Starts the peer services and the tasks of admission control. Returns `None` if admission
+    /// control is off.
     pub(crate) fn start(config: &Config, service: &Rc<Service>) -> Option<Rc<Self>> {
         let (mode, now) = (config.admission.generation()?, Tick(0));
         let (settings, node) = (&config.admission_settings, &service.node);
@@ -142,7 +145,8 @@ impl Admission {
     }
 }
 
-/// A message for another node. One that is too long becomes empty, which no receiver can decode.
+/// Encodes a message for another node. A message that is too long is replaced by an empty one,
+/// which no receiver can decode.
 fn encode(message: &impl Serialize) -> Bytes {
     codec::encode(message, MESSAGE_LENGTH_MAX).unwrap_or_default().into()
 }

@@ -24,32 +24,34 @@ use tokio::time::{sleep, timeout};
 
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 
-/// How long records gather before they are written, if no request waits for them.
+/// How long records are batched before they are written, if no request is waiting for them.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often a log that is full or has failed is looked at again.
+/// How often the writer retries while the log is full or has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long an answer, or a process that stops, waits for the disk.
+/// How long a response, or a process that is stopping, waits for records to reach the disk.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RecordKind {
-    /// The request had no effect, so its record may be dropped.
+    /// The request was denied and had no effect, so its record may be dropped.
     Denial,
-    /// It takes rights away or recovers the cluster, and is never refused. If the log is full, the server's own log gets the record too.
+    /// The request revokes permissions or recovers the cluster, so it is never refused. If the
+    /// audit log is full, the record is also written to the server's own log.
     Urgent,
     Other,
 }
 
 pub(crate) struct AuditLog {
-    /// A router may have none.
+    /// The directory of the log's files. A router may have none, and then writes its records to the
+    /// server's own log.
     directory: Option<PathBuf>,
     bytes_max: u64,
     when_full: WhenFull,
     queue: RefCell<Vec<u8>>,
     arrived: Notify,
-    /// How many records were queued, and how many of them have left the queue.
+    /// The total number of records queued so far. `written` counts those that have left the queue.
     queued: Cell<u64>,
     written: watch::Sender<u64>,
     dropped: Cell<u64>,
@@ -81,7 +83,8 @@ impl AuditLog {
                 || Failure::Configuration("audit_when_full: \"refuse\" needs audit_dir".to_owned());
             return if log.refuses() { Err(lacking()) } else { Ok(log) };
         };
-        // A node with the default settings starts on a full disk too.
+        // With the default settings, open the files later, so that a node can start even on a full
+        // disk.
         let opened =
             (config.audit_dir.is_some() || log.refuses()).then(|| log.open(&directory)).transpose();
         let files = opened.map_err(|it| {
@@ -98,7 +101,7 @@ impl AuditLog {
         })
     }
 
-    /// Returns the work of opening the files, which may wait for the disk.
+    /// Returns a closure that opens the log's files. The closure may block on the disk.
     fn opener(&self, directory: &Path) -> impl FnOnce() -> io::Result<Files> + Send + use<> {
         let (directory, bytes_max, when_full) =
             (directory.to_owned(), self.bytes_max, self.when_full);
@@ -109,7 +112,9 @@ impl AuditLog {
         self.when_full == WhenFull::Refuse
     }
 
-    /// The last eighth is for the requests that are running.
+    /// Returns whether the log has failed, or its queue or files are full. A refusing log counts as
+    /// full at seven eighths of its size, which reserves the rest for requests that are already
+    /// running.
     fn is_full(&self) -> bool {
         let queued = self.queue.borrow().len();
         self.has_failed.get()
@@ -117,7 +122,8 @@ impl AuditLog {
             || self.refuses() && self.stored_bytes.get() + queued as u64 > self.bytes_max / 8 * 7
     }
 
-    /// Is called before a request that needs a record has any effect.
+    /// Fails if the log must not lose records and has no room for one by `author`. Call this before
+    /// an audited request has any effect.
     pub(crate) fn check_room(&self, author: &Author) -> Result<(), ApiError> {
         if self.refuses() && self.shares.borrow().is_greedy(author, self.stored_bytes.get()) {
             let message = "This user has filled its share of the audit log, and audit_when_full is \"refuse\"";
@@ -130,7 +136,8 @@ impl AuditLog {
         Ok(())
     }
 
-    /// Says why records are lost or requests are refused, if that is so.
+    /// Describes why records are being lost or requests are being refused, or returns `None` if the
+    /// log is healthy.
     pub(crate) fn problem(&self) -> Option<String> {
         let directory = self.directory.as_ref()?.display();
         let state = match (self.has_failed.get(), self.refuses()) {
@@ -145,7 +152,8 @@ impl AuditLog {
         Some(format!("the audit log in {directory} {state}"))
     }
 
-    /// Whether another denial of an author is recorded.
+    /// Returns whether another denial of `author` may be recorded. If not, counts the record as
+    /// dropped.
     pub(crate) fn admits_denial(&self, author: &Author) -> bool {
         let is_kept = self.shares.borrow_mut().admits_denial(author);
         self.dropped.update(|it| it + u64::from(!is_kept));
@@ -153,7 +161,8 @@ impl AuditLog {
     }
 
     pub(crate) fn append(&self, record: &Value, author: Author, kind: RecordKind) {
-        // Some readers end a line at these characters, and terminals obey the controls among them.
+        // Escape these characters: some readers treat them as line breaks, and terminals interpret
+        // the control characters.
         let is_special = |it: char| it.is_control() || matches!(it, '\u{2028}' | '\u{2029}');
         let mut line = record.to_string();
         while let Some(special) = line.chars().find(|it| is_special(*it)) {
@@ -181,7 +190,7 @@ impl AuditLog {
         self.arrived.notify_one();
     }
 
-    /// Waits briefly until the records so far are durable.
+    /// Waits until all records queued so far are durable, but for at most `FLUSH_MAX`.
     pub(crate) async fn flush(&self) {
         let queued = self.queued.get();
         let _ = timeout(FLUSH_MAX, self.written.subscribe().wait_for(|it| *it >= queued)).await;
@@ -212,7 +221,7 @@ impl AuditLog {
         }
     }
 
-    /// Records leave the queue only when they are durable.
+    /// Writes the queued records to the files. Records leave the queue only once they are durable.
     async fn write(&self, mut files: Files) -> io::Result<Files> {
         let (lines, queued) = (self.queue.borrow().clone(), self.queued.get());
         let (length, heavy_users) = (lines.len(), self.shares.borrow().heavy_users());
@@ -228,7 +237,7 @@ impl AuditLog {
         Ok(files)
     }
 
-    /// In Prometheus's text format.
+    /// Returns the log's metrics in Prometheus's text format.
     pub(crate) fn metrics(&self) -> String {
         let all = [
             (

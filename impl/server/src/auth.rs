@@ -1,4 +1,4 @@
-//! Who may use the node: the credentials file, and the signatures made with its keys.
+//! Authentication of clients: the credentials file, and the signatures made with its keys.
 
 mod authorization;
 pub(crate) mod credentials;

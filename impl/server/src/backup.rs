@@ -1,23 +1,27 @@
 //! Backups, point-in-time recovery, exports and imports. The rules are in [`ringleader_core::backup`].
 //!
-//! The leader of group 0 is the *coordinator*, and every node forwards these requests to it. It keeps a *ledger* in
-//! that group, from which the next leader resumes. One task per archived table runs its rounds, in which the leaders
-//! of the partitions upload their own journals and items. One task per *job* reads a time from the archive into a
-//! backup, an export or a new table, or reads an import.
+//! The leader of group 0 is the *coordinator*, and every node forwards these requests to it. The
+//! coordinator keeps its state in the *backup catalog* (`Ledger`), which is stored in that group so
+//! that the next leader can resume from it.
 //!
-//! | module | holds |
+//! The coordinator runs one task per archived table and one task per *job*. A table's task runs
+//! *rounds*, in which the leaders of the table's partitions upload their own journals and items. A
+//! job reads a table as of one time from the archive and writes it to a backup, an export or a new
+//! table. An import is a job too.
+//!
+//! | module | contents |
 //! |---|---|
 //! | `calls` | the requests between nodes |
 //! | `groups` | commands and reads for the groups of a table |
 //! | `upload` | a partition leader's work |
 //! | `records`, `ledger` | what the coordinator stores, and how |
-//! | `coordinator` | starting and stopping its tasks |
+//! | `coordinator` | starting and stopping the coordinator's tasks |
 //! | `table`, `round`, `expiry` | beginning and ending the series of a table; one round; deleting old files |
 //! | `deletion` | freezing a deleted table, and beginning its system backup |
 //! | `common_time` | what a round records about the other tables |
-//! | `losses` | noticing the backups whose files are lost |
-//! | `relisting` | listing the backups again that a rollback has taken from the ledger |
-//! | `misdating` | ending a series that a wrong clock has dated |
+//! | `losses` | detecting backups whose files are lost |
+//! | `relisting` | re-adding the backups that a rollback has removed from the backup catalog |
+//! | `misdating` | ending a series whose timestamps come from a wrong clock |
 //! | `job`, `turns`, `load` | running a job; which jobs run at once; filling a new table |
 //! | `api` | AWS's operations |
 //! | `kv` | backups and restores of `/kv` tables, which need no coordinator |
@@ -73,10 +77,11 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-/// The group that holds the ledger.
+/// The group that stores the backup catalog.
 const LEDGER_GROUP: GroupId = GroupId(0);
 
-/// Files that a node collects and uploads at once. This bounds their memory.
+/// The maximum number of files that a node collects and uploads at once. This bounds the memory
+/// that they use.
 const UPLOADS_MAX: usize = 4;
 
 /// The failure code for a file that is damaged or missing.
@@ -85,16 +90,18 @@ const DAMAGED: &str = "DamagedData";
 /// Why background work has stopped.
 #[derive(Clone, Debug, thiserror::Error)]
 enum Error {
-    /// It is tried again.
+    /// A transient failure. The work is retried.
     #[error("{0}")]
     Passing(String),
-    /// The object store does not allow a request. A restore, an export or an import fails if that lasts.
+    /// The object store refuses a request. A restore, an export or an import fails if the refusal
+    /// persists.
     #[error("{0}")]
     Refused(archive::Error),
-    /// No node that answers has the master key of a file. It is tried again while the cluster has any master key.
+    /// No reachable node has the master key of a file. The work is retried as long as the cluster
+    /// has any master key.
     #[error("{0}")]
     LacksKey(String),
-    /// A job fails with this code and message.
+    /// A permanent failure. The job fails with this code and message.
     #[error("{1}")]
     Final(&'static str, String),
 }
@@ -124,7 +131,7 @@ fn unavailable(cause: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorKind::ServiceUnavailable, format!("{cause}"))
 }
 
-/// A node's or a router's part in backups.
+/// The backup service of one node or router.
 pub(crate) struct Backups {
     service: Rc<Service>,
     admission: Option<Rc<Admission>>,
@@ -134,17 +141,18 @@ pub(crate) struct Backups {
     s3: S3,
     backlog_bytes: u64,
     rate: u64,
-    /// When the bytes that were copied so far are paid for at that rate.
+    /// The time by which the bytes copied so far would have been copied at `rate`. Further copying
+    /// waits until then.
     paid_until: Cell<Instant>,
     uploads: Semaphore,
     /// The node that last answered for each group.
     leaders: RefCell<BTreeMap<GroupId, NodeId>>,
-    /// Present while this node is the coordinator.
+    /// The coordinator, while this node has that role.
     coordinator: RefCell<std::rc::Weak<Coordinator>>,
 }
 
 impl Backups {
-    /// The part of a stand-alone router, which only forwards.
+    /// Returns the backup service of a stand-alone router, which only forwards requests.
     pub(crate) fn forwarding(
         config: &Config,
         service: &Rc<Service>,
@@ -166,7 +174,7 @@ impl Backups {
         }
     }
 
-    /// Starts the part of a node. An archive that cannot be reached does not keep it from starting.
+    /// Starts the backup service of a node. The node starts even if the archive is unreachable.
     pub(crate) fn start(
         config: &Config,
         service: &Rc<Service>,
@@ -190,7 +198,7 @@ impl Backups {
         Ok(backups)
     }
 
-    /// The configured archive and buckets, if the credentials for them are there.
+    /// Returns the configured archive and buckets. Fails if their credentials are missing.
     pub(crate) fn locations(
         config: &Config,
     ) -> Result<(Option<Archive>, Vec<NamedBucket>), String> {
@@ -199,7 +207,8 @@ impl Backups {
         Ok((config.archive_location()?.map(|it| Archive::open(&it, &s3)).transpose()?, buckets))
     }
 
-    /// Whether this node archives a table or runs a job, or cannot tell yet.
+    /// Returns whether the coordinator is archiving a table or running a job. Also returns true if
+    /// this node is not the coordinator yet, and so cannot tell.
     pub(crate) fn has_work(&self) -> bool {
         self.coordinator.borrow().upgrade().is_none_or(|it| {
             let documents = it.ledger.documents();
@@ -209,7 +218,7 @@ impl Backups {
         })
     }
 
-    /// Whether every node knows the commands of backups.
+    /// Returns whether every node supports the commands that backups use.
     fn is_supported(&self) -> bool {
         self.service.node.cluster().identity().level >= FeatureLevel::FOURTH
     }
@@ -220,7 +229,7 @@ impl Backups {
         self.archive.as_ref().ok_or_else(|| archive::Error::Misconfigured(missing()))
     }
 
-    /// What manifests say about this cluster.
+    /// Returns the identity of this cluster, as manifests record it.
     fn writer(&self) -> Option<Writer> {
         let recorded = self.service.registry.recorded();
         Some(Writer {
@@ -231,19 +240,19 @@ impl Backups {
         })
     }
 
-    /// The id of a job or a backup. It begins with the time.
+    /// Returns a new id for a job or a backup. The id begins with the current time.
     fn new_id(&self) -> String {
         format!("{:014}-{:08x}", crate::clock::unix_ms(), self.service.random.next() >> 32)
     }
 
-    /// The bucket that a request names, if the operator allows it.
+    /// Opens the bucket that a request names, if the operator has allowed it.
     fn bucket(&self, name: &str) -> Result<Objects, String> {
         let location = self.buckets.iter().find_map(|it| it.find(name));
         let refused = || format!("The bucket {name} is not among the server's `buckets`");
         bucket::open(&location.ok_or_else(refused)?, &self.s3)
     }
 
-    /// Keeps the node's copying at its configured rate.
+    /// Waits as needed to keep the node's copying at its configured rate.
     async fn pace(&self, bytes: usize) {
         let begin = self.paid_until.get().max(Instant::now());
         self.paid_until.set(begin + Duration::from_micros(bytes as u64 * 1_000_000 / self.rate));

@@ -1,10 +1,11 @@
-//! A value that is read again while it is in use. Its age counts from the beginning of its read.
+//! A cached value that is refreshed while it is in use. Its age is measured from the start of the
+//! read that produced it, and determines whether the value may be used:
 //!
-//! | age | use |
+//! | age | the value is used |
 //! |---|---|
 //! | below 1 s | at once |
-//! | below 2 s | at once, while it is read again |
-//! | below the grace period | only if reading it has just failed, or has taken a second |
+//! | below 2 s | at once, while a refresh runs in the background |
+//! | below the grace period | only if a refresh has just failed, or has been running for a second |
 //! | older | never |
 
 use crate::system::task::spawn;
@@ -19,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// How long a value is used while its source answers.
+/// The age up to which a value is used as long as its source is reachable.
 pub(super) const AGE_MAX: Duration = PERIOD.saturating_mul(2);
 
 type Read<T> = LocalBoxFuture<Result<T, ApiError>>;
@@ -48,12 +49,12 @@ impl<T: Clone + 'static> Cached<T> {
         self.value.borrow().as_ref().filter(|it| now - it.0 < age).map(|it| it.1.clone())
     }
 
-    /// The value, however old.
+    /// Returns the cached value, regardless of its age.
     pub(super) fn latest(&self) -> Option<T> {
         self.younger_than(Duration::MAX, Instant::now())
     }
 
-    /// The value, if it may be used without waiting.
+    /// Returns the cached value if it may be used without waiting. Starts a refresh if one is due.
     pub(super) fn peek(self: &Rc<Self>, now: Instant) -> Option<T> {
         self.younger_than(PERIOD, now).or_else(|| {
             let has_failed_within = |time| self.failed.get().is_some_and(|it| now - it < time);
@@ -64,7 +65,8 @@ impl<T: Clone + 'static> Cached<T> {
         })
     }
 
-    /// A value whose read began at `since` or later. Failing that, one within the grace period that `may_be_old`.
+    /// Returns a value whose read began at `since` or later. If the read fails or is slow, falls
+    /// back to a cached value that is within the grace period and that `may_be_old` accepts.
     pub(super) async fn read_since(
         self: &Rc<Self>,
         since: Instant,
@@ -87,7 +89,8 @@ impl<T: Clone + 'static> Cached<T> {
         }
     }
 
-    /// A read that needs no waiting has ended when this returns.
+    /// Starts a read, or joins the read in progress, and returns it with its start time. A read
+    /// that does not have to wait is already complete when this function returns.
     fn begin(self: &Rc<Self>) -> (Instant, Shared<Read<T>>) {
         if let Some(reading) = self.reading.borrow().clone() {
             return reading;

@@ -1,4 +1,4 @@
-//! Who makes one request, and the check of its needs.
+//! The per-request state of access control, and the check of a request's needs.
 
 use super::Access;
 use super::decision::Circumstances;
@@ -23,15 +23,15 @@ pub(crate) struct Caller {
     pub(crate) from: Requester,
     pub(crate) operation: Cell<&'static str>,
     pub(super) budget: Budget,
-    /// Present if the request comes from a front-end thread.
+    /// The result of the front-end thread's precheck, if the request comes from such a thread.
     pub(crate) verdict: Option<Verdict>,
-    /// Present if the request has a session token.
+    /// The tracker of the request's session, if the request has a session token.
     pub(crate) session: Option<Rc<Tracker>>,
-    /// Present once it is certain that the request is audited.
+    /// The audit record, which is created once it is certain that the request is audited.
     pub(super) record: RefCell<Option<Box<Record>>>,
 }
 
-/// Whether a need is for a change of something other than items.
+/// Returns whether the need's action changes something other than items.
 fn changes_table(need: &Need<'_>) -> bool {
     Action::named(need.action).is_some_and(|it| !it.is_data_access() && !it.is_read_only())
 }
@@ -68,8 +68,8 @@ impl Caller {
         self.circumstances().decide(snapshot, need, facts.map(|it| &**it))
     }
 
-    /// Whether a request on one item is allowed by what is cached, and needs no record. Otherwise
-    /// [`Self::authorize`] decides.
+    /// Returns whether the cached policies allow a single-item request and the request needs no
+    /// audit record. If this returns false, [`Self::authorize`] must decide.
     pub(crate) fn passes_at_once(&self, need: &Need<'_>, now: Instant) -> bool {
         let (Access { directory, tables, .. }, is_user) = (&*self.access, self.from.is_user());
         let snapshot = directory.snapshot();
@@ -86,10 +86,11 @@ impl Caller {
         is_unrestricted || self.decide(&snapshot, need, Some(&facts)).is_ok()
     }
 
-    /// Checks needs before their request has any effect.
+    /// Checks that all of `needs` are met. Call this before the request has any effect.
     pub(crate) async fn authorize(&self, needs: &[Need<'_>]) -> Result<(), ApiError> {
         let result = match self.check(needs, false).await {
-            // Only what was read for this request may deny it, so a new key or permission works at once.
+            // Before denying a request, check it again against freshly read policies, so that a new
+            // key or permission works at once.
             Err(error) if error.status() < 500 => self.check(needs, true).await,
             result => result,
         };
@@ -98,7 +99,8 @@ impl Caller {
 
     async fn check(&self, needs: &[Need<'_>], reads_again: bool) -> Result<(), ApiError> {
         let (Access { directory, tables, .. }, is_user) = (&*self.access, self.from.is_user());
-        // A body may take long to arrive.
+        // The request's body may have taken long to arrive. If the request is a second old or more,
+        // measure freshness from now instead of from its start.
         let now = Instant::now();
         let since = if (now - self.from.begun).as_secs() == 0 { self.from.begun } else { now };
         if is_user && (reads_again || directory.confirmation.peek(now).is_none()) {
@@ -106,8 +108,8 @@ impl Caller {
         }
         let (snapshot, mut known, mut missing) = (directory.snapshot(), BTreeMap::new(), None);
         self.from.user(&snapshot)?;
-        // A replica that has just started may lack a policy. A change of a table needs a leader anyway, so asking that
-        // leader for the policy costs the root no availability.
+        // A replica that has just started may lack a policy. A change to a table needs a leader
+        // anyway, so reading the policy from the leader does not reduce availability for the root.
         let asks_leader = is_user || needs.iter().any(changes_table);
         for need in needs {
             let table = need.resource.table();
@@ -127,7 +129,8 @@ impl Caller {
                 missing = missing.or(table.zip(Action::named(need.action)));
             }
         }
-        // If the request went on, it might meet a new table whose policy nobody has checked.
+        // Fail a user's request for a missing table here. If the request went on, it might reach a
+        // newly created table whose policy has not been checked.
         let Some((name, action)) = missing else { return Ok(()) };
         let error = ApiError::from(Refusal::TableNotFound(name.clone()));
         Err(match action.name() {

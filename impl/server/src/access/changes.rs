@@ -1,4 +1,5 @@
-//! What the audit record of a change of a table says about that change. It is taken from the call that is executed.
+//! Describes a change to a table in its audit record. The description is taken from the call that
+//! is executed.
 
 use super::caller::Caller;
 use super::record::shortened;
@@ -10,10 +11,12 @@ use ringleader_item::{BillingMode, Capacity, IndexUpdate, TableChange, TableClas
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The entries of a list that a record keeps. A table has at most so many tags.
+/// The maximum number of entries of a list that an audit record keeps. This is also the maximum
+/// number of tags of a table.
 const ENTRIES_MAX: usize = 50;
 
-/// The members of a request about backups, exports or imports that its record keeps.
+/// Returns the JSON pointers of the members that the audit record keeps of a backup, export or
+/// import request.
 fn kept_members(operation: &str) -> &'static [&'static str] {
     match operation {
         "CreateBackup" => &["/BackupName"],
@@ -148,7 +151,8 @@ fn of_call(call: &Call, body: &Value) -> Value {
 }
 
 impl Caller {
-    /// Adds what a call sets to its audit record. `body` is that of a request about backups.
+    /// Adds the values that a call sets to its audit record. `body` is the JSON body, if the call
+    /// is a backup request.
     pub(crate) fn note_call(&self, call: &Call, body: &Value) {
         let Value::Object(members) = of_call(call, body) else { return };
         let is_given = |it: &Value| !it.is_null() && it.as_array().is_none_or(|it| !it.is_empty());

@@ -1,4 +1,5 @@
-//! The commands of `ringleader access`: its arguments, the body of its request, and what a server does for them.
+//! The commands of `ringleader access`, and their execution on a server. One type serves as both
+//! the command-line arguments and the body of the request.
 
 use super::caller::Caller;
 use super::directory::{Shard, Snapshot, User};
@@ -14,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// IAM's limits, but for the keys, of which it allows two.
+/// This limit and the following ones are those of IAM, except that IAM allows only two keys per
+/// user.
 const NAME_LENGTH_MAX: usize = 64;
 const POLICIES_MAX: usize = 10;
 const KEYS_MAX: usize = 10;
@@ -25,7 +27,7 @@ const TAGS_MAX: usize = 50;
 pub(crate) enum Command {
     /// Show the users with their keys, the policies, and the audited tables.
     List,
-    /// Create a user, which may do nothing yet.
+    /// Create a user, initially without any permissions.
     CreateUser { user: String },
     /// Delete a user and its keys.
     DeleteUser { user: String },
@@ -44,17 +46,17 @@ pub(crate) enum Command {
     },
     /// Print a policy.
     GetPolicy { policy: String },
-    /// Delete a policy that no user has.
+    /// Delete a policy that is not attached to any user.
     DeletePolicy { policy: String },
-    /// Give a user a policy.
+    /// Attach a policy to a user.
     Attach { user: String, policy: String },
-    /// Take a policy from a user.
+    /// Detach a policy from a user.
     Detach { user: String, policy: String },
     /// Record every access to the data of a table in the audit log.
     Audit {
         /// TABLE, kv/TABLE, or `*` for all.
         table: String,
-        /// Stop recording it.
+        /// Stop recording accesses to the table.
         #[arg(long)]
         #[serde(default)]
         off: bool,
@@ -64,7 +66,8 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// The name of its audit event, and the action that it needs.
+    /// Returns the name of the command's audit event, and the action that the caller must be
+    /// allowed.
     pub(crate) fn names(&self) -> (&'static str, &'static str) {
         let event = match self {
             Self::List => return ("ListAccess", "DescribeAccess"),
@@ -107,7 +110,8 @@ impl Shard {
         self.users.get_mut(name).map(Arc::make_mut).ok_or_else(|| missing("user", name))
     }
 
-    /// Makes the change of a command in the shard of `name`. `id` is that of a new user or key.
+    /// Applies a command to this shard, which holds the user or policy called `name`. `id` is the
+    /// id of the user or key that the command creates, if any.
     fn apply(
         &mut self,
         command: &Command,
@@ -190,7 +194,7 @@ impl Shard {
 }
 
 impl Caller {
-    /// Adds what a command names and sets to the audit record.
+    /// Adds the command's arguments to the audit record.
     pub(crate) fn note_command(&self, command: &Command) {
         let members = json!(command);
         for (member, name) in [

@@ -1,4 +1,5 @@
-//! The decision about one need: which policies count, and what their condition keys hold.
+//! Decides whether one need is met: selects the policies that apply, and supplies the values of
+//! their condition keys.
 
 use super::Site;
 use super::directory::{Snapshot, User};
@@ -15,7 +16,7 @@ use ringleader_item::options::Security;
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
 
-/// What all needs of a request share.
+/// The context that all needs of a request share.
 #[derive(Clone, Copy)]
 pub(super) struct Circumstances<'a> {
     pub(super) site: &'a Site,
@@ -48,7 +49,7 @@ impl Circumstances<'_> {
 pub(super) struct Case<'a> {
     pub(super) request: Circumstances<'a>,
     pub(super) snapshot: &'a Snapshot,
-    /// `None` for the root.
+    /// The user who sent the request, or `None` for the root.
     pub(super) user: Option<&'a User>,
     pub(super) action: Action,
     pub(super) need: &'a Need<'a>,
@@ -57,8 +58,8 @@ pub(super) struct Case<'a> {
     pub(super) scanned: Scanned<'a>,
 }
 
-/// What the conditions have asked for. A value that takes a pass over the request's items is found once, however many
-/// conditions use it.
+/// The values that policy conditions have requested so far. A value that takes a pass over the
+/// request's items is computed only once, however many conditions use it.
 #[derive(Default)]
 pub(super) struct Scanned<'a> {
     /// Whether a condition has asked for the time while the node's clock was unchecked.
@@ -72,13 +73,15 @@ pub(super) struct Scanned<'a> {
 pub(super) enum Source<'a> {
     User(&'a str),
     Resource,
-    /// The table of a stream or a backup. Its policy only denies.
+    /// The policy belongs to the table of a stream or a backup. Such a policy can deny a need, but
+    /// cannot allow it.
     Parent,
 }
 
 impl<'a> Case<'a> {
     pub(super) fn policies(&self) -> impl Iterator<Item = (Source<'a>, &'a Policy)> {
-        // The root can always repair a policy.
+        // Resource policies do not apply to the root's operations on resource policies, so that the
+        // root can always repair a bad policy.
         let facts =
             self.facts.filter(|_| self.user.is_some() || !self.action.is_about_resource_policy());
         let stored = |source, label| Some((source, facts?.policies.get(&label)?));
@@ -164,13 +167,16 @@ impl<'a> Case<'a> {
         if is_denied || is_undecided { self.decide(self) } else { Ok(()) }
     }
 
-    /// Returns the time for a condition. An unchecked clock could revive a right that has ended, so it decides nothing.
+    /// Returns the current time for a condition, and records whether the node's clock is unchecked.
+    /// An unchecked clock could revive an expired permission, so it must not decide a request.
     fn now_ms(&self) -> u64 {
         self.scanned.lacks_time.set(!clock::is_checked());
         unix_ms()
     }
 
-    /// A backup or an old stream may belong to an earlier table, so the present table's tags do not open it.
+    /// Returns the value of a resource's tag. A backup or an old stream may belong to an earlier
+    /// table of the same name, so the current table's tags can deny access to it but cannot allow
+    /// access.
     fn resource_tag(&self, name: &str, effect: Effect) -> Values<'_> {
         let (Some(Facts { details, .. }), Resource::Table(_, part)) =
             (self.facts, &self.need.resource)

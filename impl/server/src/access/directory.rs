@@ -1,7 +1,8 @@
 //! The users, their keys and policies, and the tables that are audited.
 //!
-//! They are JSON in a fixed number of values of the control plane, which bounds them. A name decides its shard, and
-//! a change replaces one shard if that has not changed meanwhile.
+//! This data is stored as JSON in a fixed number of control-plane values, the *shards*, which
+//! bounds its size. The hash of a name selects its shard. A change replaces one shard by
+//! compare-and-swap.
 
 use super::cached::Cached;
 use super::{invalid, unavailable};
@@ -19,19 +20,20 @@ use std::time::Duration;
 
 const SHARDS: usize = 8;
 
-/// The age at which the directory has missed an update. Routers, which ask least often, do so every two seconds.
+/// The age at which the directory is assumed to have missed an update. Routers poll least often,
+/// every two seconds.
 const STALE_AFTER: Duration = Duration::from_secs(4);
 
-/// Attempts of a change that meets other changes.
+/// The maximum number of attempts at a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Shard {
     pub(super) users: BTreeMap<String, Arc<User>>,
-    /// Their texts.
+    /// The text of each policy, by name.
     pub(super) policies: BTreeMap<String, String>,
-    /// Names of tables, `kv/NAME`, or `*` for all.
+    /// The audited tables. An entry is the name of a table, `kv/NAME`, or `*` for all tables.
     pub(super) audited: BTreeSet<String>,
 }
 
@@ -39,25 +41,25 @@ pub(super) struct Shard {
 #[serde(deny_unknown_fields)]
 pub(super) struct User {
     pub(super) name: String,
-    /// A later user of the same name has another.
+    /// A unique id. A user who is created later under the same name gets a different id.
     pub(super) id: String,
     pub(super) tags: BTreeMap<String, String>,
     pub(super) policies: BTreeSet<String>,
     pub(super) keys: BTreeSet<String>,
 }
 
-/// All shards at one moment.
+/// The merged contents of all shards at one moment.
 #[derive(Default)]
 pub(super) struct Snapshot {
     versions: [u64; SHARDS],
     pub(super) all: Shard,
     pub(super) by_key: BTreeMap<String, Arc<User>>,
-    /// Each attached policy is parsed at its first use.
+    /// The attached policies, by name. Each is parsed when it is first used.
     parsed: BTreeMap<String, OnceLock<Policy>>,
 }
 
 impl Snapshot {
-    /// A snapshot with one user, and the texts of its policies.
+    /// Returns a snapshot that contains only `user` and the given policy texts.
     pub(super) fn of_user(user: User, policies: BTreeMap<String, String>) -> Self {
         let parsed = user.policies.iter().map(|it| (it.clone(), OnceLock::new())).collect();
         let all = Shard {
@@ -68,7 +70,8 @@ impl Snapshot {
         Self { all, parsed, ..Self::default() }
     }
 
-    /// The policies of a user of this snapshot.
+    /// Returns the names and parsed policies of a user of this snapshot. A policy that is missing
+    /// or cannot be parsed denies everything.
     pub(super) fn policies_of<'s>(
         &'s self,
         user: &'s User,
@@ -94,9 +97,9 @@ fn key(shard: usize) -> String {
 
 pub(super) struct Directory {
     registry: Registry,
-    /// Says when the registry was last known to be up to date.
+    /// Tracks when the registry was last known to be up to date.
     pub(super) confirmation: Rc<Cached<()>>,
-    /// The revision of the registry that the snapshot was compared with.
+    /// The revision of the registry against which the snapshot was last checked.
     revision: Cell<u64>,
     snapshot: RefCell<Arc<Snapshot>>,
 }
@@ -106,7 +109,7 @@ impl Directory {
         let own = registry.clone();
         let confirmation = Cached::new(grace, move || Box::pin(refresh(own.clone())));
         let mut first = Snapshot::default();
-        // A router or a new node records everything until it knows which tables are audited.
+        // A router or a new node audits every table until it has learned which tables are audited.
         if registry.node().is_client() || registry.node().id().configured().is_none() {
             (first.versions, first.all.audited) = ([u64::MAX; SHARDS], ["*".to_owned()].into());
         }
@@ -128,13 +131,14 @@ impl Directory {
         Ok((version, serde_json::from_slice(&bytes).map_err(unreadable)?))
     }
 
-    /// Whether this server may have missed a change, because it has just started or is cut off from the control plane.
+    /// Returns whether this server may have missed a change, because it has just started or is cut
+    /// off from the control plane.
     pub(super) fn is_stale(&self) -> bool {
         self.registry.updated().is_none_or(|it| it.elapsed() >= STALE_AFTER)
             && self.registry.node().cluster().identity().level >= FeatureLevel::THIRD
     }
 
-    /// What this server knows now.
+    /// Returns a snapshot of this server's local copy of the directory, which may be out of date.
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
         let revision = self.registry.revision();
         if self.revision.replace(revision) != revision {
@@ -167,12 +171,13 @@ impl Directory {
         Snapshot { versions, by_key: by_key.collect(), parsed: parsed.collect(), all }
     }
 
-    /// A snapshot with every change that was complete when the call began.
+    /// Returns a snapshot that includes every change that was complete when the call began.
     pub(super) async fn latest(&self) -> Result<Arc<Snapshot>, ApiError> {
         refresh(self.registry.clone()).await.map(|()| self.snapshot())
     }
 
-    /// Changes the shard of a name. It follows [`Self::latest`].
+    /// Applies `change` to the shard that holds `name`, and retries on a conflict. Call
+    /// [`Self::latest`] first.
     pub(super) async fn update(
         &self,
         name: &str,

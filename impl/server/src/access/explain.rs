@@ -1,4 +1,5 @@
-//! Says why a request would be allowed or denied, with the code that decides real requests.
+//! Explains why a request would be allowed or denied, using the same code that decides real
+//! requests.
 
 use super::caller::Caller;
 use super::decision::{Case, Source};
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 #[derive(Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Inquiry {
-    /// The user, or one of its keys. Without it, a key of the credentials file.
+    /// The user, or one of its keys. By default, a key of the credentials file.
     #[arg(long)]
     user: Option<String>,
     /// The action, such as `dynamodb:GetItem`.
@@ -29,7 +30,8 @@ pub(crate) struct Inquiry {
     context: Vec<String>,
 }
 
-/// A request with the given values, and otherwise with the defaults of its action.
+/// A hypothetical request. Its condition keys have the given values, or else the defaults of its
+/// action.
 struct Supposed<'a>(&'a Case<'a>, Vec<(Key, &'a str)>);
 
 impl Context for Supposed<'_> {

@@ -1,4 +1,5 @@
-//! The tables and items of an authorized request, under the definitions by which it was authorized.
+//! Identifies the tables and items of an authorized request, using the table definitions against
+//! which the request was authorized.
 
 use super::Caller;
 use super::tables::Facts;
@@ -9,12 +10,13 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 impl Caller {
-    /// `None` if the table does not exist, or its definition would have to be read again.
+    /// Returns the cached facts about a table, or `None` if the table does not exist or its
+    /// definition would have to be read again.
     pub(crate) fn table(&self, name: &TableName) -> Option<Arc<Facts>> {
         self.access.tables.peek(name, self.from.is_user(), Instant::now())
     }
 
-    /// The items of a write or a transaction.
+    /// Returns the items that a write or a transaction refers to.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other requests are neither")]
     pub(crate) fn items_of(&self, request: &Request) -> Vec<NamedItem> {
         let of_part = |part: &TransactPart| match part {

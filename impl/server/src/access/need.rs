@@ -11,24 +11,26 @@ use ringleader_item::{
 use serde_json::Value;
 use std::borrow::Cow;
 
-/// One action on one resource.
+/// The permission that a request needs for one action on one resource.
 pub(crate) struct Need<'a> {
-    /// Without its prefix.
+    /// The name of the action, without a prefix such as `dynamodb:`.
     pub(super) action: &'static str,
     pub(super) resource: Resource<'a>,
     pub(super) subject: Subject<'a>,
-    /// The transaction that it is a part of.
+    /// The name of the enclosing transaction's operation, if the need belongs to a part of a
+    /// transaction.
     pub(super) enclosing: Option<&'static str>,
     pub(super) capacity: Option<ReturnCapacity>,
-    /// For a `SELECT`.
+    /// The attributes that the statement names, if the need belongs to a `SELECT`.
     pub(super) named: Option<&'a Named>,
 }
 
 pub(super) enum Resource<'a> {
-    /// `*`
+    /// The wildcard resource `*`.
     All,
     Table(Cow<'a, TableName>, Part<'a>),
-    /// What follows the account in the ARN of something that has neither tags nor a policy.
+    /// A resource that has neither tags nor a policy, identified by the part of its ARN after the
+    /// account.
     Path(String),
     Bucket(String),
 }
@@ -37,7 +39,8 @@ pub(super) enum Part<'a> {
     Itself,
     Index(Cow<'a, IndexName>),
     Stream(u64),
-    /// A backup, an export or an import, by the end of its ARN. It may belong to an earlier table of the name.
+    /// A backup, an export or an import, identified by the end of its ARN. It may belong to an
+    /// earlier table of the same name.
     Job(String),
 }
 
@@ -49,7 +52,7 @@ impl<'a> Resource<'a> {
         )
     }
 
-    /// What the name of a table, or an ARN, names. The front end has checked the region of an ARN.
+    /// Parses a table name or an ARN. The front end has already checked the region of an ARN.
     pub(super) fn parse(text: &str) -> Option<Self> {
         if let Some((table, label)) = ringleader_api::security::stream_of(text) {
             return Some(Self::Table(Cow::Owned(table), Part::Stream(label)));
@@ -96,12 +99,12 @@ impl<'a> Need<'a> {
         }
     }
 
-    /// An administrative action.
+    /// Returns the need for an administrative action.
     pub(crate) fn on_cluster(action: &'static str) -> Self {
         Self::new(action, Resource::All)
     }
 
-    /// An action of `/kv`. Listing the tables has the name `*`.
+    /// Returns the need for an action of the `/kv` API. To list the tables, pass `*` as the table.
     pub(crate) fn on_kv(action: &'static str, table: &str, key: Option<&'a [u8]>) -> Self {
         let subject = key.map_or(Subject::Whole, Subject::Kv);
         Self {
@@ -110,7 +113,8 @@ impl<'a> Need<'a> {
         }
     }
 
-    /// A statement before it is compiled. This is met if some statement of its kind could be allowed.
+    /// Returns the need of a statement that has not been compiled yet. The need is met if any
+    /// statement of the same kind could be allowed.
     pub(crate) fn of_statement(
         action: &'static str,
         table: &'a TableName,
@@ -146,7 +150,7 @@ impl<'a> Need<'a> {
             .costing(update.capacity)
     }
 
-    /// That of a request on one item.
+    /// Returns the need of a single-item request, or `None` for any other request.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`of_request` has all requests")]
     pub(crate) fn of_item(request: &'a Request) -> Option<Self> {
         match request {
@@ -224,7 +228,7 @@ pub(crate) fn of_request<'a>(request: &'a Request) -> Vec<Need<'a>> {
     }
 }
 
-/// Those of a request that statements were compiled to.
+/// Returns the needs of a request that was compiled from statements.
 pub(crate) fn of_statements<'a>(request: &'a Request, named: &'a [Named]) -> Vec<Need<'a>> {
     let mut needs = of_request(request);
     for (at, need) in needs.iter_mut().enumerate() {
@@ -241,7 +245,8 @@ pub(crate) fn of_statements<'a>(request: &'a Request, named: &'a [Named]) -> Vec
     needs
 }
 
-/// Statements have none yet: see [`of_statements`]. `body` is that of a request about backups.
+/// Returns the needs of a call. The needs of statements are known only after compilation: see
+/// [`of_statements`]. `body` is the JSON body, if the call is a backup request.
 pub(crate) fn of_call<'a>(call: &'a Call, body: &Value) -> Vec<Need<'a>> {
     let operation = call.operation();
     match call {
@@ -259,7 +264,7 @@ pub(crate) fn of_call<'a>(call: &'a Call, body: &Value) -> Vec<Need<'a>> {
         Call::UpdateTable(change) => {
             vec![Need::on_table(operation, &change.update.table, Subject::Whole)]
         }
-        // The regions of the replicas check the rest.
+        // The region of each replica checks the remaining permissions.
         Call::Replicas(updates) => vec![Need::on_table(operation, &updates.table, Subject::Whole)],
         Call::Streams(request) => vec![Need::new(operation, of_streams(request))],
         Call::Feature(request) if request.backup_body().is_some() => of_backups(operation, body),
@@ -270,7 +275,7 @@ pub(crate) fn of_call<'a>(call: &'a Call, body: &Value) -> Vec<Need<'a>> {
     }
 }
 
-/// The table that a call creates, restores or imports.
+/// Returns the name of the table that a call creates, restores or imports.
 pub(crate) fn created_table(call: &Call, body: &Value) -> Option<TableName> {
     if let Call::CreateTable(table) = call {
         return Some(table.0.name.clone());
@@ -283,7 +288,8 @@ pub(crate) fn created_table(call: &Call, body: &Value) -> Option<TableName> {
     Resource::parse(body.pointer(member)?.as_str()?)?.table().cloned()
 }
 
-/// Something of one table that need not exist, or of all tables.
+/// Returns the resource `table/NAME` followed by `rest`. The table need not exist, and `None`
+/// stands for all tables.
 pub(super) fn listed(table: Option<&TableName>, rest: &str) -> Resource<'static> {
     Resource::Path(format!("table/{}{rest}", table.map_or("*", TableName::as_str)))
 }
@@ -302,7 +308,8 @@ fn of_streams(request: &StreamRequest) -> Resource<'_> {
 
 pub(super) fn of_feature(request: &FeatureRequest) -> Resource<'_> {
     let Some(table) = request.table() else { return Resource::All };
-    // Other operations ignore an index, so it must not stand in for their table.
+    // Other operations ignore an index in the request, so they must be authorized against the table
+    // and not against the index.
     let takes_index =
         matches!(request.operation(), "DescribeContributorInsights" | "UpdateContributorInsights");
     let index = request.index().filter(|_| takes_index).and_then(|it| IndexName::new(it).ok());
@@ -357,7 +364,8 @@ mod tests {
     use ringleader_api::{ErrorKind, Wording, header, parse_call, streams};
     use std::collections::BTreeSet;
 
-    /// The quoted words in the API's dispatch code that it takes as operations.
+    /// Returns the operations that the API serves. They are found by trying each quoted word in the
+    /// source of its dispatch code.
     fn operations() -> BTreeSet<String> {
         let read = |file| {
             std::fs::read_to_string(format!("{}/../api/src/{file}", env!("CARGO_MANIFEST_DIR")))

@@ -1,8 +1,10 @@
 //! Evaluates policies on a front-end thread, to spare the protocol thread that work.
 //!
-//! Only the protocol thread knows which policies are in force. A front-end thread goes by those that earlier requests
-//! met, and names them in its verdict. The verdict stands if the protocol thread would consult the same objects.
-//! Otherwise, and for every denial, that thread decides. So a thread's cache never prolongs a right.
+//! Only the protocol thread knows which policies are in force. A front-end thread evaluates the
+//! policies that applied to its earlier requests, and lists them in its verdict. The protocol
+//! thread accepts the verdict if it would have consulted the very same objects. Otherwise it
+//! evaluates the policies itself, as it also does before every denial. A front-end thread's cache
+//! therefore never extends the life of a permission.
 
 use super::decision::Circumstances;
 use super::directory::Snapshot;
@@ -16,24 +18,29 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-/// The users and the tables by which a request was judged. A weak pointer keeps its address from being used again.
+/// The directory snapshot and the tables against which a request was evaluated. They are compared
+/// by address, which is safe because a weak pointer keeps its address from being reused.
 #[derive(Default)]
 struct Inputs {
     snapshot: Weak<Snapshot>,
     tables: Vec<Weak<Facts>>,
 }
 
-/// Goes to the protocol thread with a request, and comes back with its answer.
+/// The result of a precheck. It travels to the protocol thread with the request, and comes back
+/// with the response.
 pub(crate) struct Verdict {
     is_user: bool,
-    /// What meets all needs of the request. It is empty if the front-end thread has not allowed the request.
+    /// The inputs under which all needs of the request are met. Empty if the front-end thread has
+    /// not allowed the request.
     allowed_by: Inputs,
-    /// What the protocol thread has consulted instead.
+    /// The inputs that the protocol thread consulted instead, from which the front-end thread
+    /// updates its cache.
     newer: RefCell<Inputs>,
 }
 
 impl Verdict {
-    /// Whether the needs on a table are known to be met under these policies. If not, it remembers the policies.
+    /// Returns whether the precheck allowed the needs on a table under exactly this snapshot and
+    /// these facts. If not, records both for the front-end thread to cache.
     pub(super) fn stands(&self, snapshot: &Arc<Snapshot>, facts: &Arc<Facts>) -> bool {
         let stands = self.allowed_by.snapshot.as_ptr() == Arc::as_ptr(snapshot)
             && self.allowed_by.tables.iter().any(|it| it.as_ptr() == Arc::as_ptr(facts));
@@ -46,16 +53,17 @@ impl Verdict {
     }
 }
 
-/// The policies that one thread has heard of.
+/// One front-end thread's cache of policies.
 #[derive(Default)]
 pub(crate) struct Precheck {
     snapshot: Weak<Snapshot>,
-    /// For the root, and for users.
+    /// The cached tables: one map for the root, and one for users.
     tables: [BTreeMap<TableName, Weak<Facts>>; 2],
 }
 
 impl Precheck {
-    /// `None` for a call whose needs are not all known before it runs, such as a statement.
+    /// Prechecks a call. Returns `None` if the call's needs are not all known before it runs, as
+    /// with a statement.
     pub(crate) fn judge(&self, site: &Site, from: &Requester, call: &Call) -> Option<Verdict> {
         let Call::Request(request) = call else { return None };
         let allowed_by =

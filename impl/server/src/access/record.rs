@@ -1,7 +1,7 @@
 //! The audit record of a request, with `CloudTrail`'s field names.
 //!
-//! It holds names of resources, and never a key, a value, an expression or a statement. Errors may quote those, so
-//! only a denial by a policy keeps its message.
+//! A record holds names of resources, but never a key, a value, an expression or a statement. An
+//! error message may quote such data, so the message is recorded only for a denial by a policy.
 
 use super::caller::Caller;
 use super::directory::Snapshot;
@@ -15,7 +15,7 @@ use ringleader_item::TableId;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// The bytes of a client's text that a record keeps.
+/// The maximum number of bytes that a record keeps of a text that the client supplied.
 const TEXT_MAX: usize = 300;
 
 pub(super) fn shortened(text: &str) -> &str {
@@ -24,14 +24,17 @@ pub(super) fn shortened(text: &str) -> &str {
 
 #[derive(Default)]
 pub(super) struct Record {
-    /// Taken at the check, because a request may delete its own key.
+    /// The caller's identity. It is captured during authorization, because a request may delete its
+    /// own key.
     identity: Option<Value>,
     actions: Vec<Action>,
     resources: BTreeSet<String>,
     parameters: Map<String, Value>,
-    /// A batch of statements succeeds although some are denied.
+    /// The denial, if any. It is kept here because a batch of statements succeeds even if some of
+    /// them are denied.
     denial: Option<ApiError>,
-    /// Whether a part of the request was allowed and calls for the record, so that it must not be dropped.
+    /// Whether an allowed part of the request requires auditing, in which case the record must not
+    /// be dropped.
     is_audited: bool,
 }
 
@@ -50,8 +53,9 @@ fn is_denial(error: &ApiError) -> bool {
     )
 }
 
-/// Whether an event must go on although the log is full, because it ends what may be filling the log. It takes rights
-/// away, or brings back a lost control plane.
+/// Returns whether an operation must proceed even if the audit log is full, because it may stop
+/// whatever is filling the log. These operations revoke permissions or recover a lost control
+/// plane.
 fn is_urgent(event: &str) -> bool {
     matches!(event, "DeleteAccessKey" | "DeleteUser" | "DetachUserPolicy" | "RecoverCluster")
 }
@@ -70,7 +74,7 @@ fn code(error: &ApiError) -> &'static str {
 }
 
 impl Snapshot {
-    /// Whether an operator has asked to record access to the data of a resource.
+    /// Returns whether an operator has turned on auditing for the data of a resource.
     fn audits(&self, resource: &Resource<'_>) -> bool {
         let name = match resource {
             Resource::Table(name, _) => name.as_str(),
@@ -82,13 +86,14 @@ impl Snapshot {
 }
 
 impl Caller {
-    /// Whether access to the data of a resource is recorded. A log that must lose no record takes all such access while
-    /// the server cannot know which tables are audited.
+    /// Returns whether access to the data of a resource is recorded. If the log must not lose
+    /// records, all data access is recorded while the server's list of audited tables may be stale.
     pub(super) fn is_audited(&self, snapshot: &Snapshot, resource: &Resource<'_>) -> bool {
         snapshot.audits(resource) || self.access.log.refuses() && self.access.directory.is_stale()
     }
 
-    /// Begins the record if these needs or their denial call for one. A full log may refuse the request.
+    /// Starts or extends the audit record if the needs are audited or were denied, and passes
+    /// `result` on. Fails instead if the log is full and refuses the request.
     pub(super) fn note(
         &self,
         needs: &[Need<'_>],
@@ -140,7 +145,7 @@ impl Caller {
         result
     }
 
-    /// `None` for a client without a valid key.
+    /// Returns the `userIdentity` field of the record, or `None` for a client without a valid key.
     fn identity(&self, snapshot: &Snapshot) -> Option<Value> {
         let (user, account) = (self.from.user(snapshot).ok()?, &self.access.service.place.account);
         let mut identity = json!({
@@ -162,7 +167,8 @@ impl Caller {
         }
     }
 
-    /// Records that a client was refused before any policy was asked. `claimed` is the key that it named.
+    /// Records that a client was refused before any policy was evaluated. `claimed` is the access
+    /// key that the client presented.
     pub(crate) fn refused(&self, error: &ApiError, operation: &str, claimed: Option<&str>) {
         if is_denial(error) {
             let actions = Vec::from_iter(Action::named(operation));
@@ -173,7 +179,7 @@ impl Caller {
         }
     }
 
-    /// Ends a request of the API.
+    /// Writes the audit record, if any, at the end of an API request.
     pub(crate) async fn finish(&self, error: Option<&ApiError>) {
         if let Some(denial) = error.filter(|it| is_denial(it))
             && let Some(record) = &mut *self.record.borrow_mut()
@@ -183,7 +189,8 @@ impl Caller {
         self.finish_with(error.map(code)).await;
     }
 
-    /// Ends a request, perhaps with the code of an error.
+    /// Writes the audit record, if any, with an optional error code. Flushes the log if it must not
+    /// lose records.
     pub(crate) async fn finish_with(&self, error: Option<&str>) {
         let Some(record) = self.record.take() else { return };
         self.write(*record, self.operation.get(), error, None);
@@ -248,7 +255,8 @@ impl Caller {
     }
 }
 
-/// A client that hangs up does not avoid its record.
+/// Writes the audit record of an unfinished request, so that a client cannot avoid auditing by
+/// disconnecting.
 impl Drop for Caller {
     fn drop(&mut self) {
         if let Some(record) = self.record.take() {

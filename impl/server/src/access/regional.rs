@@ -1,7 +1,9 @@
-//! Authorizes and audits what another region's clients, and replication itself, do to the tables of this region.
+//! Authorizes and audits the operations that clients of another region, and replication itself,
+//! perform on this region's tables.
 //!
-//! Each region has its own users. So the asking region sends the user's policies along, and this one evaluates them for
-//! its own ARN, with the table's policy and tags. The rights are those that AWS lists for global tables.
+//! Each region has its own users. The requesting region therefore sends the user's policies with
+//! the request. This region evaluates them against the ARN of its own replica, together with the
+//! table's policy and tags. The required permissions are the ones that AWS lists for global tables.
 
 use super::decision::{Case, Circumstances, Scanned};
 use super::directory::{Snapshot, User};
@@ -26,15 +28,16 @@ use tokio::time::Instant;
 /// The name under which AWS's audit log shows replication.
 const REPLICATION: &str = "replication.dynamodb.amazonaws.com";
 
-/// The JSON in [`Asker::user`].
+/// A user of another region, as encoded in the JSON of [`Asker::user`].
 #[derive(Serialize, Deserialize)]
 struct Guest {
     user: User,
-    /// The texts of its policies.
+    /// The text of each of the user's policies, by name.
     policies: BTreeMap<String, String>,
 }
 
-/// The actions that a purpose needs in the region that it affects. The first names the audit record.
+/// Returns the actions that `purpose` requires in the affected region. The first action is also the
+/// event name of the audit record.
 fn actions(purpose: Purpose) -> &'static [&'static str] {
     match purpose {
         Purpose::Create => &[
@@ -67,7 +70,8 @@ fn case<'a>(
     Case { request, snapshot, user, action, need, facts, scanned: Scanned::default() }
 }
 
-/// A snapshot that holds only the asker, or nobody for the root.
+/// Returns a snapshot that contains only the requesting user. The snapshot is empty if the root
+/// made the request.
 fn snapshot_of(asker: &Asker) -> Result<Snapshot, ApiError> {
     let Some(text) = &asker.user else { return Ok(Snapshot::default()) };
     let Guest { user, policies } = serde_json::from_str(text).map_err(|it| {
@@ -77,7 +81,7 @@ fn snapshot_of(asker: &Asker) -> Result<Snapshot, ApiError> {
 }
 
 impl Caller {
-    /// Describes the client for other regions.
+    /// Describes the client, so that another region can authorize its request.
     pub(crate) fn asker(&self) -> Result<Asker, ApiError> {
         let (snapshot, site) = (self.access.directory.snapshot(), &self.access.site);
         let user = self.from.user(&snapshot)?.map(|user| {
@@ -100,8 +104,8 @@ impl Caller {
         })
     }
 
-    /// Honors a policy that denies `CreateTableReplica` or `DeleteTableReplica` on the local table. An Allow is needed
-    /// only in the other region.
+    /// Fails if the user's or the local table's policy explicitly denies `CreateTableReplica` or
+    /// `DeleteTableReplica`. An Allow is required only in the other region.
     pub(crate) async fn check_replica_denials(
         &self,
         updates: &ReplicaUpdates,
@@ -124,8 +128,9 @@ impl Caller {
 }
 
 impl Access {
-    /// Evaluates a petition as if it had been sent to `region`. `local` holds this region's users: one with the asker's
-    /// name has the same ARN, so its denials count too.
+    /// Evaluates a request from another region as if it had been sent to `region`. `local` holds
+    /// this region's users. A local user with the same name as the requester has the same ARN, so
+    /// that user's explicit denials apply too.
     fn evaluate(
         &self,
         region: &str,

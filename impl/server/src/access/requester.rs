@@ -1,4 +1,5 @@
-//! What the transport knows about the sender of one request. Unlike a [`Caller`](super::Caller), it may cross threads.
+//! The transport's information about the sender of one request. Unlike a [`Caller`](super::Caller),
+//! it can be sent to another thread.
 
 use super::directory::{Snapshot, User};
 use crate::auth::issuer::is_issued;
@@ -18,7 +19,8 @@ pub(crate) struct Requester {
     user_agent: Option<HeaderValue>,
     id: [u64; REQUEST_ID_SEED_LENGTH],
     pub(crate) begun: Instant,
-    /// Is set once the client is authenticated. It holds no key if the server checks no signatures.
+    /// The access key that signed the request, set once the client is authenticated. It is set to
+    /// `None` if the server does not check signatures.
     pub(super) key: OnceCell<Option<Arc<str>>>,
 }
 
@@ -46,7 +48,7 @@ impl Requester {
         self.user_agent.as_ref().map(|it| String::from_utf8_lossy(it.as_bytes()))
     }
 
-    /// Notes whose signature was verified. Until then no need is met.
+    /// Records the key whose signature was verified. No need is met before this is called.
     pub(crate) fn signed_by(&self, key: Option<impl Into<Arc<str>>>) {
         assert!(self.key.set(key.map(Into::into)).is_ok(), "a request is authenticated once");
     }
@@ -55,12 +57,12 @@ impl Requester {
         self.key.get().is_some_and(|it| it.as_deref().is_some_and(is_issued))
     }
 
-    /// The key that has signed the request, if it is a user's.
+    /// Returns the key that signed the request, if that key belongs to a user.
     pub(crate) fn user_key(&self) -> Option<Arc<str>> {
         self.key.get()?.as_ref().filter(|it| is_issued(it)).cloned()
     }
 
-    /// `None` for the root.
+    /// Returns the user who signed the request, or `None` for the root.
     pub(super) fn user<'s>(&self, snapshot: &'s Snapshot) -> Result<Option<&'s User>, ApiError> {
         let key = self.key.get().ok_or_else(unknown_key)?.as_deref().filter(|it| is_issued(it));
         key.map(|key| snapshot.by_key.get(key).map(|it| &**it).ok_or_else(unknown_key)).transpose()

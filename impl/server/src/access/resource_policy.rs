@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 
 const NO_POLICY: &str = "Resource-based policy not found for the provided ResourceArn";
 
-/// The error of a change that expects another revision. A revision of 0 stands for no policy.
+/// Returns the error for a change whose expected revision differs from `actual`. Revision 0 means
+/// that there is no policy.
 fn other_revision(table: &TableName, policy: &PolicyRequest, actual: u64) -> ApiError {
     let (given, has) = (&policy.expected_text, format!("revision id {actual}"));
     let detail = match (policy.expected, actual) {
@@ -33,7 +34,8 @@ fn other_revision(table: &TableName, policy: &PolicyRequest, actual: u64) -> Api
 }
 
 impl Caller {
-    /// Refuses a policy that the server would not enforce, and adds it to the audit record.
+    /// Validates a resource policy and notes it in the audit record. Refuses a policy that the
+    /// server would not enforce.
     pub(crate) fn check_resource_policy(
         &self,
         text: &str,
@@ -51,7 +53,8 @@ impl Caller {
         Ok(())
     }
 
-    /// A policy may quote the keys of items, so a record has only its SHA-256.
+    /// Adds a policy's SHA-256 to the audit record. The text is left out because it may quote the
+    /// keys of items.
     pub(super) fn note_policy(&self, text: &str) {
         let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
         self.note_parameter(

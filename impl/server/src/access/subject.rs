@@ -1,4 +1,5 @@
-//! What a part of a request touches, as the values of condition keys.
+//! Describes the data that a part of a request touches, and derives the values of condition keys
+//! from it.
 
 use crate::policy::Budget;
 use crate::policy::{Key, Values};
@@ -46,13 +47,15 @@ fn text(value: &AttributeValue) -> Option<Cow<'_, str>> {
     }
 }
 
-/// The values of a tag whose name is given in lower case. Names that differ in case give several.
+/// Returns the values of the tag `name`, which must be in lower case. There are several values if
+/// the names of several tags differ only in case.
 pub(super) fn tag<'a>(
     tags: &'a BTreeMap<String, String>,
     name: &str,
     budget: &Budget,
 ) -> Values<'a> {
-    // A sigma has two lower cases, and only a whole name tells which applies.
+    // A capital sigma has two lower-case forms, and which one applies depends on its position in
+    // the name. Accept both here; the whole name is compared below.
     let is_alike = |(a, b): &(char, char)| a == b || matches!((a, b), ('σ', 'ς'));
     let has_name = |known: &str| {
         let alike = known
@@ -70,7 +73,8 @@ pub(super) fn tag<'a>(
 }
 
 impl<'a> Subject<'a> {
-    /// The values of the partition key. A request that lacks one may be meant for a newer table of the same name.
+    /// Returns the values of the partition key. If the request lacks such a value, the result is
+    /// unbounded, because the request may be meant for a newer table of the same name.
     pub(super) fn leading_keys(self, layout: Option<KeyLayout<'_>>) -> Values<'a> {
         if let Self::Kv(key) = self {
             return str::from_utf8(key).map_or(Values::Unbounded, |it| Values::One(it.into()));
@@ -108,7 +112,8 @@ impl<'a> Subject<'a> {
         values.unwrap_or(Values::Unbounded)
     }
 
-    /// The top-level attributes that it names anywhere. `None` if it is no request on items.
+    /// Returns the top-level attributes that the request names anywhere, or `None` if it does not
+    /// operate on items.
     pub(super) fn attributes(self) -> Option<Vec<&'a str>> {
         let of_key = |key: &'a Item| key.iter().map(|it| it.0);
         let of_item = |item: &'a PackedItem| item.attributes().into_names();
@@ -161,7 +166,8 @@ impl<'a> Subject<'a> {
         })
     }
 
-    /// `ReturnValuesOnConditionCheckFailure` counts too, because it shows the whole item.
+    /// Returns the values of the condition key `dynamodb:ReturnValues`. They include
+    /// `ReturnValuesOnConditionCheckFailure`, because that option reveals the whole item.
     #[expect(clippy::wildcard_enum_match_arm, reason = "only writes of one item return values")]
     pub(super) fn return_values(self) -> Values<'a> {
         let old = |it| (it == ReturnOld::AllOld).then_some("ALL_OLD");

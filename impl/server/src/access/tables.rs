@@ -1,4 +1,5 @@
-//! What decisions need to know about tables: their keys, tags and policies.
+//! A cache of the facts about tables that authorization depends on: their key schemas, tags and
+//! policies.
 
 use super::cached::Cached;
 use crate::policy::{Owner, Policy};
@@ -18,18 +19,19 @@ use tokio::time::Instant;
 
 pub(super) const CACHED_MAX: usize = 4_096;
 
-/// How long a request of the root waits for the leader before it asks any replica.
+/// How long a request by the root waits for the leader before it falls back to any replica.
 const LEADER_MAX: Duration = Duration::from_millis(500);
 
 pub(crate) struct Facts {
     pub(crate) details: TableDetails,
     pub(super) arn: String,
-    /// By the label of their stream, or [`Security::TABLE`].
+    /// The parsed resource policies, keyed by the label of their stream or by [`Security::TABLE`].
     pub(super) policies: Arc<BTreeMap<u64, Policy>>,
 }
 
 impl Facts {
-    /// Parses the policies, unless they are those of `earlier`.
+    /// Builds the facts about a table. Reuses the parsed policies of `earlier` if they have not
+    /// changed.
     pub(super) fn new(
         service: &Service,
         details: TableDetails,
@@ -48,14 +50,16 @@ impl Facts {
     }
 }
 
-/// `None` if the table does not exist. That is never taken from the cache.
+/// The cached facts about one table, or `None` if the table does not exist. A cached `None` is
+/// never relied on.
 type Entry = Rc<Cached<Option<Arc<Facts>>>>;
 
 pub(crate) struct Tables {
     service: Rc<Service>,
     grace: Duration,
-    /// Users go by what a leader says, and so do the root's changes of tables. The root's other requests go by any
-    /// replica, so that they are served whenever their table is.
+    /// The facts as read from a leader. They are used for all requests by users, and for the root's
+    /// changes to tables. The root's other requests use `of_root`, which any replica can fill, so
+    /// that they are served whenever their table is available.
     of_leader: RefCell<BTreeMap<TableName, Entry>>,
     of_root: RefCell<BTreeMap<TableName, Entry>>,
 }
@@ -94,7 +98,8 @@ impl Tables {
         known.unwrap_or_else(|| self.insert(name, needs_leader, false))
     }
 
-    /// After a change, the first read asks the leader.
+    /// Creates the cache entry of a table. If `has_changed` is set, the entry's first read goes to
+    /// the leader.
     fn insert(&self, name: &TableName, needs_leader: bool, has_changed: bool) -> Entry {
         let shared = Rc::new((Rc::clone(&self.service), name.clone(), RefCell::new(Weak::new())));
         let has_changed = Cell::new(has_changed);
@@ -147,8 +152,10 @@ impl Tables {
         Ok(facts)
     }
 
-    /// Makes a change that went through this server hold for its next request. The root's requests depend on a
-    /// table's definition only if it has a policy, or if `concerns_root`.
+    /// Invalidates a table that was changed through this server, so that the server's next request
+    /// sees the change. The root's entry is invalidated only if the table has a policy or
+    /// `concerns_root` is set, because the root's requests do not otherwise depend on the
+    /// definition.
     pub(crate) fn changed(&self, name: &TableName, concerns_root: bool) {
         self.of_leader.borrow_mut().remove(name);
         let old = self.of_root.borrow().get(name).and_then(|it| it.latest()).flatten();

@@ -26,9 +26,10 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A request reloads a table that is older than this. The background task reloads sooner.
+/// The age at which a request reloads a cached table. The background task normally reloads it
+/// sooner.
 const AGE_MAX: Duration = Duration::from_secs(3);
-/// How long a load waits for a definition before it takes an older one.
+/// How long a load waits for a table's definition before it falls back to an older version.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A partition of a table or a global index.
@@ -36,11 +37,11 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 pub(super) struct Partition {
     pub(super) range: KeyRange,
     pub(super) group: GroupId,
-    /// The nodes of its replicas, as far as they are known.
+    /// The nodes known to hold replicas of the partition.
     pub(super) nodes: Vec<NodeId>,
 }
 
-/// A table, with everything that has capacity of its own.
+/// A cached table, together with its global indexes, which have capacity of their own.
 pub(super) struct Table {
     pub(super) description: TableDescription,
     pub(super) options: TableOptions,
@@ -55,11 +56,11 @@ pub(super) struct Table {
 pub(super) struct Source {
     pub(super) table: TableName,
     pub(super) index: Option<IndexName>,
-    /// `None` in on-demand mode.
+    /// The provisioned throughput, or `None` in on-demand mode.
     pub(super) provisioned: Option<Throughput>,
     pub(super) capacity: Capacity,
     pub(super) partitions: Vec<Partition>,
-    /// Whether a router has named a partition that is not among these.
+    /// Whether a router has named a partition that is missing from `partitions`.
     pub(super) is_map_stale: Cell<bool>,
     pub(super) meters: [Meter; 2],
     pub(super) usage: Rc<RefCell<Usage>>,
@@ -74,7 +75,7 @@ pub(super) struct Meter {
 }
 
 impl Table {
-    /// The table itself, or one of its global indexes.
+    /// Returns the given global index, or the table itself if `index` is `None`.
     pub(super) fn source(&self, index: Option<&IndexName>) -> Option<&Rc<Source>> {
         self.sources.iter().find(|source| source.index.as_ref() == index)
     }
@@ -101,21 +102,23 @@ impl Source {
     }
 }
 
-/// The units that an on-demand table or index may use at once: twice its previous peak.
+/// Returns the units per second that an on-demand table or index may use right away, which is twice
+/// its previous peak.
 pub(super) fn warm_units(capacity: &Capacity, access: Access) -> u64 {
     let warm = capacity.warm_throughput(None);
     access.pick(warm.read, warm.write).and_then(|it| it.try_into().ok()).unwrap_or(0)
 }
 
-/// A range cut into pieces that are about as wide as one of `wanted` equal partitions.
+/// Cuts `range` into pieces that are each about `1 / wanted` of the whole key space.
 pub(super) fn pieces_of(range: KeyRange, wanted: u32) -> Vec<KeyRange> {
     let (span, width) = (range.last().0 - range.first().0, u128::MAX / u128::from(wanted.max(1)));
     let pieces = span / width + u128::from(span % width > width / 2);
     divide(range, u32::try_from(pieces).unwrap_or(wanted))
 }
 
-/// The ranges among which capacity is divided: the partitions, cut further while there are fewer than the
-/// throughput needs. A table thus has its capacity before its splits are done.
+/// Returns the key ranges among which capacity is divided. These are the partitions, cut into
+/// smaller pieces if the throughput needs more partitions than exist. A table therefore gets its
+/// full capacity before its splits have finished.
 fn ranges_of(partitions: &[Partition], wanted: u32) -> Vec<KeyRange> {
     let ranges: Vec<_> = partitions.iter().flat_map(|it| pieces_of(it.range, wanted)).collect();
     if covers(&ranges) { ranges } else { divide(KeyRange::EVERYTHING, wanted) }
@@ -126,14 +129,14 @@ impl Admission {
         self.tables.borrow().get(name).cloned()
     }
 
-    /// The table for a request, if the cache has a recent version.
+    /// Returns the cached table if it is recent enough for a request, and marks it as in use.
     pub(super) fn fresh(&self, name: &TableName) -> Option<Rc<Table>> {
         let (table, now) = (self.cached(name)?, Instant::now());
         table.used.set(now);
         table.loaded.get().is_some_and(|at| now - at < AGE_MAX).then_some(table)
     }
 
-    /// The table for a request.
+    /// Returns the table for a request, and loads it first if the cache has no recent version.
     pub(super) async fn table(&self, name: &TableName) -> Result<Rc<Table>, ApiError> {
         match self.fresh(name) {
             Some(table) => Ok(table),
@@ -141,7 +144,7 @@ impl Admission {
         }
     }
 
-    /// Has the next request reload a table.
+    /// Marks a cached table as outdated, so that the next request reloads it.
     pub(super) fn invalidate(&self, name: &TableName) {
         if let Some(table) = self.cached(name) {
             table.loaded.set(None);
@@ -193,7 +196,8 @@ impl Admission {
             (Some(index.name.clone()), index.throughput, options.capacity_of(&index.name))
         });
         let cached = self.cached(name);
-        // A load that began later has finished first, or the table changed during a routine reload.
+        // Keep the cached version if a load that began later has finished first, or if the table
+        // changed during this routine reload.
         let is_outdated = |it: &Rc<Table>| it.loaded.get().map_or(!needs_latest, |at| at > begun);
         if let Some(cached) = cached.clone().filter(is_outdated) {
             return Ok(cached);
@@ -215,7 +219,7 @@ impl Admission {
         Ok(table)
     }
 
-    /// A source that keeps the usage and the leases of its old version.
+    /// Builds a source, carrying over the usage and the leases of its `old` version.
     fn source(
         &self,
         table: &TableDescription,
@@ -241,7 +245,8 @@ impl Admission {
         let wanted = billing::partitions_for((reads, writes), limits).clamp(least, PARTITIONS_MAX);
         let ranges = ranges_of(&partitions, wanted);
         let key = partition::Source::new(table.id, index.clone());
-        // An on-demand table splits when its load asks for it.
+        // Only provisioned tables are split in advance. An on-demand table splits when its load
+        // requires it.
         if provisioned.is_some() && wanted > 1 {
             self.wanted_partitions.borrow_mut().insert(key, wanted);
         } else {

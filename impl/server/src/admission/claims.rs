@@ -1,7 +1,9 @@
-//! What an operation on one item or page is expected to cost, and of which table or index.
+//! Estimates the cost of an operation on one item or page, for each table or index that the
+//! operation touches.
 //!
-//! Each function returns `None` for an operation that does not fit its table. The table then refuses it
-//! with the precise error, which must not be hidden behind throttling.
+//! Each function returns `None` for an operation that is invalid for its table. Such an operation
+//! bypasses admission, so that the client gets the table's precise error instead of being
+//! throttled.
 
 use super::Access;
 use super::catalog::{Source, Table};
@@ -25,9 +27,9 @@ pub(super) struct Claim {
     pub(super) token: Token,
     /// The partition key, if it is known.
     pub(super) key: Option<AttributeValue>,
-    /// In tokens. Zero if the operation is not expected to touch this index.
+    /// The estimated cost in tokens. Zero if the operation is not expected to touch this index.
     pub(super) estimate: u64,
-    /// The size of the item that it puts into a table.
+    /// The size of the item, if the operation puts one into a table.
     pub(super) item_bytes: Option<usize>,
 }
 
@@ -50,7 +52,7 @@ pub(super) fn read_price(consistent_read: bool) -> Price {
     if consistent_read { Price::Plain } else { Price::Eventual }
 }
 
-/// The token with which a key or an index entry begins.
+/// Returns the partition token at the start of an encoded key or index entry.
 fn token_of(place: &[u8]) -> Token {
     Token(place.first_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes)))
 }
@@ -74,7 +76,7 @@ impl Table {
         Some(Claim { key, ..Claim::new(&self.sources[0], access, token, units) })
     }
 
-    /// The global indexes, with their layouts.
+    /// Returns the global indexes, with their key layouts.
     fn indexes(&self) -> impl Iterator<Item = (&Rc<Source>, KeyLayout<'_>)> {
         let definition = &self.description.definition;
         let layout = |source: &Source| definition.layout(&self.options, source.index.as_ref());
@@ -97,7 +99,8 @@ impl Table {
         Some(claim)
     }
 
-    /// A page of a scan is charged to the partition in which it begins.
+    /// Returns the claim for one page of a scan. The page is charged to the partition in which it
+    /// begins.
     pub(super) fn scan(&self, scan: &Scan) -> Option<Claim> {
         let plan = scan.plan_page(&self.description.definition, &self.options).ok()?;
         self.page(scan.index.as_ref(), plan.layout, &plan.range.0, scan.consistent_read)
@@ -139,7 +142,7 @@ impl Table {
                     let key = keys.get(partition_attribute(layout)).cloned();
                     Claim { key, ..Claim::new(source, Access::Write, token_of(&place), units) }
                 }
-                // It may still replace an item that was in the index.
+                // The new item is not in this index, but it may replace an item that was.
                 None => Claim::new(source, Access::Write, token, Units::ZERO),
             });
         }
@@ -155,8 +158,8 @@ impl Table {
         self.change(&update.key, price, |layout| roots.iter().any(|root| layout.holds(root)))
     }
 
-    /// A write to an item of unknown content. Its index keys are unknown too, so the charge to an index is
-    /// spread by the token of the item.
+    /// Returns the claims for a write to an item whose content is unknown. The item's index keys
+    /// are unknown too, so the item's own token selects the range of each index that is charged.
     fn change(
         &self,
         key: &Item,

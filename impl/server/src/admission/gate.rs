@@ -1,7 +1,10 @@
-//! The way of a request through admission control: claim, admit, execute, settle.
+//! The path of a request through admission control. The request's cost is estimated as *claims*,
+//! tokens are taken for the claims, the request is executed, and the difference from the actual
+//! cost is settled.
 //!
-//! A request is admitted before anything is proposed or read, so a throttled request has no effect. It is
-//! executed with `ReturnConsumedCapacity=INDEXES`, and what the client did not ask for is removed again.
+//! A request is admitted before anything is proposed or read, so a throttled request has no effect.
+//! To obtain its actual cost, the request is executed with `ReturnConsumedCapacity=INDEXES`. The
+//! figures that the client did not ask for are then removed from the response.
 
 use super::catalog::{Source, Table};
 use super::claims::{Claim, read_price, tokens};
@@ -25,7 +28,7 @@ use std::rc::Rc;
 /// A claim that was not admitted.
 struct Denial {
     part: usize,
-    /// `None` if no admission server answered.
+    /// The reason for throttling, or `None` if no admission server answered.
     reason: Option<Throttled>,
 }
 
@@ -53,7 +56,7 @@ impl Claim {
     }
 }
 
-/// The error of a request of which nothing was admitted.
+/// Returns the error for a request of which no part was admitted.
 fn error_of(denials: Vec<Denial>) -> ApiError {
     let mut reasons = denials.into_iter().filter_map(|denial| denial.reason);
     match reasons.next() {
@@ -62,7 +65,7 @@ fn error_of(denials: Vec<Denial>) -> ApiError {
     }
 }
 
-/// Executes a request, through admission control if that is on. It reads items through `router`.
+/// Executes a request, through admission control if it is enabled. Items are read through `router`.
 pub(crate) async fn execute(
     admission: Option<&Rc<Admission>>,
     service: &Service,
@@ -124,11 +127,12 @@ impl Admission {
         let stored = covers(claim.estimate).then(read)??;
         let size = stored.0.as_deref().map_or(Some(0), |it| PackedItem::size_of(it).ok())?;
         let cost = tokens(Units::read(size, price));
-        // Nothing was taken in advance, so all of the cost is due now.
+        // No tokens were taken in advance, so charge the whole cost now.
         covers(cost).then(|| self.charge(&Claim { estimate: 0, ..claim }, cost)).map(|()| stored)
     }
 
-    /// The table of a request; `None` if it does not exist, which the request itself reports.
+    /// Returns the table of a request, or `None` if it does not exist. Executing the request then
+    /// reports the missing table.
     async fn existing(&self, name: &TableName) -> Result<Option<Rc<Table>>, ApiError> {
         match self.table(name).await {
             Ok(table) => Ok(Some(table)),
@@ -137,7 +141,8 @@ impl Admission {
         }
     }
 
-    /// `None` for a request that uses no capacity or that its table will refuse.
+    /// Returns the claims of a request, or `None` if the request uses no capacity or its table will
+    /// refuse it.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other requests use no capacity")]
     async fn claims(&self, request: &Request) -> Result<Option<Vec<Claim>>, ApiError> {
         let (mut all, mut part) = (Vec::new(), 0);
@@ -187,8 +192,8 @@ impl Admission {
         if !self.settings.throttle {
             return Ok(());
         }
-        // The claims on one lease are taken together. One by one, a transaction that costs more than a
-        // bucket holds would never be admitted.
+        // Sum the claims on each lease and take them together. If they were taken one by one, a
+        // transaction that costs more than a bucket holds would never be admitted.
         let mut needs: Vec<(&Claim, u64)> = Vec::with_capacity(1);
         for claim in claims.iter().filter(|claim| claim.estimate > 0) {
             match needs.iter_mut().find(|(first, _)| Rc::ptr_eq(first.slot(), claim.slot())) {
@@ -225,7 +230,8 @@ impl Admission {
             }
             Err(error) => {
                 for claim in claims {
-                    // A refusal reports no size, so a failed condition costs the table its estimate.
+                    // An error does not report the item's size, so a failed condition is charged to
+                    // the table at the estimated cost.
                     let was_evaluated = matches!(
                         error.kind(),
                         ErrorKind::ConditionalCheckFailed | ErrorKind::TransactionCanceled
@@ -271,7 +277,8 @@ impl Admission {
         }
     }
 
-    /// Admits each operation of a batch on its own. Returns those that were throttled.
+    /// Admits each operation of a batch separately. Leaves the admitted operations in `operations`,
+    /// and returns the throttled ones.
     async fn admit_each<T>(
         self: &Rc<Self>,
         operations: &mut Vec<T>,
@@ -280,7 +287,8 @@ impl Admission {
     ) -> Vec<T> {
         let mut throttled = Vec::new();
         for operation in std::mem::take(operations) {
-            // Without an admission server, each further operation would wait as long again.
+            // If no admission server answered, give up on the remaining operations, because each
+            // would wait for the full timeout again.
             if denials.last().is_some_and(|it| it.reason.is_none()) {
                 throttled.push(operation);
                 continue;
@@ -297,7 +305,7 @@ impl Admission {
         throttled
     }
 
-    /// The tables of a batch; `None` if one does not exist.
+    /// Returns the tables of a batch, or `None` if any of them does not exist.
     async fn all_existing<T>(
         &self,
         batch: &BTreeMap<TableName, T>,
@@ -403,7 +411,8 @@ fn capacity_of(request: &mut Request) -> Option<&mut ReturnCapacity> {
     })
 }
 
-/// Returns the accounts of an answer, and leaves in it only what the client asked for.
+/// Returns the consumed capacity that an answer reports, and leaves in the answer only the part
+/// that the client asked for.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other answers have no accounts")]
 fn accounts_of(answer: &mut Answer, wanted: ReturnCapacity) -> Vec<Consumed> {
     let shown = |all: &[Consumed]| -> Vec<Consumed> {

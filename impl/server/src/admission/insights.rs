@@ -12,11 +12,13 @@ use ringleader_item::{IndexName, TableDefinition, TableName, TagTable, UntagTabl
 use serde_json::{Value, json};
 use std::rc::Rc;
 
-/// Followed by the name of the index, if any. The value is the mode and the time of the change.
+/// The prefix of the tag's key, which is followed by the name of the index, if any. The tag's value
+/// is the mode and the time of the change.
 const TAG_PREFIX: &str = "aws:insights:";
 const ALL_KEYS: &str = "ACCESSED_AND_THROTTLED_KEYS";
 
-/// The mode, and since when it holds in milliseconds since 1970; `None` while disabled.
+/// Returns the mode of a table or index and the time at which it was set, in milliseconds
+/// since 1970. Returns `None` if Contributor Insights is disabled.
 fn status<'t>(table: &'t TableDefinition, index: Option<&str>) -> Option<(&'t str, u64)> {
     let value = table.tags.get(&format!("{TAG_PREFIX}{}", index.unwrap_or_default()))?;
     let (mode, since) = value.split_once(' ')?;
@@ -101,7 +103,8 @@ impl Admission {
             kinds.map(|kind| format!("DynamoDBContributorInsights-{kind}-{subject}-{since}"));
         answer["ContributorInsightsRuleList"] = rules.collect();
         answer["LastUpdateDateTime"] = (since / 1_000).into();
-        // AWS delivers the keys through CloudWatch. Here they are two more members of the answer.
+        // AWS delivers the hottest keys through CloudWatch. Ringleader returns them as two extra
+        // members of the response.
         let report = self.report(Some(table.name.as_str()), true).await;
         let keys = |traffic: &TrafficReport| -> Value {
             let shown = traffic
@@ -118,7 +121,8 @@ impl Admission {
     }
 }
 
-/// Disables it for an index that was deleted, so that a later index of that name does not inherit the status.
+/// Disables Contributor Insights for a deleted index, so that a later index of the same name does
+/// not inherit the status.
 pub(super) async fn forget_index(admission: &Admission, table: &TableName, index: &IndexName) {
     let Ok(details) = admission.definition(table, true).await else { return };
     if status(&details.description().definition, Some(index.as_str())).is_some() {
@@ -129,7 +133,8 @@ pub(super) async fn forget_index(admission: &Admission, table: &TableName, index
     }
 }
 
-/// The tables and indexes for which it is enabled. The token is the number of entries before the page.
+/// Lists the tables and indexes for which Contributor Insights is enabled. The pagination token is
+/// the number of entries before the page.
 async fn list(admission: &Admission, request: &InsightsRequest) -> Result<Value, ApiError> {
     let (mut skipped, mut limit) = (0, usize::MAX);
     if let InsightsAction::List { next_token, max_results } = &request.action {

@@ -24,7 +24,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between attempts while no server serves a budget.
 const RETRY_DELAY: Duration = Duration::from_millis(25);
 
-/// A lease, and where its tokens come from.
+/// A router's lease of tokens for one key range of a budget, with the nodes to contact for refills.
 pub(super) struct Slot {
     table: TableName,
     budget: BudgetId,
@@ -34,7 +34,7 @@ pub(super) struct Slot {
     /// The admission server that answered last.
     server: Cell<Option<NodeId>>,
     group: Cell<Option<GroupId>>,
-    /// The nodes that may lead the partition, the likeliest first.
+    /// The nodes that may lead the partition, most likely first.
     nodes: RefCell<Vec<NodeId>>,
 }
 
@@ -64,7 +64,8 @@ impl Slot {
 }
 
 impl Admission {
-    /// Takes tokens from a lease, and asks for more if it has too few.
+    /// Takes `cost` tokens from a lease. If the lease has too few, requests more from the admission
+    /// server and waits.
     pub(super) async fn take(self: &Rc<Self>, slot: &Rc<Slot>, cost: u64) -> Result<(), Cause> {
         let begun = self.now();
         let mut now = begun;
@@ -84,7 +85,8 @@ impl Admission {
         }
     }
 
-    /// Corrects the charge of a request, and keeps the lease filled.
+    /// Replaces a request's estimated charge with its actual cost, and requests more tokens in
+    /// advance if the lease needs them.
     pub(super) fn settle(self: &Rc<Self>, slot: &Rc<Slot>, estimate: u64, actual: u64) {
         let mut lease = slot.lease.borrow_mut();
         lease.settle(estimate, actual);
@@ -93,12 +95,13 @@ impl Admission {
         }
     }
 
-    /// How long a request waits for tokens: long enough for a failover.
+    /// Returns how long a request may wait for tokens, which is long enough for a failover.
     fn wait_max(&self) -> Duration {
         Duration::from_millis(self.settings.failover_ms) + 2 * CALL_TIMEOUT
     }
 
-    /// Sends an `Ask` in a task of its own, so that a request that is cancelled leaves no other request waiting.
+    /// Requests tokens from the admission server. The `Ask` is sent from a separate task, so that
+    /// canceling one request does not strand the others that wait for the same grant.
     fn refill(self: &Rc<Self>, slot: &Rc<Slot>, ask: Ask) {
         let (this, slot) = (Rc::clone(self), Rc::clone(slot));
         spawn(async move {
@@ -107,12 +110,14 @@ impl Admission {
                     if grant.burst > 0 {
                         grant = this.tell_leader(&slot, ask.debt, grant).await;
                     } else if grant.reserved > 0 || ask.debt > 0 {
-                        // The leader cannot refuse these, so no request waits for it.
+                        // The leader cannot refuse reserved tokens or debt, so notify it in the
+                        // background instead of making requests wait.
                         let (this, slot) = (Rc::clone(&this), Rc::clone(&slot));
                         spawn(async move { _ = this.tell_leader(&slot, ask.debt, grant).await });
                     }
                     slot.lease.borrow_mut().receive(this.now(), &grant);
-                    // Debt that arose meanwhile must not wait for the next request.
+                    // Report any debt that arose during the call now, instead of waiting for the
+                    // next request.
                     this.settle(&slot, 0, 0);
                 }
                 Err(_) => slot.lease.borrow_mut().give_up(this.now()),
@@ -121,7 +126,7 @@ impl Admission {
         });
     }
 
-    /// Asks until a server answers.
+    /// Sends `ask` to the budget's admission server, and retries until a server returns a grant.
     async fn ask_server(&self, slot: &Slot, ask: Ask) -> Grant {
         let (table, budget, token) = (slot.table.clone(), slot.budget.clone(), slot.range.first());
         let request =
@@ -140,7 +145,8 @@ impl Admission {
                     slot.server.set(server);
                     return grant;
                 }
-                // The request itself finds out that its table or index is gone.
+                // The table or index is gone. Grant the tokens anyway, so that executing the
+                // request reports the proper error.
                 Some(LeaseAnswer::NoSuchBudget) => {
                     self.invalidate(&slot.table);
                     let mut grant = Grant::default();
@@ -157,7 +163,8 @@ impl Admission {
         }
     }
 
-    /// A node knows the ring. A router without a node tries its peers in turn, which redirect it.
+    /// Returns the server to try when none is known. A node looks up the budget's owner on the hash
+    /// ring. A standalone router tries its peers in turn, and they redirect it.
     fn first_server(&self, slot: &Slot, attempts: usize) -> Option<NodeId> {
         if self.node.is_client() {
             let peers = self.node.peers();
@@ -166,8 +173,9 @@ impl Admission {
         Some(self.server.borrow().fleet().owner(self.now(), position_of(slot.budget.table.0)))
     }
 
-    /// Passes a grant through the budget of the partition's node. A partition without a reachable leader
-    /// serves no writes anyway, so the grant then stays whole.
+    /// Charges a grant to the node budget of the partition's leader, and returns the grant, which
+    /// the leader may have reduced. If no leader is reachable, the grant is returned unchanged,
+    /// because the partition serves no writes anyway.
     async fn tell_leader(&self, slot: &Slot, debt: u64, grant: Grant) -> Grant {
         let Some(group) = slot.group.get() else { return grant };
         let is_reachable = |node: &NodeId| self.node.is_reachable(*node);

@@ -16,7 +16,8 @@ use std::fmt::Write;
 use std::rc::Rc;
 
 const HOTTEST_KEYS_SHOWN: usize = 10;
-/// Tables in one answer of a node. Each has at most 21 sources of about 40 KB.
+/// The maximum number of tables in one response from a node. A table has at most 21 sources, with
+/// about 40 KB of usage data each.
 const TABLES_PER_CALL: usize = 4;
 
 /// The usage of a table and its global indexes, by table and index.
@@ -38,31 +39,31 @@ pub(crate) struct SourceReport {
     pub(crate) table: String,
     pub(crate) index: Option<String>,
     pub(crate) on_demand: bool,
-    /// Among how many key ranges the capacity is divided.
+    /// The number of key ranges among which the capacity is divided.
     pub(crate) ranges: usize,
-    /// Since the first request, and at most a day.
+    /// The length of the observed period, which begins with the first request and is at most a day.
     pub(crate) observed_seconds: f64,
     pub(crate) read: TrafficReport,
     pub(crate) write: TrafficReport,
     pub(crate) largest_item_bytes: usize,
     pub(crate) compared_puts: u64,
     pub(crate) ascending_puts: u64,
-    /// Queries and scans of each of a table's indexes.
+    /// The number of queries and scans of each of the table's indexes.
     pub(crate) index_reads: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct TrafficReport {
-    /// Units per second.
+    /// The capacity limit, in units per second.
     pub(crate) limit: f64,
     pub(crate) operations: u64,
     pub(crate) consumed: f64,
     pub(crate) throttled: f64,
     pub(crate) throttled_operations: u64,
-    /// Consumed units per second: on average, and in the busiest minute.
+    /// The average units consumed per second. `peak` is the same rate in the busiest minute.
     pub(crate) average: f64,
     pub(crate) peak: f64,
-    /// Counted up to [`DISTINCT_KEYS_MAX`].
+    /// The number of distinct partition keys, counted up to [`DISTINCT_KEYS_MAX`].
     pub(crate) distinct_keys: usize,
     pub(crate) hottest_keys: Vec<KeyReport>,
 }
@@ -71,7 +72,7 @@ pub(crate) struct TrafficReport {
 pub(crate) struct KeyReport {
     /// The partition key; absent for a client that may not see keys.
     pub(crate) key: Option<String>,
-    /// Its part of the recent offered load, from 0 to 1.
+    /// The key's share of the recent offered load, from 0 to 1.
     pub(crate) share: f64,
     pub(crate) throttled_operations: u64,
 }
@@ -82,14 +83,14 @@ fn ratio(part: u64, whole: u64) -> f64 {
 }
 
 impl Report {
-    /// The report of a node without admission control.
+    /// Returns the report of a node that runs without admission control.
     pub(crate) fn off() -> Self {
         Self { version: 1, mode: "off".to_owned(), silent_nodes: Vec::new(), tables: Vec::new() }
     }
 }
 
 impl Admission {
-    /// What this router has seen of these tables.
+    /// Returns the usage of the named tables that this router has recorded.
     pub(super) fn local_usage(&self, names: &[TableName]) -> Usages {
         let mut usages = Usages::new();
         for table in names.iter().filter_map(|name| self.cached(name)) {
@@ -101,7 +102,8 @@ impl Admission {
         usages
     }
 
-    /// The usage of all nodes together, of one table or of all.
+    /// Collects the usage from all nodes and merges it into a report, for the table `only` or for
+    /// all tables.
     pub(crate) async fn report(self: &Rc<Self>, only: Option<&str>, shows_keys: bool) -> Report {
         let is_wanted =
             |it: &&Rc<Table>| only.is_none_or(|only| it.sources[0].table.as_str() == only);
@@ -150,7 +152,8 @@ impl Admission {
         report
     }
 
-    /// This node's metrics, in the text format of Prometheus. Names of tables and indexes need no escapes.
+    /// Returns this node's metrics in Prometheus's text format. The names of tables and indexes
+    /// need no escaping.
     pub(crate) fn metrics(&self) -> String {
         let families = [
             ("capacity_limit_units", "gauge", "Units per second that a table or index may use."),

@@ -1,4 +1,4 @@
-//! The quotas on creating and changing tables, which hold while admission control is on.
+//! The quotas on creating and changing tables. They apply only while admission control is on.
 //!
 //! They are checked before the change is proposed, so two concurrent changes may both pass.
 
@@ -33,7 +33,8 @@ impl Admission {
             .try_for_each(|it| self.check_quota(it))
     }
 
-    /// Returns the table if the change is a switch to on-demand mode that counts.
+    /// Checks a change against the quotas and the limits on changes. Returns the table's id if the
+    /// change is a switch to on-demand mode that counts toward the daily limit.
     pub(super) async fn check_change(
         &self,
         change: &TableChange,
@@ -68,7 +69,9 @@ impl Admission {
         Ok(is_switch.then_some(table.description().id))
     }
 
-    /// Follows up a change that has succeeded. `switched` is what [`Admission::check_change`] returned.
+    /// Does the bookkeeping after a successful change: records a switch to on-demand mode, and
+    /// disables Contributor Insights for deleted indexes. `switched` is the result of
+    /// [`Admission::check_change`].
     pub(super) async fn note_change(&self, change: &TableChange, switched: Option<TableId>) {
         if let Some(table) = switched {
             switches::record(&self.service.registry, table, unix_ms()).await;

@@ -19,12 +19,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A policy's tag is this, `read` or `write`, and for a global index a colon and its name.
+/// The prefix of the tag that holds a scaling policy. It is followed by `read` or `write` and, for
+/// a global index, by a colon and the index's name.
 const TAG_PREFIX: &str = "ringleader:autoscaling:";
 const DEFAULT_TARGET_PERCENT: u64 = 70;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Reads `min=5 max=100 target=70`.
+/// Parses a scaling policy such as `min=5 max=100 target=70`.
 fn parse_policy(text: &str) -> Option<Policy> {
     let (mut minimum, mut maximum, mut target) = (None, None, None);
     for word in text.split_whitespace() {
@@ -42,7 +43,7 @@ fn parse_policy(text: &str) -> Option<Policy> {
     Policy::new(minimum?, maximum?, target.unwrap_or(DEFAULT_TARGET_PERCENT))
 }
 
-/// Refuses tags that look like scaling policies and are none.
+/// Refuses tags that have the prefix of a scaling policy but are not valid policies.
 pub(super) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), ApiError> {
     for (key, value) in tags {
         let Some(rest) = key.strip_prefix(TAG_PREFIX) else { continue };
@@ -77,7 +78,8 @@ pub(super) struct Controllers {
 }
 
 impl Controllers {
-    /// Feeds all controllers, and makes the changes that they ask for. Called about once a second.
+    /// Passes the latest usage to every controller, and applies the changes of capacity that
+    /// result. Called about once a second.
     pub(super) async fn run(&mut self, admission: &Admission) {
         let mut old = std::mem::take(self);
         let tables: Vec<Rc<Table>> = admission.tables.borrow().values().cloned().collect();
@@ -103,7 +105,8 @@ impl Controllers {
         }
     }
 
-    /// The provisioned or warm units that a budget should have, if they should change.
+    /// Updates a budget's controller. Returns the budget's new provisioned or warm units, or `None`
+    /// if they should stay as they are.
     fn observe(
         &mut self,
         old: &mut Self,

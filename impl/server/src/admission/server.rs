@@ -1,4 +1,5 @@
-//! A node as admission server and as leader of partitions, and the periodic work of both roles.
+//! A node's roles as an admission server and as the leader of partitions, including the periodic
+//! work of both.
 
 use super::scaling::Controllers;
 use super::{Admission, BudgetId, HEAT_LIFETIME, decode, encode};
@@ -26,23 +27,25 @@ const HEARTBEATS_PER_TIMEOUT: u32 = 6;
 const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(15);
 /// How often the tables in use are reloaded.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// A table counts as in use for this long after a request.
+/// How long a table counts as in use after a request.
 const IN_USE: Duration = Duration::from_secs(30);
 /// How often all tables are listed and reloaded.
 const LIST_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest wait for one table, so that an unavailable group does not hold up the others.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
-/// For so many microseconds after a takeover, a request waits for tokens instead of being throttled. The buckets then
-/// hold a second of capacity, which admits any request.
+/// The time after a takeover, in microseconds, during which a request waits for tokens instead of
+/// being throttled. After this time the buckets hold a second of capacity, which is enough to admit
+/// any request.
 const WARM_UP: u64 = SECOND + SECOND / 5;
-/// A node's rate falls by one percent for so many entries that wait to be committed or applied.
+/// The number of log entries waiting to be committed or applied that lowers a node's rate by one
+/// percent.
 const BACKLOG_PER_PERCENT: u64 = 200;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct LeaseRequest {
     pub(super) table: TableName,
     pub(super) budget: BudgetId,
-    /// Any token of the partition.
+    /// Any partition token in the partition's key range, which identifies the partition.
     pub(super) token: u128,
     /// The group of the partition, as the router knows it.
     pub(super) group: Option<GroupId>,
@@ -52,7 +55,7 @@ pub(super) struct LeaseRequest {
 #[derive(Serialize, Deserialize)]
 pub(super) enum LeaseAnswer {
     Granted(Grant),
-    /// This node does not serve the budget now. The named one does, or soon will.
+    /// This node does not currently serve the budget. The given node serves it, or soon will.
     AskOther(NodeId),
     NoSuchBudget,
 }
@@ -71,12 +74,14 @@ pub(super) struct NodeAnswer {
     pub(super) leader: Option<NodeId>,
 }
 
-/// The handlers hold weak references, because admission control holds the node that keeps them.
+/// Registers the handlers for messages from peers. They hold weak references to avoid a cycle:
+/// `Admission` owns the node, which owns the handlers.
 fn serve(admission: &Rc<Admission>) {
     let (node, weak) = (&admission.node, Rc::downgrade(admission));
     let this = weak.clone();
     node.listen(PeerService::AdmissionHeartbeat.into(), move |from, message| {
-        // A peer that cannot hear this node never acknowledges it and answers no request, so it counts as failed.
+        // Ignore heartbeats from a peer that this node cannot reach, so that the peer counts as
+        // failed. Such a peer would never acknowledge this node or answer its requests.
         if let Some(this) = this.upgrade().filter(|it| it.node.is_reachable(from)) {
             this.on_heartbeat(from, &message);
         }
@@ -111,8 +116,9 @@ fn serve(admission: &Rc<Admission>) {
     });
 }
 
-/// Whether a request would be throttled only because this server has just taken the budget over, with empty buckets.
-/// The router then asks again, and no more is admitted than the rate allows.
+/// Returns whether a request would be throttled only because this server has just taken over the
+/// budget with empty buckets. In that case the router is told to ask again, so no more is admitted
+/// than the rate allows.
 fn must_wait(
     server: &mut Server<BudgetId>,
     now: Tick,
@@ -122,7 +128,8 @@ fn must_wait(
 ) -> bool {
     let Some(since) = server.fleet().serving_since(now, account.position) else { return false };
     let elapsed = now.0.saturating_sub(since.0);
-    // A table that was created since then has started with a second of capacity.
+    // A table that was created after the takeover starts with a second of capacity, so it needs no
+    // warm-up.
     if elapsed >= WARM_UP || account.age < elapsed {
         return false;
     }
@@ -139,7 +146,8 @@ impl Admission {
         spawn(Rc::clone(self).maintain());
     }
 
-    /// `None` if the table cannot be read now.
+    /// Answers a router's request for tokens. Returns `None` if the table cannot be read at the
+    /// moment.
     pub(super) async fn grant(&self, request: LeaseRequest) -> Option<LeaseAnswer> {
         let LeaseRequest { table: name, budget, token, group, ask } = request;
         let mut table = self.table(&name).await;
@@ -194,7 +202,8 @@ impl Admission {
         }
     }
 
-    /// The heartbeats to send now, if these are the other nodes of the cluster.
+    /// Updates the list of the cluster's other nodes to `peers`, and returns the heartbeats to send
+    /// now.
     pub(super) fn heartbeats(&self, peers: &[NodeId]) -> Vec<(NodeId, Heartbeat)> {
         let (now, mut server) = (self.now(), self.server.borrow_mut());
         server.fleet_mut().set_peers(now, peers);
@@ -207,7 +216,8 @@ impl Admission {
             for (to, heartbeat) in self.heartbeats(&self.node.peers()) {
                 self.node.send(to, PeerService::AdmissionHeartbeat.into(), encode(&heartbeat));
             }
-            // Nothing is served until the peers have answered, so the first rounds follow each other fast.
+            // No budget is served until the peers have answered, so send heartbeats at the minimum
+            // interval just after startup.
             sleep(HEARTBEAT_INTERVAL_MIN).await;
             if self.started.elapsed() > failover {
                 let rest =
@@ -244,9 +254,11 @@ impl Admission {
         }
     }
 
-    /// Reloads a table, and applies a new plan at once: it must hold before the next request comes.
+    /// Reloads a table and applies its plan to the budgets immediately, so that a new plan takes
+    /// effect without waiting for the next request.
     async fn reload(&self, name: &TableName) {
-        // The router of this node learns of splits only from its own requests.
+        // This node's router learns of splits only through its own requests, so refresh its
+        // partition map if another router has shown it to be stale.
         let sources = self.cached(name).map(|it| it.sources.clone()).unwrap_or_default();
         for source in sources.iter().filter(|it| it.is_map_stale.take()) {
             let _ = timeout(
@@ -277,7 +289,8 @@ impl Admission {
         self.heat.borrow_mut().retain(|_, at| at.elapsed() < HEAT_LIFETIME);
     }
 
-    /// By how many percent the node's rate is lowered because the groups that it leads fall behind.
+    /// Returns the percentage by which the node's rate is lowered because the groups that it leads
+    /// are falling behind.
     fn pressure(&self) -> u32 {
         let of_group = |group| {
             let status = self.node.report(group)?.status;

@@ -1,5 +1,5 @@
-//! What admission control asks of the control plane: splits for heat and for provisioned throughput, and
-//! relief for an overloaded node.
+//! Admission control's requests to the control plane: to split partitions that are hot or whose
+//! provisioned throughput requires it, and to move load off an overloaded node.
 
 use super::catalog::pieces_of;
 use super::{Admission, HEAT_LIFETIME};
@@ -8,7 +8,7 @@ use ringleader_core::control::{Cut, Extent, Holding};
 use ringleader_core::host::GroupId;
 use ringleader_state::control::source_of;
 
-/// The load from which the control plane takes leaders away from a node.
+/// The load, in percent, at which the control plane starts to move leaders off a node.
 const OVERLOADED_PERCENT: u32 = 80;
 
 impl LoadAdvisor for Admission {

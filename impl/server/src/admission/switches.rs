@@ -1,7 +1,8 @@
-//! The switches to on-demand mode of the last 24 hours.
+//! Tracks the switches to on-demand mode during the last 24 hours, to enforce the daily limit on
+//! them.
 //!
-//! One value of the control plane lists them for all tables. While the control plane does not answer, a switch is
-//! allowed and may go uncounted.
+//! The switches of all tables are listed in one value of the control plane. While the control plane
+//! is unreachable, a switch is allowed and may go uncounted.
 
 use super::{decode, encode};
 use crate::control::{PutError, Registry};
@@ -10,13 +11,13 @@ use ringleader_item::TableId;
 
 const KEY: &str = "admission/switches";
 
-/// Beyond so many switches in a day, the oldest are forgotten early.
+/// The maximum length of the list. If a day has more switches, the oldest are dropped early.
 const LISTED_MAX: usize = 4_096;
 
-/// Attempts to write the list while other nodes write it too.
+/// The maximum number of attempts to write the list when other nodes write it concurrently.
 const ATTEMPTS_MAX: usize = 8;
 
-/// Tables and times in milliseconds since 1970, oldest first.
+/// The table and the time of each switch, oldest first. Times are milliseconds since 1970.
 type Switches = Vec<(TableId, u64)>;
 
 fn cached(registry: &Registry) -> (u64, Switches) {
@@ -24,7 +25,7 @@ fn cached(registry: &Registry) -> (u64, Switches) {
     (version, decode(&bytes).unwrap_or_default())
 }
 
-/// When a table may switch next, in milliseconds since 1970.
+/// Returns the earliest time at which a table may switch again, in milliseconds since 1970.
 pub(super) async fn next(registry: &Registry, table: TableId) -> u64 {
     registry.refresh().await;
     let (_, all) = cached(registry);

@@ -10,11 +10,11 @@ use ringleader_item::{
 use ringleader_table::global::{self, Replica, Step};
 use ringleader_table::request::Operation;
 
-/// The most names on a page of `ListTables`.
+/// The maximum number of names on a page of `ListTables`.
 const PAGE_LENGTH: u8 = 100;
 
 impl Admission {
-    /// Creates a table that is within the quotas.
+    /// Creates a table, after checking it against the quotas.
     pub(crate) async fn create_table(
         &self,
         table: (TableDefinition, TableOptions),
@@ -27,7 +27,7 @@ impl Admission {
         answer
     }
 
-    /// Changes a table, within the quotas and the limits on changes.
+    /// Changes a table, after checking the quotas and the limits on changes.
     pub(crate) async fn update_table(&self, change: &TableChange) -> Result<Vec<u8>, ApiError> {
         let switched = self.check_change(change).await?;
         let answer = self.service.update_table(change).await;
@@ -38,7 +38,8 @@ impl Admission {
         answer
     }
 
-    /// Makes a change of auto scaling to one replica of a global table, with the step that keeps it from the others.
+    /// Applies an auto scaling change to one replica of a global table. `step` makes the change
+    /// without propagating it to the other replicas.
     pub(super) async fn scale_replica(
         &self,
         change: &TableChange,
@@ -58,7 +59,8 @@ impl Admission {
         answer
     }
 
-    /// Executes a request that adds or removes tags of a table. Tags hold scaling policies.
+    /// Executes a request that adds or removes tags of a table. The change is announced, because
+    /// tags hold the scaling policies.
     pub(super) async fn change_tags(
         &self,
         name: &TableName,
@@ -69,7 +71,8 @@ impl Admission {
         answer
     }
 
-    /// A table's definition and options: the latest, or any replica's.
+    /// Reads a table's definition and options. The read is strongly consistent if `is_latest` is
+    /// set; otherwise any replica may serve it.
     pub(super) async fn definition(
         &self,
         name: &TableName,
@@ -78,7 +81,7 @@ impl Admission {
         self.service.table(name, Consistency::of(is_latest)).await
     }
 
-    /// The partitions of a table or a global index, as far as the router's cache knows them.
+    /// Returns the partitions of a table or a global index, according to the router's cache.
     pub(super) fn known_partitions(
         &self,
         table: &TableName,

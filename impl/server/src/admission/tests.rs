@@ -1,7 +1,8 @@
 //! Tests that are generated from the catalog's models of admission control. They replay every edge on [`Admission`],
 //! as router, as admission server and as leader of a partition, and compare the two after each step.
 //!
-//! A test sets the clock and carries the calls: [`now`] and [`call`] stand in for the real ones.
+//! A test controls the clock and delivers the calls between nodes: [`now`] and [`call`] replace the
+//! real clock and network.
 
 mod failover;
 mod isolation;
@@ -45,7 +46,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::{LocalSet, yield_now};
 use tokio::time::{Instant, sleep};
 
-/// A call that a router has made, and the way for its answer.
+/// A call that a router has made, with the channel for its answer.
 struct Call {
     service: u8,
     request: Bytes,
@@ -54,16 +55,17 @@ struct Call {
 
 thread_local! {
     static NOW: Cell<Option<Tick>> = const { Cell::new(None) };
-    /// The calls of the router that is running.
+    /// The calls made by the router that is currently running.
     static CALLS: RefCell<Vec<Call>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The time, if a generated test runs on this thread.
+/// Returns the simulated time, if a generated test is running on this thread.
 pub(super) fn now() -> Option<Tick> {
     NOW.get()
 }
 
-/// Leaves a call to that test.
+/// Queues a call for the generated test to deliver. Returns `None` if no such test is running on
+/// this thread.
 pub(super) fn call(service: PeerService, request: &Bytes) -> Option<oneshot::Receiver<Bytes>> {
     now()?;
     let (reply, answer) = oneshot::channel();
@@ -77,7 +79,8 @@ fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
     pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// A node that leads group 0, and that is not run any further. Every role needs one.
+/// A node that has become the leader of group 0 and is then left suspended. An `Admission` needs a
+/// node in each of its roles.
 struct Frozen {
     service: Rc<Service>,
     _parts: (LocalSet, Runtime, tempfile::TempDir),
@@ -106,7 +109,8 @@ impl Frozen {
         Self { service, _parts: (tasks, runtime, directory) }
     }
 
-    /// An admission server with this view of its peers, which knows these tables.
+    /// Returns an admission server that has `servers` as its view of its peers, and `tables` in its
+    /// cache.
     fn admission(&self, servers: ServerSet, tables: &[(u128, &Plan)]) -> Rc<Admission> {
         let tables = tables.iter().map(|&(id, plan)| (name(id), Rc::new(table(id, plan))));
         Rc::new(Admission {
@@ -124,18 +128,20 @@ impl Frozen {
         })
     }
 
-    /// A router, or a leader, that is no admission server in the test.
+    /// Returns an `Admission` that the test uses as a router or a leader, but not as an admission
+    /// server.
     fn bystander(&self) -> Rc<Admission> {
         self.admission(alone(), &[])
     }
 }
 
-/// A server without peers, which serves every table from time 0 on.
+/// Returns the view of a server without peers, which serves every table from time 0 on.
 fn alone() -> ServerSet {
     ServerSet::new(Tick(0), NodeId(0), &[], 1, 1_000 * SECOND)
 }
 
-/// The clock of such a server is ahead of the model's, so that its buckets are full when the model begins.
+/// Converts the model's time to that of a server without peers. The server's clock runs ahead so
+/// that its buckets are full when the model begins.
 fn ahead(now: Tick) -> Tick {
     Tick(now.0 + 10 * SECOND)
 }
@@ -148,7 +154,7 @@ fn budget_id(table: u128, access: Access) -> BudgetId {
     BudgetId { table: TableId(table), index: None, access }
 }
 
-/// An old table with a plan of the model's.
+/// Returns a table that was created long ago and has the given plan from the model.
 fn table(id: u128, plan: &Plan) -> Table {
     let key =
         KeySchema { partition: KeyAttribute { name: "id".into(), kind: KeyKind::S }, sort: None };
@@ -173,13 +179,13 @@ fn table(id: u128, plan: &Plan) -> Table {
         },
         options: TableOptions::default(),
         sources: vec![Rc::new(source)],
-        // It is never reloaded.
+        // A load time in the future keeps the table from being reloaded.
         loaded: Cell::new(Some(Instant::now() + Duration::from_hours(24))),
         used: Cell::new(Instant::now()),
     }
 }
 
-/// What an admission server answers to a call for tokens.
+/// Returns an admission server's answer to a request for tokens.
 fn answer(server: &Admission, now: Tick, call: &Call) -> Result<LeaseAnswer, String> {
     NOW.set(Some(now));
     let request = decode(&call.request).ok_or("the call is no request for tokens")?;
@@ -189,17 +195,18 @@ fn answer(server: &Admission, now: Tick, call: &Call) -> Result<LeaseAnswer, Str
     Ok(answer)
 }
 
-/// The tokens that a server has granted of a table.
+/// Returns the total number of tokens that a server has granted for a table.
 fn granted(server: &Admission, table: u128) -> u64 {
     let server = server.server.borrow();
     server.budgets().filter(|(id, _)| id.table.0 == table).map(|(_, it)| it.granted()).sum()
 }
 
-/// A router with one lease. It has a runtime of its own, so that a timeout passes no time for any other.
+/// A router with one lease. It has its own runtime, so that advancing its time to a timeout does
+/// not affect other routers.
 struct Router {
     admission: Rc<Admission>,
     slot: Rc<Slot>,
-    /// Its calls that have not been carried yet.
+    /// The router's calls that the test has not delivered yet.
     calls: Vec<Call>,
     tasks: LocalSet,
     runtime: Runtime,
@@ -220,7 +227,7 @@ impl Router {
         Self { admission, slot, calls: Vec::new(), tasks: LocalSet::new(), runtime }
     }
 
-    /// Does some work, and then lets the router's tasks run until they wait.
+    /// Runs `work`, and then runs the router's tasks until they block.
     fn run<T>(&mut self, now: Tick, work: impl AsyncFnOnce(&Rc<Admission>, &Rc<Slot>) -> T) -> T {
         NOW.set(Some(now));
         let result = self.tasks.block_on(&self.runtime, async {
@@ -232,7 +239,8 @@ impl Router {
         result
     }
 
-    /// Whether a request is admitted at once. Otherwise its client gives up, but what it has asked for still comes.
+    /// Makes a request and returns whether it is admitted at once. If not, the request is canceled,
+    /// but the tokens that it asked for still arrive.
     fn request(&mut self, now: Tick) -> bool {
         self.run(now, async |it, slot| poll_once(it.take(slot, 1)) == Poll::Ready(Ok(())))
     }
@@ -241,7 +249,7 @@ impl Router {
         self.calls.pop().ok_or_else(|| "the router has asked for nothing".to_owned())
     }
 
-    /// Ends a call. The router may have given up on it.
+    /// Delivers the answer to a call. The router may already have given up on the call.
     fn receive(&mut self, now: Tick, call: Call, answer: Bytes) {
         self.run(now, async |_, _| drop(call.reply.send(answer)));
     }
@@ -251,14 +259,15 @@ impl Router {
     }
 }
 
-/// A lease lets time pass only when it is used, so two are compared after that.
+/// Returns a copy of a lease, advanced to `now`. A lease updates its time only when it is used, so
+/// leases must be advanced before they are compared.
 fn advanced(lease: &Lease, now: Tick) -> Lease {
     let mut lease = lease.clone();
     lease.advance(now);
     lease
 }
 
-/// Replays every edge of a model, which has so many.
+/// Replays every edge of a model, and asserts that the number of edges is `edges`.
 fn replay<M, I>(model: &M, edges: usize, start: impl FnMut(&M::State) -> I)
 where
     M: Model<State: Hash + Debug, Action: Clone + Debug>,

@@ -1,6 +1,8 @@
-//! What one router has seen of a table or index: consumed and throttled capacity, and its keys.
+//! One router's statistics about a table or index: the consumed and throttled capacity, and the
+//! keys that were accessed.
 //!
-//! All of it has a bounded size, lives in memory, and can be merged with that of other routers.
+//! The statistics are kept in memory, have a bounded size, and can be merged with those of other
+//! routers.
 
 use super::Access;
 use ringleader_core::admission::Cause;
@@ -10,14 +12,16 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
 
-/// Keys that the summary of hot keys tracks. It finds every key with more than this fraction of the load.
+/// The number of keys in the summary of hot keys. The summary finds every key that receives more
+/// than `1 / TRACKED_KEYS` of the load.
 const TRACKED_KEYS: usize = 32;
-/// The weights of keys are halved this often, so that the summary follows the load.
+/// The interval at which the weights of keys are halved, so that the summary reflects recent load.
 const HALF_LIFE_MINUTES: u64 = 5;
 const HISTORY_MINUTES: u64 = 24 * 60;
 /// Distinct keys are counted up to this many.
 pub(crate) const DISTINCT_KEYS_MAX: usize = 64;
-/// A new key is compared with the one so many puts earlier, so that concurrent writers still look ordered.
+/// The distance, in puts, between the keys that are compared to detect ascending keys. Comparing
+/// distant puts lets the keys of concurrent writers still look ordered.
 const ORDER_DISTANCE: usize = 16;
 const LABEL_LENGTH_MAX: usize = 128;
 
@@ -33,24 +37,26 @@ pub(super) struct Usage {
     /// When the first request came, in milliseconds since 1970.
     pub(super) since_unix_ms: Option<u64>,
     pub(super) traffic: [Traffic; 2],
-    /// Queries and scans of each index, local or global. Only the table's usage has them.
+    /// The number of queries and scans of each local or global index. Only the usage of the table
+    /// itself records them.
     pub(super) index_reads: BTreeMap<IndexName, u64>,
     pub(super) largest_item_bytes: usize,
-    /// Puts that were compared with an earlier one, and how many of them had a higher key.
+    /// The number of puts whose key was compared with an earlier put's key. `ascending_puts` counts
+    /// those whose key was the higher one.
     pub(super) compared_puts: u64,
     pub(super) ascending_puts: u64,
     #[serde(skip)]
     recent_keys: VecDeque<AttributeValue>,
 }
 
-/// The reads or the writes. Amounts are tokens.
+/// The statistics of either reads or writes. Amounts are in tokens.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Traffic {
     pub(super) operations: u64,
     pub(super) consumed: u64,
-    /// Operations and their estimated cost, by what throttled them.
+    /// The number of throttled operations and their estimated cost, by cause.
     pub(super) throttled: BTreeMap<Cause, (u64, u64)>,
-    /// What was consumed in each minute since 1970 that had any traffic.
+    /// The tokens consumed in each minute that had traffic, keyed by minutes since 1970.
     pub(super) minutes: BTreeMap<u64, u64>,
     pub(super) distinct_keys: BTreeSet<u128>,
     /// The weight of all keys, tracked or not.
@@ -64,9 +70,10 @@ pub(super) struct HotKey {
     pub(super) token: u128,
     /// The key as text; empty until the key was seen twice.
     pub(super) label: String,
-    /// The offered cost since it has been tracked.
+    /// The cost of the operations on the key, admitted or throttled, since the key has been
+    /// tracked.
     pub(super) weight: u64,
-    /// The weight of the keys that it replaced.
+    /// The total weight of the keys that this entry replaced.
     inherited: u64,
     pub(super) throttled: u64,
 }
@@ -133,7 +140,7 @@ impl Usage {
         traffic
     }
 
-    /// Adds what another router has seen.
+    /// Adds another router's statistics to these.
     pub(super) fn merge(&mut self, other: Self) {
         self.since_unix_ms = self.since_unix_ms.into_iter().chain(other.since_unix_ms).min();
         self.largest_item_bytes = self.largest_item_bytes.max(other.largest_item_bytes);
@@ -147,7 +154,7 @@ impl Usage {
 }
 
 impl Traffic {
-    /// The tracked keys that were seen more than once, the hottest first.
+    /// Returns the tracked keys that were seen more than once, hottest first.
     pub(super) fn hottest(&self) -> Vec<&HotKey> {
         let mut keys: Vec<&HotKey> =
             self.hot_keys.iter().filter(|it| !it.label.is_empty()).collect();
@@ -224,7 +231,8 @@ fn add_up<K: Ord>(sums: &mut BTreeMap<K, u64>, other: BTreeMap<K, u64>) {
     }
 }
 
-/// The order in which generated keys grow: `user-9` comes before `user-10`.
+/// Compares two keys in the order in which generated keys usually grow, so that `user-9` comes
+/// before `user-10`.
 fn compare(left: &AttributeValue, right: &AttributeValue) -> Ordering {
     match (left, right) {
         (AttributeValue::N(left), AttributeValue::N(right)) => left.cmp(right),

@@ -1,4 +1,5 @@
-//! Reads and checks every file that a restore of a source could need, and may copy it to another archive.
+//! Reads and checks every file that a restore from a source (a backup or a series) could need, and
+//! optionally copies the files to another archive.
 
 use super::catalog::entry_of;
 use super::expiry::LAST_NAME;
@@ -17,18 +18,20 @@ use tokio::time::sleep;
 const ROUNDS_AT_ONCE: usize = 4;
 const FILES_AT_ONCE: usize = 4;
 
-/// The time in which a cluster that is deleting a source removes another manifest.
+/// How long to wait after finding a file missing. A cluster that is deleting the source removes
+/// another manifest within this time, which distinguishes a deletion from damage.
 const DELETION_DELAY: Duration = Duration::from_millis(500);
 
-/// A manifest has been decoded before it is checked as a file.
+/// A check that accepts any content. It is used for manifests, which have already been decoded when
+/// they are checked as files.
 const DECODED: Check = |_| Ok(());
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Counts {
-    /// The intact files, and their stored size.
+    /// The number of intact files. `bytes` is their stored size.
     pub(crate) files: u64,
     pub(crate) bytes: u64,
-    /// Those of them that the target lacked.
+    /// The number of intact files that were copied because the target lacked them.
     pub(crate) copied: u64,
 }
 
@@ -53,7 +56,8 @@ impl<'a> Audit<'a> {
         self.counts.get()
     }
 
-    /// Names the damaged and missing files of a source. `None` if its cluster has deleted it meanwhile.
+    /// Audits a source and returns a description of each damaged or missing file. Returns `None` if
+    /// the source's cluster has deleted the source in the meantime.
     pub(crate) async fn run(&self, mut source: Source) -> Result<Option<Vec<String>>, Error> {
         loop {
             self.read(&source).await?;
@@ -66,7 +70,8 @@ impl<'a> Audit<'a> {
                 if now.damage.is_empty() && (now.times.is_none() || has_shrunk) {
                     return Ok(None);
                 }
-                // Its oldest rounds have expired.
+                // The oldest rounds of the series expired during the audit, so audit the remaining
+                // rounds again.
                 if windows.is_some_and(|(old, new)| new.first_round > old.first_round) {
                     source = now;
                     continue;
@@ -81,7 +86,8 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Copies the data files that no manifest names yet. The cluster's ledger may name them, and its next manifest will.
+    /// Copies the data files that no manifest refers to yet. The cluster's backup catalog may
+    /// already refer to them, in which case its next manifest will too.
     pub(crate) async fn copy_unnamed(&self, source: &Source) -> Result<(), Error> {
         let (folder, first) =
             (format!("{}/data", source.folder()), source.window.map_or(0, |it| it.last_round + 1));
@@ -137,8 +143,8 @@ impl<'a> Audit<'a> {
         Ok(())
     }
 
-    /// The rounds after a damaged one are copied too. They may not need it, and without them the copy would look
-    /// like an intact series that ends earlier.
+    /// Audits the rounds of a series. The rounds after a damaged one are copied too: they may not
+    /// depend on it, and without them the copy would look like an intact series that ends earlier.
     async fn series(&self, window: &Window) -> Result<(), Error> {
         let series = window.series;
         let read = |number| async move {
@@ -187,17 +193,20 @@ impl<'a> Audit<'a> {
         Ok(())
     }
 
-    /// Returns the size of a file, and whether it had to be copied.
+    /// Checks a file, and copies it to the target if the target lacks an intact copy. Returns the
+    /// file's size, and whether it was copied.
     async fn transfer(&self, name: &str, check: Check) -> Result<(usize, bool), Error> {
         let Some(target) = self.target else {
             return Ok((self.archive.fetch_checked(name, check).await?.0, false));
         };
-        // A target that refuses one file would refuse the others too.
+        // A target that refuses one file would refuse the others too, so treat a refusal as a
+        // misconfiguration, which ends the audit.
         let unusable = |error| {
             if let Error::Refused(cause) = error { Error::Misconfigured(cause) } else { error }
         };
         match target.fetch_checked(name, check).await {
-            // The target has the file, and a write would only bring it back from cold storage.
+            // The target has the file in cold storage. Rewriting the file would only move it out of
+            // there.
             Err(error) if error.is_cold() => Ok((0, false)),
             Err(error) if error.is_damage() => {
                 let (size, frame) = self.archive.fetch_checked(name, check).await?;
@@ -211,7 +220,8 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Records damage. Only an archive that does not answer ends the audit.
+    /// Records an error that concerns a single file, and returns `None` in its place. Any other
+    /// error, such as an unreachable archive, ends the audit.
     fn note<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
             Err(error @ (Error::Missing(_) | Error::Unreadable(_) | Error::Refused(_))) => {

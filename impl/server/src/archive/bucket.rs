@@ -1,4 +1,5 @@
-//! A place for named objects: a folder, a prefix in an S3 bucket, or a simulator's substitute.
+//! The interface to a store of named objects: a folder, a prefix in an S3 bucket, or the
+//! simulator's substitute for either.
 
 use crate::config::archive::{Location, S3};
 use crate::system::with_variable;
@@ -11,23 +12,24 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Why an object cannot be used. Each text names the object.
+/// The reason why an object cannot be used. Each message names the object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Another attempt may succeed.
+    /// A transient failure. Another attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
-    /// It does not exist.
+    /// The object does not exist.
     #[error("{0} is missing")]
     Missing(String),
-    /// Its content is damaged, or of an unknown format.
+    /// The object's content is damaged or has an unknown format.
     #[error("{0}")]
     Unreadable(String),
-    /// The store has answered, and does not allow the request: a right is lacking, or the object is in cold storage.
+    /// The store refused the request, because a permission is missing or the object is in cold
+    /// storage.
     #[error("{0}")]
     Refused(String),
-    /// The settings name a bucket or an archive that is not there, or they lack a key.
+    /// The settings name a bucket or an archive that does not exist, or they lack a required key.
     #[error("{0}")]
     Misconfigured(String),
 }
@@ -35,31 +37,35 @@ pub enum Error {
 /// The code with which S3 refuses to read an object of an archival storage class.
 pub(super) const COLD: &str = "InvalidObjectState";
 
-/// The words with which an error names a missing master key.
+/// The phrase that identifies an error message about a missing master key.
 pub(super) const ENCRYPTED: &str = "encrypted with the master key";
 
 impl Error {
-    /// Whether the object itself is lost. No other error is a reason to give anything up.
+    /// Returns whether the object itself is lost or damaged. Only such an error justifies giving up
+    /// on any data.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self, Self::Missing(_) | Self::Unreadable(_))
     }
 
-    /// Whether the object is encrypted with a master key that this process lacks.
+    /// Returns whether the object is encrypted with a master key that this process lacks.
     pub(crate) fn lacks_key(&self) -> bool {
         matches!(self, Self::Misconfigured(cause) if cause.contains(ENCRYPTED))
     }
 
-    /// Whether the object exists, and must be restored from cold storage before it can be read.
+    /// Returns whether the object exists but must be restored from cold storage before it can be
+    /// read.
     pub(crate) fn is_cold(&self) -> bool {
         matches!(self, Self::Refused(cause) if cause.contains(COLD))
     }
 }
 
-/// An empty reply is believed only when it has come so many times, and the pause grows by this much each time.
+/// An empty reply is accepted only after this many attempts. The pause between attempts grows by
+/// `REREAD_DELAY` each time.
 const EMPTY_REPLIES_MAX: u32 = 12;
 pub(super) const REREAD_DELAY: Duration = Duration::from_millis(10);
 
-/// Reads what should not be empty. A faulty proxy or store can answer with success and no content.
+/// Reads an object that should not be empty, and retries if the reply is empty. A faulty proxy or
+/// store can report success without sending any content.
 pub(crate) async fn get_nonempty(
     objects: &Objects,
     name: &str,
@@ -81,25 +87,26 @@ pub type Reply<T> = LocalBoxFuture<Result<T, Error>>;
 /// The result of [`Bucket::names`].
 pub(crate) type Pages = LocalBoxStream<'static, Result<Vec<String>, Error>>;
 
-/// The names in one page of a listing of S3.
+/// The number of names in one page of an S3 listing.
 pub(crate) const PAGE_NAMES: usize = 1_000;
 
-/// Objects whose names are paths with `/` between their parts.
+/// A store of objects, whose names are paths with `/` as the separator.
 pub trait Bucket {
-    /// Creates the bucket if it is a folder. No other call does, so a folder that has vanished stays absent.
+    /// Creates the bucket if it is a folder. No other method creates the folder, so one that has
+    /// vanished is not silently recreated.
     fn create(&self) -> Reply<()>;
 
-    /// Stores an object durably, and whole or not at all.
+    /// Stores an object durably and atomically.
     fn put(&self, name: &str, content: Bytes) -> Reply<()>;
 
-    /// An object, or a range that lies within it.
+    /// Reads an object, or a range of bytes that lies within it.
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes>;
 
-    /// The names that begin with a text, in order, and the sizes of their objects.
+    /// Lists the names that begin with `prefix`, in order, with the sizes of their objects.
     fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>>;
 
-    /// Lists as [`Bucket::list`] does, and adds a text that changes when an object is replaced. The text is empty if the
-    /// bucket has no such thing.
+    /// Lists objects like [`Bucket::list`], and adds to each a version string that changes when the
+    /// object is replaced. The string is empty if the bucket has no versions.
     fn list_versions(&self, prefix: &str) -> Reply<Vec<(String, u64, String)>> {
         let listing = self.list(prefix);
         Box::pin(async move {
@@ -107,8 +114,9 @@ pub trait Bucket {
         })
     }
 
-    /// The names at any depth below a folder, without the folder's own. They come in pages, so that memory need not hold
-    /// them all. Only those that lie strictly between two texts are listed, and objects may be deleted meanwhile.
+    /// Lists the names at any depth below `folder`, relative to that folder. Only names strictly
+    /// between the bounds of `between` are listed. The names come in pages, so that they need not
+    /// all fit in memory. Objects may be deleted during the listing.
     fn names(&self, folder: &str, between: Range<String>) -> Pages {
         let prefix = format!("{folder}/");
         let listing = self.list(&prefix);
@@ -122,12 +130,14 @@ pub trait Bucket {
         stream::once(page).boxed_local()
     }
 
-    /// Whether [`Bucket::names`] ascends, with `PAGE_NAMES` names in each page but the last.
+    /// Returns whether [`Bucket::names`] lists in ascending order, with `PAGE_NAMES` names in every
+    /// page but the last.
     fn has_ordered_pages(&self) -> bool {
         false
     }
 
-    /// The folders directly below one, in order and each by its last part.
+    /// Lists the immediate subfolders of `folder`, in order. Each is given by the last part of its
+    /// path.
     fn folders(&self, folder: &str) -> Reply<Vec<String>>;
 
     /// Deletes an object, if it exists.
@@ -136,7 +146,7 @@ pub trait Bucket {
 
 pub(crate) type Objects = Rc<dyn Bucket>;
 
-/// Returns the bucket of a location, given as in the configuration.
+/// A function that returns the bucket for a location, which is written as in the configuration.
 pub type Opener = Rc<dyn Fn(&str) -> Rc<dyn Bucket>>;
 
 #[derive(Default)]
@@ -151,7 +161,7 @@ pub fn substitute_buckets(opener: Opener) {
     with_variable(&SUBSTITUTE, |it| it.0.replace(Some(opener)));
 }
 
-/// Prepares the use of a location, without reaching it yet.
+/// Returns the bucket for a location, without accessing it yet.
 pub(crate) fn open(location: &Location, s3: &S3) -> Result<Objects, String> {
     match with_variable(&SUBSTITUTE, |it| it.0.borrow().clone()) {
         Some(opener) => Ok(opener(&location.to_string())),
@@ -159,7 +169,7 @@ pub(crate) fn open(location: &Location, s3: &S3) -> Result<Objects, String> {
     }
 }
 
-/// Refuses the beginning of a name that could leave its bucket, or that no folder can hold.
+/// Refuses a prefix that could escape its bucket, or that is not a valid path in a folder.
 pub(crate) fn check_prefix(prefix: &str) -> Result<(), &'static str> {
     let is_bad = |part: &str| matches!(part, "" | "." | "..") || part.len() > 255;
     if prefix.split_terminator('/').any(is_bad) || prefix.contains(char::is_control) {

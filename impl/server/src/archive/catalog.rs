@@ -1,5 +1,6 @@
-//! The catalog has an entry for each backup and series, outside its folder. The entry is written after the first manifest
-//! and deleted before it, so an entry without a manifest shows that files were lost. It also names the table of a source
+//! The archive's catalog, which has an entry for each backup and series, stored outside that
+//! source's folder. The entry is written after the first manifest and deleted before it, so an
+//! entry without a manifest shows that files were lost. The entry also names the table of a source
 //! whose manifests cannot be read.
 
 use super::expiry::LAST_NAME;
@@ -9,15 +10,15 @@ use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The names of the fields are part of the format.
+/// An entry of the catalog. The names of its fields are part of the archive's format.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) table: String,
-    /// The name of a backup.
+    /// The name of the backup, if the source is a backup.
     pub(crate) name: Option<String>,
 }
 
-/// The file of the entry for a folder such as `backups/ID`.
+/// Returns the name of the catalog entry for a folder such as `backups/ID`.
 pub(super) fn entry_of(folder: &str) -> String {
     format!("catalog/{folder}")
 }
@@ -35,7 +36,7 @@ impl Archive {
         self.objects.delete(&entry_of(folder)).await
     }
 
-    /// The names at any depth below a folder.
+    /// Returns the names at any depth below a folder.
     pub(super) async fn names_below(&self, folder: &str) -> Result<BTreeSet<String>, Error> {
         let pages = self.objects.names(folder, String::new()..LAST_NAME.to_owned());
         pages
@@ -46,19 +47,20 @@ impl Archive {
             .await
     }
 
-    /// The ids of all backups of tables, finished or not.
+    /// Returns the ids of all table backups, finished or not.
     pub(crate) async fn backup_ids(&self) -> Result<BTreeSet<String>, Error> {
         self.check().await?;
         Ok(self.objects.folders("backups").await?.into_iter().filter(|it| is_id(it)).collect())
     }
 
-    /// Fails unless the manifest of a backup is intact, and all its data files exist. It reads none of those.
+    /// Checks that a backup's manifest is intact and that all its data files exist. The content of
+    /// the data files is not checked.
     pub(crate) async fn find_backup_files(&self, id: &str) -> Result<(), Error> {
         let backup = self.backup(id).await?;
         self.find_data_files(id, backup.attempt, backup.files).await
     }
 
-    /// Fails unless so many data files of a backup exist.
+    /// Checks that the first `files` data files of a backup exist.
     pub(crate) async fn find_data_files(
         &self,
         id: &str,
@@ -68,7 +70,7 @@ impl Archive {
         let folder = backup_folder(id);
         let listed = self.names_below(&folder).await?;
         for name in (0..files).map(|number| backup_data(id, attempt, number)) {
-            // A listing alone is not believed.
+            // A listing may be incomplete, so try to read the file before reporting it as missing.
             if !listed.contains(&name[folder.len() + 1..]) {
                 self.fetch(&name).await?;
             }

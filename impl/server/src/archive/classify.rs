@@ -1,13 +1,14 @@
-//! Sorts the errors of `object_store` by what a caller should do about them.
+//! Classifies the errors of `object_store` by how a caller should react to them.
 //!
-//! The library has variants for only a few statuses, and only on some paths: a listing reports every failure as
-//! generic. Its texts always hold the status and S3's error code, so those decide.
+//! The library has error variants for only a few HTTP statuses, and only for some operations. For
+//! example, a listing reports every failure as generic. The library's messages always contain the
+//! status and S3's error code, so the classification is based on the message.
 
 use super::bucket::{COLD, Error};
 use std::io::ErrorKind;
 use std::iter::successors;
 
-/// S3's codes that come with status 400 or 403, although another attempt may succeed.
+/// The S3 error codes that are transient, although they come with status 400 or 403.
 const PASSING: [&str; 5] = [
     "RequestTimeout",
     "RequestTimeTooSkewed",
@@ -16,7 +17,7 @@ const PASSING: [&str; 5] = [
     "KMS.ThrottlingException",
 ];
 
-/// What says that the bucket does not exist, or is in another region.
+/// Message fragments that mean that the bucket does not exist or is in another region.
 const NO_BUCKET: [&str; 5] = [
     "<Code>NoSuchBucket<",
     "<Code>InvalidBucketName<",
@@ -25,7 +26,7 @@ const NO_BUCKET: [&str; 5] = [
     "status code: 404",
 ];
 
-/// What says that the request is not allowed.
+/// Message fragments that mean that the request is not allowed.
 const REFUSED: [&str; 5] = [
     "<Code>AccessDenied<",
     "<Code>KMS.",
@@ -34,15 +35,16 @@ const REFUSED: [&str; 5] = [
     "status code: 403",
 ];
 
-/// What says that a range lies outside its object.
+/// Message fragments that mean that a range lies outside its object.
 const BAD_RANGE: [&str; 3] =
     ["<Code>InvalidRange<", "status code: 416", "Wanted range starting at"];
 
-/// What the library says before it quotes an answer that it cannot parse.
+/// The phrases after which the library quotes a response that it cannot parse.
 const UNPARSED: [&str; 2] = ["invalid list response", "Invalid AssumeRoleWithWebIdentity response"];
 
-/// An error with its innermost cause, such as a refused connection. Pages that need no signature show the text, so it
-/// quotes no answer and no password.
+/// Formats an error together with its innermost cause, such as a refused connection. The text
+/// appears on status pages that need no authentication, so quoted responses and passwords are
+/// removed.
 pub(super) fn explained(error: &dyn std::error::Error) -> String {
     let (text, cause) = (error.to_string(), successors(error.source(), |it| it.source()).last());
     let cause = cause.map(ToString::to_string).filter(|it| !text.contains(it));
@@ -60,12 +62,12 @@ fn without_user(word: &str) -> String {
     format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
 }
 
-/// Whether a status 404 is about the bucket, and not about an object.
+/// Returns whether a status 404 refers to the bucket rather than to an object.
 pub(super) fn lacks_bucket(error: &object_store::Error) -> bool {
     explained(error).contains(NO_BUCKET[0])
 }
 
-/// Classes the failure to open or create the folder that stands for a bucket.
+/// Classifies a failure to open or create a folder that serves as a bucket.
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other kind may pass")]
 pub(super) fn of_folder(shown: &str, error: &std::io::Error) -> Error {
     let cause = format!("{shown}: {error}");
@@ -78,11 +80,12 @@ pub(super) fn of_folder(shown: &str, error: &std::io::Error) -> Error {
     }
 }
 
-/// Classes the failure of a request for the object or folder that users know as `shown`.
+/// Classifies a failed request. `shown` is the name of the object or folder, as it is shown to
+/// users.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the text decides for the other variants")]
 pub(super) fn of_request(shown: String, error: &object_store::Error) -> Error {
     let text = explained(error);
-    // The name of the object is part of the text, and may look like anything.
+    // The message includes the object's name, so ignore fragments that also occur in that name.
     let has = |marks: &[&str]| marks.iter().any(|it| text.contains(it) && !shown.contains(it));
     let mut causes = successors(Some(error as &dyn std::error::Error), |it| it.source());
     let io_kind =

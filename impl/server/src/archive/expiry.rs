@@ -1,5 +1,6 @@
-//! Finds the last rounds of a series, and deletes files, in bounded memory. A busy table has a million rounds in 35 days,
-//! and as many data files for each partition.
+//! Finds the last rounds of a series and deletes files, using bounded memory. The bound matters
+//! because a busy table has a million rounds in 35 days, and a million data files for each
+//! partition.
 
 use super::bucket::PAGE_NAMES;
 use super::manifest::{round_manifest, round_of, series_folder};
@@ -9,13 +10,14 @@ use ringleader_table::backup::SeriesId;
 
 const DELETIONS_AT_ONCE: usize = 16;
 
-/// The rounds that one pass over an unordered listing finds.
+/// The maximum number of rounds that one pass over an unordered listing returns.
 const ROUNDS_MAX: usize = 1 << 16;
 
-/// It sorts after every name.
+/// A string that sorts after every name.
 pub(super) const LAST_NAME: &str = "\u{10ffff}";
 
-/// The text that the names of a round's files begin with. No round has more than twelve digits.
+/// Returns the prefix of the names of a round's files, for use as a bound of a listing. No round
+/// number has more than twelve digits.
 fn bound(round: u64) -> String {
     if round < 10_u64.pow(12) { format!("{round:012}") } else { LAST_NAME.to_owned() }
 }
@@ -25,7 +27,8 @@ fn rounds_in(page: &[String]) -> impl Iterator<Item = u64> {
 }
 
 impl Archive {
-    /// Returns some of the last rounds below a number, the latest first. There is one unless the series has none.
+    /// Returns some of the last rounds before the round `below`, latest first. The result is empty
+    /// only if the series has no such round.
     pub(super) async fn last_rounds(
         &self,
         series: SeriesId,
@@ -50,9 +53,10 @@ impl Archive {
         Ok(rounds)
     }
 
-    /// Finds the last page of rounds by a galloping search, because S3 lists only forwards.
+    /// Finds the last page of rounds by a galloping search, because S3 can list only in ascending
+    /// order.
     async fn search_last_page(&self, folder: &str, mut below: u64) -> Result<Vec<u64>, Error> {
-        // The rounds from `low` on have not been seen.
+        // The rounds from `low` up to `below` remain to be searched.
         let (mut found, mut low, mut step) = (Vec::new(), 0_u64, 0_u64);
         while low < below {
             let from = low.saturating_add(step).min(low.midpoint(below));
@@ -76,8 +80,9 @@ impl Archive {
         Ok(found)
     }
 
-    /// Deletes the files of a series' rounds below a number. The manifests go before the data that they name, and the
-    /// latest first, so that what is left never looks whole.
+    /// Deletes the files of all rounds of a series before the round `below`. Manifests are deleted
+    /// before the data that they refer to, latest first, so that a partly deleted series never
+    /// looks intact.
     pub(crate) async fn expire(&self, series: SeriesId, below: u64) -> Result<(), Error> {
         self.check_writable().await?;
         if below == u64::MAX {
@@ -96,7 +101,7 @@ impl Archive {
             .await
     }
 
-    /// Deletes the folder of a backup. Its entry in the catalog and its manifest go first.
+    /// Deletes the folder of a backup. The catalog entry and the manifest are deleted first.
     pub(crate) async fn delete_backup(&self, folder: &str) -> Result<(), Error> {
         self.check_writable().await?;
         self.delete_entry(folder).await?;

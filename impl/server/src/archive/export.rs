@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Write};
 
-/// What the lines of an export hold.
+/// The item images that each line of an export contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum View {
     Full,
@@ -26,7 +26,7 @@ pub(crate) enum View {
     NewAndOldImages,
 }
 
-/// Where an export goes within its bucket.
+/// The location of an export within its bucket, and the view that it writes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Export {
     pub(crate) prefix: String,
@@ -41,7 +41,8 @@ impl Export {
             .to_owned()
     }
 
-    /// Incremental exports with one prefix share their data folder.
+    /// Returns the name of a data file. Incremental exports with the same prefix share one data
+    /// folder.
     fn data(&self, number: u64) -> String {
         if self.view == View::Full {
             return self.name(&self.id, &format!("data/{number:08}.json.gz"));
@@ -53,7 +54,7 @@ impl Export {
         self.name(&self.id, "manifest-summary.json")
     }
 
-    /// Shows that the bucket takes files.
+    /// Writes the `_started` marker, which also checks that the bucket is writable.
     pub(crate) async fn begin(&self, objects: &Objects) -> Result<(), Error> {
         objects.create().await?;
         objects.put(&self.name(&self.id, "_started"), bytes::Bytes::new()).await
@@ -84,7 +85,7 @@ impl Export {
         workers::run(usize::MAX, encode).await
     }
 
-    /// Reads the data files back, and returns the text that lists them.
+    /// Reads the data files back, and returns the content of `manifest-files.json`.
     pub(crate) async fn list_stored(&self, objects: &Objects, files: u64) -> Result<String, Error> {
         let mut list = String::new();
         for name in (0..files).map(|number| self.data(number)) {
@@ -94,7 +95,8 @@ impl Export {
         Ok(list)
     }
 
-    /// Returns the same text by making the files again, for a bucket that may only be written.
+    /// Returns the content of `manifest-files.json` by generating the data files again. This is for
+    /// a bucket that may be written but not read.
     pub(crate) async fn list_remade(
         &self,
         mut reader: Reader,
@@ -109,7 +111,8 @@ impl Export {
         Ok(list)
     }
 
-    /// Writes the list of the data files, and completes the summary.
+    /// Writes the two manifests and their checksums: the list of the data files, and then the
+    /// summary.
     pub(crate) async fn finish(
         &self,
         objects: &Objects,
@@ -129,7 +132,7 @@ impl Export {
     }
 }
 
-/// The line of a data file in `manifest-files.json`.
+/// Returns the line of `manifest-files.json` that describes a data file.
 fn describe(name: &str, file: &[u8]) -> Result<String, Error> {
     let mut lines = BufReader::new(GzDecoder::new(file)).split(b'\n');
     let count = lines.try_fold(0_u64, |count, line| line.map(|_| count + 1));

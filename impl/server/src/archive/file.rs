@@ -1,6 +1,7 @@
-//! The files of an archive. Each is `RLBK`, the format's version (4 bytes, little-endian), a SHA-256 checksum, and
-//! a zstd frame. The checksum covers the file's name too, so that one file cannot stand in for another.
-//! In version 2 the frame is encrypted with one of the archive's [data keys](super::keys).
+//! The file format of an archive. A file consists of the magic `RLBK`, the format's version (4
+//! bytes, little-endian), a SHA-256 checksum, and a zstd frame. The checksum also covers the file's
+//! name, so that one file cannot be substituted for another. In version 2, the frame is encrypted
+//! with one of the archive's [data keys](super::keys).
 
 use super::bucket::{self, Error, Objects, REREAD_DELAY, get_nonempty};
 use super::keys::{DataKey, Keys};
@@ -24,13 +25,13 @@ const MAGIC: &[u8; 4] = b"RLBK";
 const VERSION: u32 = 1;
 const ENCRYPTED_VERSION: u32 = 2;
 
-/// A file counts as damaged only when so many reads in a row have found it so.
+/// A file counts as damaged only after this many consecutive reads have found it damaged.
 const READS_MAX: u32 = 3;
 
-/// The content of a file is at most this long, so that the codec can decode it.
+/// The maximum length of a file's content, which is the most that the codec can decode.
 const CONTENT_BYTES_MAX: usize = ringleader_wire::limits::ANSWER_LENGTH_MAX;
 
-/// The bytes of items after which a data file ends.
+/// Returns the number of bytes of items after which a data file is closed.
 pub(crate) fn file_bytes() -> usize {
     limit(Limit::ArchiveFile, 2 << 20)
 }
@@ -62,7 +63,7 @@ pub(super) fn wrap(name: &str, frame: &[u8], key: Option<&Key>) -> Bytes {
     [MAGIC, &version.to_le_bytes(), checksum(name, body).as_ref(), body].concat().into()
 }
 
-/// What follows the header of an intact file.
+/// The part of an intact file that follows the header.
 enum Body {
     Frame(Bytes),
     Encrypted(KeyId, Bytes),
@@ -86,24 +87,24 @@ fn unwrap(name: &str, file: &Bytes) -> Result<Body, String> {
     Ok(Body::Encrypted(KeyId::of_envelope(&body).ok_or("it names no key")?, body))
 }
 
-/// The content of an intact file that is not encrypted.
+/// Returns the content of a file, or `None` if the file is damaged or encrypted.
 pub(super) fn plain_content(name: &str, file: &Bytes) -> Option<Vec<u8>> {
     let Body::Frame(frame) = unwrap(name, file).ok()? else { return None };
     decompress(&frame).ok()
 }
 
-/// Gets the frame of a file from a node that has its key.
+/// A function that fetches the decrypted frame of a file from a node that has the file's key.
 pub(crate) type AskPeers = Rc<dyn Fn(&str) -> LocalBoxFuture<Result<Option<Bytes>, Error>>>;
 
-/// Says what is wrong with the content of a file.
+/// A function that validates the content of a file, and returns a description of any fault.
 pub(super) type Check = fn(&[u8]) -> Result<(), String>;
 
-/// The check of a data file.
+/// Checks that the content of a data file decodes as rows of type `T`.
 pub(super) fn holds_rows<T: DeserializeOwned>(content: &[u8]) -> Result<(), String> {
     codec::decode::<Vec<T>>(content, CONTENT_BYTES_MAX).map(drop).map_err(|it| it.to_string())
 }
 
-/// An archive. Clones are the same one.
+/// A handle to an archive. Clones refer to the same archive.
 #[derive(Clone)]
 pub(crate) struct Archive {
     pub(crate) objects: Objects,
@@ -122,17 +123,17 @@ impl Archive {
         })
     }
 
-    /// With master keys, it encrypts the files that it writes.
+    /// Sets the master keys. If there are any, the archive encrypts the files that it writes.
     pub(crate) fn with_keys(self, master: Option<MasterKeys>) -> Self {
         Self { keys: Rc::new(Keys::new(master)), ..self }
     }
 
-    /// With peers, it also reads files whose master key it lacks.
+    /// Sets the function through which peers decrypt the files whose master key this process lacks.
     pub(crate) fn with_peers(self, peers: Option<AskPeers>) -> Self {
         Self { peers, ..self }
     }
 
-    /// The error for a file that is not what it should be.
+    /// Returns the error for a damaged file.
     pub(crate) fn damaged(&self, name: &str, cause: &str) -> Error {
         Error::Unreadable(format!("{}/{name} is damaged: {cause}", self.location))
     }
@@ -155,7 +156,8 @@ impl Archive {
         self.write(name, usize::MAX, frame).await.map(drop)
     }
 
-    /// Stores a frame whose making is work on so many bytes, and returns the file.
+    /// Builds a frame, stores it as a file, and returns the file's bytes. `bytes` estimates how
+    /// much data `frame` has to process.
     pub(super) async fn write(
         &self,
         name: &str,
@@ -164,7 +166,8 @@ impl Archive {
     ) -> Result<Bytes, Error> {
         let key = self.key_for_writing().boxed_local().await?;
         if let Some(key) = key {
-            // Each time, because the archive may have been lost and begun again.
+            // Make sure before every write that the key is stored, because the archive may have
+            // been lost and started afresh.
             self.keep_key(key).boxed_local().await?;
         }
         let (own, key) = (name.to_owned(), key.map(DataKey::key));
@@ -173,7 +176,8 @@ impl Archive {
         self.put(name, file.clone()).await.map(|()| file)
     }
 
-    /// A file that went to an empty mount point is not stored.
+    /// Stores a file, and then checks that the location is still a writable archive. Otherwise a
+    /// write to an empty mount point would count as a success.
     pub(super) async fn put(&self, name: &str, file: Bytes) -> Result<(), Error> {
         self.objects.put(name, file).await?;
         self.check_writable().await
@@ -197,7 +201,8 @@ impl Archive {
         .await
     }
 
-    /// The stored size and the frame of a file, if it is intact and its content passes a check.
+    /// Reads a file and returns its stored size and its frame. Fails unless the file is intact and
+    /// its content passes `check`.
     pub(super) async fn fetch_checked(
         &self,
         name: &str,
@@ -217,7 +222,7 @@ impl Archive {
         self.with_frame(name, move |_, frame| decode(&decompress(&frame)?)).await
     }
 
-    /// The frame of a file, for a node that lacks its key.
+    /// Returns the decrypted frame of a file, on behalf of a node that lacks the file's key.
     pub(crate) async fn frame_for_peer(&self, name: &str) -> Result<Bytes, Error> {
         self.clone().with_peers(None).with_frame(name, |_, frame| Ok(frame)).await
     }
@@ -267,7 +272,8 @@ impl Archive {
         }
     }
 
-    /// A file as it is stored. It counts as missing only while the archive itself is there.
+    /// Reads a file as it is stored. The file is reported as missing only if the archive itself is
+    /// present.
     pub(crate) async fn fetch(&self, name: &str) -> Result<Bytes, Error> {
         let file = get_nonempty(&self.objects, name, None).await;
         if !matches!(file, Err(Error::Missing(_))) {

@@ -29,7 +29,7 @@ use ringleader_item::PackedItem;
 use ringleader_table::partition::Schema;
 use serde::{Deserialize, Serialize};
 
-/// No valid item takes this many bytes, however it is written.
+/// The maximum length of a row. No valid item takes this many bytes in any notation.
 const ROW_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,16 +38,16 @@ pub(crate) enum Format {
     Csv { delimiter: Option<u8>, header: Option<Vec<String>> },
 }
 
-/// The line on which a row begins, and its item or what is wrong with it.
+/// The number of the line on which a row begins, and either the row's item or an error message.
 pub(crate) type Row<T = Entry> = (u64, Result<T, String>);
 
-/// The length of a part of the text, and the row that ends with it.
+/// The number of bytes of text consumed, and the row that they complete, if any.
 type Taken = (usize, Option<Row<PackedItem>>);
 
-/// What divides the text into rows.
+/// The format-specific state that divides the text into rows.
 enum Rows {
     Json(json::Scanner),
-    /// With the number of lines that it has taken.
+    /// The CSV parser, and the number of lines that it has consumed.
     Csv(Box<csv::Records>, u64),
 }
 
@@ -78,8 +78,9 @@ impl Parser {
         }
     }
 
-    /// Takes bytes from the front of `input`, until the rows have about `bytes_max`. An empty input is the end.
-    /// Damage that hides the remaining rows is one last bad row.
+    /// Parses bytes from the front of `input` until the rows take about `bytes_max` bytes. An empty
+    /// `input` signals the end of the object. Damage that makes the remaining rows unreadable is
+    /// reported as one last bad row.
     fn parse(&mut self, input: &mut Bytes, bytes_max: usize) -> Vec<Row> {
         let mut rows = Vec::new();
         if let Err(cause) = self.parse_into(&mut rows, input, bytes_max) {
@@ -131,7 +132,7 @@ impl Parser {
         Ok(())
     }
 
-    /// Takes some of the unread text, unless it needs more.
+    /// Consumes the next piece of the unread text. Returns `None` if more text is needed first.
     fn take_row(&mut self) -> Result<Option<Taken>, String> {
         let is_last = self.decoder.has_ended();
         match &mut self.rows {
@@ -162,7 +163,8 @@ impl Parser {
     }
 }
 
-/// The length of the first line with its end, which is LF, CRLF, CR or the end of the whole text.
+/// Returns the length of the first line, including its terminator. A line ends with LF, CRLF, CR or
+/// the end of the whole text.
 fn line_length(text: &[u8], is_last: bool) -> Option<usize> {
     let last = (is_last && !text.is_empty()).then_some(text.len());
     let Some(at) = text.iter().position(|byte| matches!(byte, b'\n' | b'\r')) else { return last };
@@ -181,11 +183,12 @@ fn json_item(text: &[u8]) -> Result<PackedItem, String> {
 pub(crate) struct Reader<'f> {
     objects: Objects,
     file: &'f File,
-    /// The bytes that have been fetched.
+    /// The number of bytes fetched so far.
     pub(crate) offset: u64,
     input: Bytes,
     parser: Option<Box<Parser>>,
-    /// The checksum of those bytes, if the file has one.
+    /// The running checksum of the fetched bytes, if an export's manifest lists a checksum for the
+    /// file.
     checksum: Option<Md5>,
     rows: u64,
 }
@@ -203,7 +206,8 @@ impl<'f> Reader<'f> {
         }
     }
 
-    /// The next rows, of which there may be none. `None` at the end. After an error the reader is of no use.
+    /// Returns the next batch of rows, which may be empty, or `None` at the end of the file. The
+    /// reader cannot be used after an error.
     pub(crate) async fn rows(&mut self) -> Result<Option<Vec<Row>>, Refusal> {
         let Some(mut parser) = self.parser.take().filter(|it| !it.has_ended) else {
             return self.compare_with_manifest().map(|()| None);

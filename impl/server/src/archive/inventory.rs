@@ -1,4 +1,5 @@
-//! What an archive holds, according to its folders and manifests. A cluster may be changing it meanwhile.
+//! Lists the contents of an archive, based on its folders and manifests. A cluster may be changing
+//! the archive at the same time.
 
 use super::catalog::entry_of;
 use super::kv::{self, Attributed};
@@ -15,7 +16,7 @@ use std::future::ready;
 
 const SOURCES_AT_ONCE: usize = 4;
 
-/// The search for a series' last intact round ends after so many that cannot be read.
+/// The search for the last intact round of a series gives up after this many unreadable rounds.
 const DAMAGED_ROUNDS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +36,7 @@ impl Kind {
         }
     }
 
-    /// The folder that holds the sources of this kind.
+    /// Returns the folder that holds the sources of this kind.
     pub(super) fn folder(self) -> &'static str {
         match self {
             Self::Backup => "backups",
@@ -55,29 +56,32 @@ pub(crate) struct Source {
     pub(crate) table_id: Option<TableId>,
     pub(crate) generation: Option<Generation>,
     pub(crate) table_created_ms: u64,
-    /// Whether a restore has made the table.
+    /// Whether the table was created by a restore.
     pub(crate) is_restored: bool,
     pub(crate) writer: Option<Writer>,
     pub(crate) replicas: Replicas,
-    /// The first and the last time that it can restore. It has none while it is unfinished.
+    /// The first and the last time that the source can restore, or `None` while the source is
+    /// unfinished.
     pub(crate) times: Option<(u64, u64)>,
-    /// What is wrong with its manifest. A series is then described by its last intact round.
+    /// The problems found in the source's manifests. A damaged series is described by its last
+    /// intact round.
     pub(crate) damage: Vec<String>,
-    /// Whether `damage` only says that this process lacks the master key.
+    /// Whether the only problem in `damage` is that this process lacks the master key.
     pub(crate) lacks_key: bool,
     /// The backup's name, if this is a backup.
     pub(crate) name: Option<String>,
     pub(crate) files: u64,
-    /// Part of the names of those files, if the backup has begun more than once.
+    /// The attempt number in the names of the data files, if the backup was started more than once.
     pub(crate) attempt: Option<u32>,
     pub(crate) items: Option<u64>,
     pub(crate) bytes: Option<u64>,
     pub(crate) is_system: bool,
     pub(crate) is_degraded: bool,
-    /// These belong to a series.
+    /// The restorable window. Only a series has this field and the following ones.
     pub(crate) window: Option<Window>,
     pub(crate) recovery_days: Option<u64>,
-    /// What the last round has recorded about the other tables.
+    /// The last round's `common_ms`, which together with `others` records how far the archive
+    /// covers the other tables.
     pub(crate) common_ms: Option<u64>,
     pub(crate) others: Vec<(TableId, u64)>,
 }
@@ -91,7 +95,7 @@ impl Source {
         format!("{}/{}", self.kind.folder(), self.id)
     }
 
-    /// When a backup was requested, which its id tells.
+    /// Returns the time at which a backup was requested, which is encoded in its id.
     pub(crate) fn started_ms(&self) -> Option<u64> {
         self.id.split_once('-').filter(|_| self.kind != Kind::Series)?.0.parse().ok()
     }
@@ -103,7 +107,8 @@ impl Source {
             (Some(description.id), description.created_unix_ms);
     }
 
-    /// A manifest, if it is there and intact.
+    /// Returns the manifest if it was read successfully. Returns `None` if it is missing, damaged
+    /// or refused, and notes the last two cases in `damage`.
     fn accept<T>(&mut self, read: Result<T, Error>) -> Result<Option<T>, Error> {
         match read {
             Err(Error::Missing(_)) => {}
@@ -115,11 +120,12 @@ impl Source {
 }
 
 impl Archive {
-    /// All backups and series, by table and time.
+    /// Returns all backups and series, sorted by table and time.
     pub(crate) async fn inventory(&self) -> Result<Vec<Source>, Error> {
         self.check().await?;
         let (mut all, mut failed) = (Vec::new(), Vec::new());
-        // A series is deleted after its backup is finished, so this order finds at least one of them.
+        // A series is deleted only after its backup is finished, so listing the series first finds
+        // at least one of the two.
         for kind in [Kind::Series, Kind::Backup, Kind::Kv] {
             let mut ids = self.names_below(&entry_of(kind.folder())).await?;
             ids.extend(self.objects.folders(kind.folder()).await?);
@@ -134,8 +140,9 @@ impl Archive {
             }
         }
         for (kind, id, error) in failed {
-            // A failure is that of one source only if others can be read, and the archive still answers.
-            // That includes a missing key, because another cluster may have written the source.
+            // Attribute a failure to a single source only if other sources can be read and the
+            // archive is still reachable. This also applies to a missing master key, because
+            // another cluster may have written the source.
             let is_local =
                 matches!(error, Error::Unavailable(_) | Error::Refused(_)) || error.lacks_key();
             if all.iter().all(|it| it.times.is_none()) || !is_local {
@@ -178,7 +185,8 @@ impl Archive {
         if !has_entry().await? {
             return Ok(source);
         }
-        // Its cluster may have finished the source, or begun to delete it, between the two reads.
+        // Read the manifests again, because the cluster may have finished the source, or begun to
+        // delete it, between the two reads above.
         let mut source = self.read_manifests(kind, id).await?;
         if source.table.is_none() && has_entry().await? {
             let (location, folder) = (&self.location, source.folder());
@@ -188,7 +196,8 @@ impl Archive {
         Ok(source)
     }
 
-    /// Names the table of a damaged source, if the catalog can.
+    /// Fills in the table and the name of a damaged source from its catalog entry, if that can be
+    /// read.
     async fn with_entry(&self, source: Source) -> Source {
         match self.entry(&source.folder()).await {
             Ok(entry) => Source { table: Some(entry.table), name: entry.name, ..source },
@@ -221,7 +230,7 @@ impl Archive {
         Ok(Source { name, times, files, items: Some(items), bytes: Some(bytes), ..source })
     }
 
-    /// The window of a series' last intact round below a number.
+    /// Returns the window recorded by the last intact round of a series before the round `below`.
     pub(crate) async fn window_below(
         &self,
         series: SeriesId,

@@ -1,7 +1,9 @@
-//! The data keys of an archive. The file `keys/DATA-MASTER` holds one, wrapped by one master key.
+//! The data keys of an archive. Each file `keys/DATA-MASTER` holds one data key, wrapped by one
+//! master key.
 //!
-//! The content of such a file follows from its name, and no file depends on a list of keys. So nodes create and
-//! rewrap keys without coordination, and a put may land late.
+//! The content of such a file is determined by its name, and no file depends on a list of keys.
+//! Nodes can therefore create and rewrap keys without coordination, and a delayed write does no
+//! harm.
 
 #[cfg(test)]
 mod tests;
@@ -23,13 +25,14 @@ pub(crate) const DEV_KEY_FILE: &str = "encryption.key";
 const FOLDER: &str = "keys/";
 const CACHED_MAX: usize = 1024;
 
-/// A faulty store can cut a listing short, so a key counts as absent only if so many listings lack it.
+/// A faulty store can cut a listing short, so a key counts as absent only if this many listings
+/// lack it.
 const LISTINGS_MAX: u32 = 8;
 
 /// For each data key, the master keys that wrap it.
 type Wrappings = BTreeMap<String, BTreeSet<String>>;
 
-/// The generated master key of the `dev` cluster whose own archive this is.
+/// Returns the file of the generated master key, if `archive` is the archive of a `dev` cluster.
 pub(crate) fn dev_key_file(archive: &Location) -> Option<PathBuf> {
     let Location::Folder(folder) = archive else { return None };
     let file = folder.with_file_name(DEV_KEY_FILE);
@@ -49,7 +52,7 @@ impl DataKey {
     }
 }
 
-/// What one process knows about the keys of an archive.
+/// One process's master keys, and its cache of an archive's data keys.
 #[derive(Default)]
 pub(super) struct Keys {
     master: Option<MasterKeys>,
@@ -100,7 +103,7 @@ impl Archive {
         Ok(all)
     }
 
-    /// A data key, if one of the master keys wraps it.
+    /// Unwraps a data key. Returns `None` if none of this process's master keys wraps it.
     async fn unwrap_key(&self, id: &str) -> Result<Option<DataKey>, Error> {
         let mut result = Ok(None);
         for master in self.keys.masters() {
@@ -117,7 +120,8 @@ impl Archive {
         result
     }
 
-    /// Stores a data key under the current master key, unless it is there and intact.
+    /// Stores a data key wrapped by the current master key, unless an intact copy is already
+    /// stored.
     pub(super) async fn keep_key(&self, key: &DataKey) -> Result<(), Error> {
         let master = self.keys.masters().first().expect("a data key comes from a master key");
         let name = name(&key.key().id().to_string(), master);
@@ -129,7 +133,8 @@ impl Archive {
         }
     }
 
-    /// The key for new files, if there is a master key. No earlier master key has ever wrapped it.
+    /// Returns the data key for new files, or `None` if there is no master key. The data key is one
+    /// that no earlier master key has ever wrapped.
     pub(super) async fn key_for_writing(&self) -> Result<Option<&DataKey>, Error> {
         let Some(master) = self.keys.masters().first() else { return Ok(None) };
         let choose = || async {
@@ -149,7 +154,8 @@ impl Archive {
         self.keys.for_writing.get_or_try_init(choose).await.map(Some)
     }
 
-    /// The key of a file. The inner error says which master key this process lacks.
+    /// Returns the data key with the given id. The inner error names the master key that this
+    /// process would need but lacks.
     pub(super) async fn key_for_reading(&self, id: KeyId) -> Result<Result<Key, Error>, Error> {
         if let Some(key) = self.keys.for_reading.borrow().get(&id) {
             return Ok(Ok(key.clone()));
@@ -167,7 +173,8 @@ impl Archive {
         Ok(Ok(cached.entry(id).or_insert(key.key()).clone()))
     }
 
-    /// It is no damage, so nothing is given up because of it.
+    /// Returns the error for a missing master key. This error does not count as damage, so no data
+    /// is given up because of it.
     fn lacks_key(&self, wrappers: &BTreeSet<String>) -> Error {
         let own = self.keys.master.as_ref().map(MasterKeys::mismatch);
         Error::Misconfigured(format!(
@@ -178,18 +185,20 @@ impl Archive {
         ))
     }
 
-    /// Whether the key file lists earlier master keys.
+    /// Returns whether the key file also lists earlier master keys.
     pub(crate) fn is_rotating(&self) -> bool {
         self.keys.masters().len() > 1
     }
 
-    /// Wraps the data keys of one listing with the current master key. A later call finds those that it has missed.
+    /// Wraps the data keys with the current master key. It lists the keys only once, so a later
+    /// call may find keys that this one missed.
     pub(crate) async fn rewrap(&self) -> Result<(), Error> {
         self.check().await?;
         self.rewrap_keys(self.wrappings().await?).await.map(drop)
     }
 
-    /// Wraps data keys with the current master key, and returns their ids. It writes nothing unless it can unwrap them all.
+    /// Wraps data keys with the current master key, and returns their ids. Writes nothing unless
+    /// all of the keys can be unwrapped.
     async fn rewrap_keys(&self, all: Wrappings) -> Result<Vec<String>, Error> {
         let mut keys = Vec::new();
         for (id, wrappers) in &all {
@@ -201,7 +210,8 @@ impl Archive {
         Ok(all.into_keys().collect())
     }
 
-    /// Rewraps the data keys, and deletes what the earlier master keys wrap. Returns the number of data keys.
+    /// Rewraps the data keys with the current master key, and deletes the copies that earlier
+    /// master keys wrap. Returns the number of data keys.
     pub(crate) async fn rotate(&self) -> Result<usize, Error> {
         self.check().await?;
         let ids = self.rewrap_keys(self.all_wrappings(None).await?).await?;

@@ -10,7 +10,8 @@ use super::{Archive, Error};
 use ringleader_core::dynamo::{Blob, Table};
 use serde::{Deserialize, Serialize};
 
-/// A key and its values. Each value follows the name of its attribute, which is empty unless the table has attributes.
+/// A key and its values. Each value is paired with the name of its attribute, which is empty unless
+/// the table has attributes.
 pub(crate) type Row = (Blob, Vec<(Blob, Blob)>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -19,14 +20,15 @@ pub(crate) struct Backup {
     pub(crate) table: Table,
     /// When the scan began.
     pub(crate) unix_ms: u64,
-    /// Whether some keys were read from too few owners to meet every write quorum.
+    /// Whether some keys were read from too few owners to overlap with every write quorum.
     pub(crate) is_degraded: bool,
     pub(crate) files: u64,
     pub(crate) items: u64,
     pub(crate) bytes: u64,
 }
 
-/// A manifest with its writer. A [`Backup`] is also part of a cursor, whose form cannot grow.
+/// A manifest together with its writer. The writer is not a field of [`Backup`], because that type
+/// is also part of a cursor, whose encoding cannot be extended.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Attributed<B> {
     #[serde(flatten)]

@@ -1,4 +1,5 @@
-//! What describes the content of an archive, and where everything is. The names of fields are part of the format.
+//! The manifests that describe an archive's content, and the layout of its files. The names of the
+//! fields are part of the format.
 //!
 //! | file | content |
 //! |---|---|
@@ -21,60 +22,64 @@ use std::ops::RangeInclusive;
 /// An item and its key.
 pub(crate) type Entry = (Vec<u8>, PackedItem);
 
-/// The other regions of a global table, and none for an ordinary table. Earlier releases did not record them.
+/// The other regions of a global table. The list is empty for an ordinary table, and `None` in the
+/// manifests of earlier releases.
 pub(crate) type Replicas = Option<Vec<String>>;
 
-/// The history of the cluster that has written a manifest. Earlier releases wrote none.
+/// Identifies the cluster that wrote a manifest, and the branch of that cluster's history. The
+/// manifests of earlier releases have no writer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Writer {
     pub(crate) cluster: String,
     pub(crate) era: Era,
-    /// Tells apart copies of the cluster. It is 0 below feature level 6.
+    /// Distinguishes copies of the cluster. Always 0 below feature level 6.
     pub(crate) branch: u64,
-    /// When that branch began.
+    /// The time at which the branch began.
     pub(crate) since_ms: u64,
 }
 
-/// A table at one time. It needs no file outside its folder.
+/// The manifest of a backup, which holds a table as of one time. A backup depends on no file
+/// outside its folder.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Backup {
     pub(crate) name: String,
     pub(crate) table_arn: String,
     pub(crate) schema: Schema,
     pub(crate) unix_ms: u64,
-    /// Only the system backup of a deleted table expires.
+    /// The time at which the backup expires. Only the system backup of a deleted table expires.
     pub(crate) expiry_unix_ms: Option<u64>,
     pub(crate) files: u64,
     pub(crate) items: u64,
     pub(crate) bytes: u64,
     #[serde(default)]
     pub(crate) writer: Option<Writer>,
-    /// Part of the names of its data files, if the backup has begun more than once.
+    /// The attempt number in the names of the data files, if the backup was started more than once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) attempt: Option<u32>,
     #[serde(default)]
     pub(crate) replicas: Replicas,
 }
 
-/// What one round has added to a series.
+/// The manifest of one round, which lists what the round added to its series.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Round {
     pub(crate) table_arn: String,
     pub(crate) schema: Schema,
-    /// The recovery period. A series without one only serves on-demand backups.
+    /// The point-in-time recovery period, or `None` if the series only serves on-demand backups.
     pub(crate) recovery_days: Option<u64>,
     /// The timeline after the round.
     pub(crate) timeline: Timeline,
-    /// What can be restored once this file exists.
+    /// The range of times that can be restored once this manifest exists.
     pub(crate) window: Option<Window>,
     pub(crate) journals: Vec<File>,
-    /// The copy to which `items` belong.
+    /// The copy of the table to which the files in `items` belong.
     pub(crate) copy: Option<Base>,
     pub(crate) items: Vec<File>,
     /// The time up to which the archive has the writes of the other tables: see [`ringleader_core::backup::common_time`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) common_ms: Option<u64>,
-    /// Some of those tables, each with the time that its window must reach for `common_ms` to hold.
+    /// Some of the other tables, each with the time that its window must reach for `common_ms` to
+    /// be valid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) others: Vec<(TableId, u64)>,
     #[serde(default)]
@@ -86,18 +91,19 @@ pub(crate) struct Round {
 /// A data file of a series.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct File {
-    /// Its name within the series' folder of data.
+    /// The file's name, relative to the data folder of its series.
     pub(crate) name: String,
-    /// The lowest and the highest token in it.
+    /// The lowest and the highest token in the file.
     pub(crate) tokens: (Token, Token),
-    /// Its size before compression, roughly.
+    /// The file's approximate size before compression.
     pub(crate) bytes: u64,
 }
 
 /// The times that a series can restore, and the rounds that it needs for them.
 pub(crate) type Window = retention::Window<SeriesId>;
 
-/// Whether a text has the form of the id of a backup or a series. Such a text cannot leave its folder.
+/// Returns whether `text` has the form of a backup's or a series' id. Such an id is safe in a path,
+/// because it cannot escape its folder.
 pub(crate) fn is_id(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_hexdigit() || it == b'-')
 }
@@ -119,7 +125,7 @@ pub(crate) fn series_folder(series: SeriesId) -> String {
     format!("series/{}-{}", series.table, series.number)
 }
 
-/// The series whose folder has this last part.
+/// Parses the id of a series, which is the last part of its folder's name.
 pub(crate) fn series_of(id: &str) -> Option<SeriesId> {
     let (table, number) = id.rsplit_once('-')?;
     let table = TableId(u128::from_str_radix(&table.replace('-', ""), 16).ok()?);
@@ -135,10 +141,10 @@ pub(crate) fn series_data(series: SeriesId, name: &str) -> String {
     format!("{}/data/{name}", series_folder(series))
 }
 
-/// The name of a new data file within its series.
+/// Returns the name of a new data file, relative to the data folder of its series.
 ///
-/// Later rounds get subfolders, because a file system's folder holds only some millions of files, and expiry then need
-/// not read the names of newer files.
+/// Later rounds are put in subfolders, because a folder in a file system holds only a few million
+/// files. Subfolders also let expiry skip the names of newer files.
 pub(crate) fn data_name(round: u64, random: u64) -> String {
     const ROUNDS_PER_FOLDER: u64 = 4_096;
     let name = format!("{round:012}-{random:016x}");
@@ -148,7 +154,7 @@ pub(crate) fn data_name(round: u64, random: u64) -> String {
     }
 }
 
-/// The round of a file of a series, given the last part of its name.
+/// Returns the round to which a file of a series belongs, given the last part of the file's name.
 pub(crate) fn round_of(name: &str) -> Option<u64> {
     name.get(..12)?.parse().ok()
 }
@@ -162,8 +168,9 @@ impl Archive {
         self.read_json(&round_manifest(series, number)).await
     }
 
-    /// The last of some rounds, or an earlier one if that cannot be read. A search then gets past manifests that its time
-    /// does not need. The steps double, because all old manifests may be in cold storage.
+    /// Reads the last round in `numbers`, or an earlier one if that round cannot be read. This lets
+    /// a search get past unreadable manifests that its target time does not need. The steps back
+    /// double in size, because all old manifests may be in cold storage.
     async fn nearest_round(
         &self,
         series: SeriesId,
@@ -181,7 +188,8 @@ impl Archive {
         Ok(None)
     }
 
-    /// The first round that reaches a time of a window, and the copy from which that time is restored.
+    /// Finds the first round in `window` that reaches the time `unix_ms`. Returns its number, its
+    /// manifest, and the copy from which that time is restored.
     pub(crate) async fn locate(
         &self,
         window: &Window,
@@ -201,7 +209,8 @@ impl Archive {
                 Ok((low, round, base))
             }
             _ => {
-                // The search may have passed over the round that covers the time.
+                // The search may have skipped the round that covers the time because it was
+                // unreadable. If so, report that round's error.
                 if low > window.first_round {
                     self.round(window.series, low - 1).await?;
                 }

@@ -1,4 +1,4 @@
-//! The file that shows that a location is an archive, and not the place where one should be mounted.
+//! The marker file, which shows that a location really is an archive and not an empty mount point.
 
 use super::file::{compress, plain_content, wrap};
 use super::{Archive, Error};
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 const MARKER: &str = "ringleader-archive";
 
-/// The content of the marker. An empty or damaged one says no more than that the archive is there.
+/// The content of the marker. An empty or damaged marker only shows that the archive exists.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Marker {
-    /// The cluster that has prepared the archive last, if that is known.
+    /// The archive is in use. Holds the cluster that last prepared it, if that is known.
     Used(Option<String>),
-    /// The archive can still be read, and takes no more files.
+    /// The archive has moved. It can still be read, but accepts no more files.
     Moved { moved_to: String, cluster: Option<String> },
 }
 
@@ -28,7 +28,7 @@ impl Archive {
                 "there is no archive at {}: {marker} is missing",
                 self.location
             ))),
-            // A rule that sends old objects to cold storage takes the marker too.
+            // A lifecycle rule that moves old objects to cold storage moves the marker too.
             Err(error) if error.is_cold() => Ok(Marker::Used(None)),
             Err(error) => Err(error),
         }
@@ -42,7 +42,8 @@ impl Archive {
         self.check().await
     }
 
-    /// Makes the location an archive, which also shows that it takes files. `cluster` is about to write to it.
+    /// Makes the location an archive by writing the marker, which also checks that the location is
+    /// writable. `cluster` is the cluster that is about to write to it.
     pub(crate) async fn prepare(&self, cluster: Option<&str>) -> Result<(), Error> {
         self.objects.create().await?;
         match self.marker().await {
@@ -54,7 +55,8 @@ impl Archive {
         }
     }
 
-    /// Stops every cluster from changing the archive, so that a copy of it stays complete.
+    /// Marks the archive as moved to `successor`. No cluster changes the archive after that, so a
+    /// copy of it stays complete.
     pub(crate) async fn retire(&self, successor: &Self) -> Result<(), Error> {
         let cluster = self.last_cluster().await.unwrap_or_default();
         self.set_marker(&Marker::Moved {
@@ -76,7 +78,7 @@ impl Archive {
         Ok(matches!(self.marker().await?, Marker::Moved { .. }))
     }
 
-    /// Returns the cluster that has prepared the archive last, if the marker names one.
+    /// Returns the cluster that last prepared the archive, if the marker names one.
     pub(crate) async fn last_cluster(&self) -> Result<Option<String>, Error> {
         let (Marker::Used(cluster) | Marker::Moved { cluster, .. }) = self.marker().await?;
         Ok(cluster)

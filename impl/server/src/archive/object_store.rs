@@ -1,4 +1,4 @@
-//! Real folders and S3 buckets. Their requests run on a thread of their own.
+//! The implementation of buckets for real folders and S3. Requests run on a dedicated thread.
 
 use super::bucket::Pages;
 use super::bucket::{Bucket, Error, Objects, Reply};
@@ -30,10 +30,10 @@ use tokio::time::timeout;
 const REQUEST_MAX: Duration = Duration::from_mins(1);
 const LISTING_MAX: Duration = Duration::from_mins(15);
 
-/// The names of one listing.
+/// The maximum number of names in one listing.
 const NAMES_MAX: usize = 4_000_000;
 
-/// No object that is read whole is as large as this, unless it is damaged.
+/// The limit for reading an object whole. Only a damaged object is this large.
 const OBJECT_BYTES_MAX: u64 = 64 << 20;
 
 const NO_CREDENTIALS: &str = "S3 needs credentials: set AWS_ACCESS_KEY_ID and \
@@ -54,7 +54,7 @@ type Version = (String, Option<String>);
 
 #[derive(Clone)]
 enum Backend {
-    /// It is opened for each request, because it may come and go.
+    /// A folder. It is opened anew for each request, because it may disappear and reappear.
     Folder(PathBuf),
     /// The client, and the prefix of the location.
     S3(AmazonS3, Path),
@@ -64,7 +64,8 @@ enum Backend {
 struct Real {
     location: String,
     backend: Backend,
-    /// The object whose first range was read last. Its further ranges must be of the same version.
+    /// The object whose first range was read most recently. Its later ranges must come from the
+    /// same version.
     version: Rc<RefCell<Option<Version>>>,
 }
 
@@ -81,7 +82,8 @@ pub(super) fn open(location: &Location, s3: &S3) -> Result<Objects, String> {
 fn open_s3(bucket: &str, s3: &S3) -> Result<AmazonS3, String> {
     let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
     let has = |keys: [Key; 2]| keys.iter().all(|key| builder.get_config_value(key).is_some());
-    // Without either, the library would ask the machine's metadata service.
+    // Require one of these two kinds of credentials. Otherwise the library would query the
+    // machine's metadata service.
     if !has([Key::AccessKeyId, Key::SecretAccessKey])
         && !has([Key::WebIdentityTokenFile, Key::RoleArn])
     {
@@ -104,16 +106,16 @@ fn open_s3(bucket: &str, s3: &S3) -> Result<AmazonS3, String> {
 }
 
 fn build(builder: AmazonS3Builder, connector: &Connector) -> Result<AmazonS3, String> {
-    // Only the first call installs it.
+    // Only the first call installs the provider, so the error of later calls is ignored.
     #[expect(deprecated, reason = "the other provider needs a second cryptography library")]
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-    // The callers retry too, and report the cause meanwhile.
+    // Retry only briefly here. The callers retry too, and they report the cause while they do.
     let retry = RetryConfig {
         max_retries: 2,
         retry_timeout: Duration::from_secs(5),
         ..RetryConfig::default()
     };
-    // Objects are deleted one at a time, and some stores have no request for many.
+    // Objects are deleted one at a time anyway, and some stores do not support bulk deletion.
     let builder = builder.with_disable_bulk_delete(true).with_http_connector(connector.clone());
     let bucket = builder.with_retry(retry).build().map_err(|it| explained(&it))?;
     connector.sign_as(&bucket);
@@ -128,7 +130,8 @@ fn too_many_names() -> object_store::Error {
     failure(format!("there are more than {NAMES_MAX} objects"))
 }
 
-/// Lists exactly the keys that begin with a text, so that a policy may confine `s3:ListBucket` to that prefix.
+/// Lists the keys that begin with `wanted`. The request uses exactly that prefix, so that a policy
+/// may confine `s3:ListBucket` to it.
 async fn list_s3(
     client: &AmazonS3,
     root: &Path,
@@ -141,7 +144,8 @@ async fn list_s3(
         let page = client
             .list_paginated(Some(prefix.as_str()).filter(|it| !it.is_empty()), options)
             .await?;
-        // The library drops the last slash from the name of a folder's marker, which may take it out of the prefix.
+        // The library drops the trailing slash from the name of a folder marker, after which the
+        // name may not match the prefix.
         let objects =
             page.result.objects.iter().filter(|it| it.location.as_ref().starts_with(&prefix));
         all.extend(objects.map(|it| {
@@ -163,7 +167,8 @@ async fn list_s3(
     }
 }
 
-/// Removes from a sorted listing the empty objects that have the name of a folder. S3's console makes such markers.
+/// Removes folder markers from a sorted listing. These are empty objects with the name of a folder,
+/// which S3's console creates.
 fn drop_folder_markers(all: &mut Vec<(String, u64, String)>) {
     let is_folder = |name: &str| {
         let folder = format!("{name}/");
@@ -226,7 +231,7 @@ impl Bucket for Real {
     fn put(&self, name: &str, content: Bytes) -> Reply<()> {
         self.request((name, REQUEST_MAX), |store, path| async move {
             match store.put(&path, content.into()).await {
-                // What is missing here is the bucket.
+                // For a put, `NotFound` means that the bucket is missing, not the object.
                 Err(object_store::Error::NotFound { source, .. }) => {
                     Err(failure(source.to_string()))
                 }
@@ -273,7 +278,8 @@ impl Bucket for Real {
             }
             // The library lists only whole folders.
             let level = store.list_with_delimiter(Some(&folder)).await?;
-            // The library's entity tag of a file holds its inode, which may differ between the nodes.
+            // Use the modification time as the version. The library's entity tag includes the
+            // file's inode, which may differ between nodes.
             let named = |it: ObjectMeta| {
                 (
                     String::from(it.location),
@@ -302,7 +308,8 @@ impl Bucket for Real {
         let (real, folder) = (self.clone(), folder.to_owned());
         let root =
             if let Backend::Folder(path) = &self.backend { Some(path.join(&folder)) } else { None };
-        // The state is the listing once it has begun, and `None` after its end.
+        // The state is `Some(None)` before the first page, holds the listing between pages, and is
+        // `None` after the last page.
         let pages = stream::try_unfold(Some(None), move |state: Option<Option<Listing>>| {
             let (root, between) = (root.clone(), between.clone());
             let page = state.map(|listing| {

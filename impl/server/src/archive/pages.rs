@@ -1,4 +1,5 @@
-//! Lists a real folder or S3 bucket one page at a time. Between two pages a listing holds no thread.
+//! Lists a real folder or S3 bucket one page at a time. A listing does not occupy a thread between
+//! pages.
 
 use super::bucket::PAGE_NAMES;
 use futures_util::TryStreamExt;
@@ -10,9 +11,10 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::PathBuf;
 
-/// A listing of the names that lie strictly between two texts.
+/// A listing of the names that lie strictly between two bounds.
 pub(super) enum Listing {
-    /// The library would read the metadata of every file, also of those outside the range.
+    /// A folder is walked directly, because the library would read the metadata of every file, even
+    /// outside the range.
     Folder(Walk),
     S3 {
         objects: BoxStream<'static, object_store::Result<ObjectMeta>>,
@@ -24,7 +26,8 @@ pub(super) enum Listing {
 pub(super) struct Walk {
     root: PathBuf,
     between: Range<String>,
-    /// The folders that are being read, outermost first, each with what the names in it begin with. `None` at first.
+    /// The folders being read, outermost first, each with the prefix of the names in it. `None`
+    /// before the first page.
     open: Option<Vec<(String, ReadDir)>>,
 }
 
@@ -82,7 +85,8 @@ impl Listing {
     }
 }
 
-/// Opens a folder, unless it has gone with its last file.
+/// Opens a folder for reading. Returns `None` if the folder was removed together with its last
+/// file.
 fn open(root: &std::path::Path, prefix: String) -> io::Result<Option<(String, ReadDir)>> {
     match fs::read_dir(root.join(&prefix)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -91,7 +95,8 @@ fn open(root: &std::path::Path, prefix: String) -> io::Result<Option<(String, Re
 }
 
 impl Walk {
-    /// Looks at a bounded number of entries, so the page may be empty.
+    /// Returns the next page of names. Only a bounded number of entries is examined, so a page may
+    /// be empty even if more names follow.
     fn page(&mut self) -> io::Result<Vec<String>> {
         let folders = match &mut self.open {
             Some(folders) => folders,
@@ -105,7 +110,8 @@ impl Walk {
                 continue;
             };
             let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
-            // The library writes a file under a name with this character first.
+            // Skip names with `#`, which the library uses for the temporary files of unfinished
+            // writes.
             if name >= self.between.end || name.contains('#') {
                 continue;
             }

@@ -1,12 +1,16 @@
-//! The HTTP client below `object_store`, which sees every request to S3 and to the service that issues its credentials.
+//! The HTTP client underneath `object_store`. It handles every request to S3 and to the service
+//! that issues S3's credentials.
 //!
-//! It closes four gaps of that library:
+//! The client makes up for four shortcomings of that library:
 //!
-//! * The body of an error repeats parts of the request, such as the access key and the session token. Only its code is
-//!   passed on, because errors reach pages that need no signature.
-//! * A bucket with Object Lock takes no object without a checksum. `Content-MD5` is the one that every store knows.
-//! * The library cannot name a key with an empty part, such as `in//rows.csv`. Above this client, [`EMPTY`] fills that part.
-//! * The authorities in `AWS_CA_BUNDLE` are trusted.
+//! * The body of an error response repeats parts of the request, such as the access key and the
+//!   session token. The client passes on only the error code, because errors appear on status pages
+//!   that need no authentication.
+//! * A bucket with Object Lock refuses objects without a checksum. The client adds `Content-MD5`,
+//!   which every store supports.
+//! * The library cannot express a key with an empty part, such as `in//rows.csv`. In the layers
+//!   above this client, [`EMPTY`] stands in for that part.
+//! * The client trusts the certificate authorities in `AWS_CA_BUNDLE`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -28,19 +32,21 @@ use std::sync::{Arc, OnceLock, Weak};
 const EMPTY: &str = "\u{FDD0}";
 const EMPTY_IN_URL: &str = "%EF%B7%90";
 
-/// The most that is read of an error.
+/// The maximum number of bytes read from the body of an error response.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
-/// The longest of S3's error codes has 46 characters.
+/// The maximum length of an error code. The longest of S3's codes has 46 characters.
 const CODE_LENGTH_MAX: usize = 64;
 
-/// A page of a listing has at most 1,000 keys of 1,024 bytes, which XML may escape.
+/// The maximum size of one page of a listing. A page has at most 1,000 keys of 1,024 bytes, which
+/// may grow through XML escaping.
 const LISTING_BYTES_MAX: usize = 16 << 20;
 
-/// Weak, because a provider that asks a service for credentials holds a client of this connector.
+/// The bucket's credential provider. The reference is weak to avoid a cycle: a provider that
+/// fetches credentials from a service holds a client of this connector.
 type Credentials = Arc<OnceLock<Weak<dyn CredentialProvider<Credential = AwsCredential>>>>;
 
-/// Makes the clients of one bucket.
+/// Creates the HTTP clients for one bucket.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Connector {
     authorities: Vec<Certificate>,
@@ -48,7 +54,8 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    /// A connector that trusts the authorities in a PEM file, beside those of the machine.
+    /// Returns a connector that trusts the certificate authorities in a PEM file, in addition to
+    /// the machine's own.
     pub(super) fn trusting(bundle: &Path) -> Result<Self, String> {
         let unusable = |cause: String| format!("AWS_CA_BUNDLE {}: {cause}", bundle.display());
         let text = crate::system::files().read(bundle).map_err(|it| unusable(it.to_string()))?;
@@ -60,7 +67,8 @@ impl Connector {
         Ok(Self { authorities, ..Self::default() })
     }
 
-    /// Has the requests that a client changes signed again with the credentials of this bucket.
+    /// Makes this connector's clients use the credentials of `bucket` to re-sign the requests that
+    /// they modify.
     pub(super) fn sign_as(&self, bucket: &AmazonS3) {
         let _ = self.credentials.set(Arc::downgrade(bucket.credentials()));
     }
@@ -113,7 +121,8 @@ impl HttpService for Client {
 }
 
 impl Client {
-    /// Gives an upload its checksum and a key its empty parts, and signs such a request again.
+    /// Adds a checksum to an upload and restores the empty parts of a key. Signs the request again
+    /// if it was changed.
     async fn amended(&self, mut request: HttpRequest) -> Result<HttpRequest, HttpError> {
         let failed = |cause| HttpError::new_boxed(HttpErrorKind::Unknown, cause);
         let (url, is_upload) = (request.uri().to_string(), request.method() == Method::PUT);
@@ -141,20 +150,22 @@ impl Client {
     }
 }
 
-/// The region in a request's signature, if that is an ordinary one for S3. S3 Express signs with sessions of its own.
+/// Returns the region in a request's signature. Returns `None` unless the signature is an ordinary
+/// one for S3, because S3 Express signs with its own session credentials.
 fn signed_region(request: &HttpRequest) -> Option<String> {
     let authorization = request.headers().get(AUTHORIZATION)?.to_str().ok()?;
     let (_, region) = authorization.split_once("/s3/aws4_request")?.0.rsplit_once('/')?;
     (!request.headers().contains_key("x-amz-s3session-token")).then(|| region.to_owned())
 }
 
-/// The SHA-256 of the body, if the request's signature covers the body.
+/// Returns the SHA-256 of the body, if the request's signature covers the body.
 fn signed_digest(request: &HttpRequest) -> Option<Vec<u8>> {
     let digits = request.headers().get("x-amz-content-sha256")?.as_bytes().chunks(2);
     digits.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
-/// What is kept of the body of an error. The service's own explanation goes only to the debug log.
+/// Reduces the body of an error response to its error code. The service's explanation goes only to
+/// the debug log.
 fn only_code(body: &str) -> String {
     let element = |name: &str| Some(body.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
     let is_code = |text: &&str| {
@@ -166,18 +177,19 @@ fn only_code(body: &str) -> String {
     format!("<Code>{code}</Code>")
 }
 
-/// Fills the empty parts of a key. A slash at the end begins no part, because it marks a folder.
+/// Replaces each empty part of a key with `EMPTY`. A trailing slash marks a folder, so it does not
+/// start an empty part.
 pub(super) fn filled(key: &str) -> String {
     let parts = key.split_inclusive('/');
     parts.flat_map(|part| [if part == "/" { EMPTY } else { "" }, part]).collect()
 }
 
-/// The key that a filled one stands for.
+/// Returns the original key by removing the `EMPTY` placeholders.
 pub(super) fn unfilled(key: &str) -> String {
     key.replace(EMPTY, "")
 }
 
-/// Fills the keys and the prefixes in the XML of a listing.
+/// Applies `filled` to the keys and the prefixes in the XML of a listing.
 fn with_filled_keys(listing: &str) -> String {
     let pieces = listing.split_inclusive('<').map(|piece| match piece.split_once('>') {
         Some((tag @ ("Key" | "Prefix"), text)) => format!("{tag}>{}", filled(text)),

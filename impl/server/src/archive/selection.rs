@@ -1,5 +1,5 @@
-//! Describes the archive's sources to [`ringleader_core::backup::restore`], which chooses among them, and puts its
-//! decisions into words.
+//! Describes the archive's sources to [`ringleader_core::backup::restore`], which chooses among
+//! them, and turns its decisions into messages for the user.
 
 use super::inventory::{Kind, Source};
 use super::time_text;
@@ -7,7 +7,7 @@ use ringleader_core::backup::restore::{self, Note, Refusal};
 use ringleader_item::TableId;
 
 impl Source {
-    /// What the choice of a source depends on.
+    /// Returns the facts about this source on which the choice depends.
     pub(crate) fn facts(&self, is_included: bool) -> restore::Source<'_, TableId> {
         restore::Source {
             kind: match self.kind {

@@ -1,7 +1,8 @@
 //! Reads the items that a table had at one time, or those that changed in a period, in the order of their keys.
 //!
-//! The reader merges a sorted copy with the journals, which are in the order of time. Memory holds the journals'
-//! outcome for as many keys as fit. For further keys, the reader passes over the journals of their partition again.
+//! The reader merges a copy of the table, which is sorted by key, with the journals, which are
+//! sorted by time. It keeps the net effect of the journals in memory for as many keys as fit. When
+//! it has passed those keys, it reads the journals of the following keys' partition again.
 
 use super::manifest::{Entry, File, Window, backup_data, series_data};
 use super::{Archive, Error, file_bytes};
@@ -17,41 +18,42 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
-/// The memory for changed items, in data files.
+/// The memory limit for changed items, as a multiple of the size of a data file.
 const CHANGED_FILES_MAX: usize = 16;
 
-/// What an item takes in memory beside its bytes.
+/// The memory that an item takes in addition to its bytes.
 const ROW_OVERHEAD_BYTES: usize = 128;
 
 const MANIFESTS_AT_ONCE: usize = 16;
 const JOURNALS_AT_ONCE: usize = 4;
 
-/// The names of journals that memory holds at once: some 15 MB.
+/// Returns the maximum number of journal names held in memory at once. They take about 15 MB.
 fn journals_max() -> usize {
     file_bytes() / 16
 }
 
-/// What to read.
+/// The data that a reader returns.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Point {
     /// The backup with this id.
     Backup(String),
-    /// A table at a time.
+    /// The state of a table at the given time.
     Time(Window, u64),
     /// The items that changed from one time to another, both included.
     Changes(Window, u64, u64),
 }
 
-/// How far a reader has come. The pages after a cursor are always the same.
+/// A reader's position. Reading from the same cursor always yields the same pages.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Cursor {
-    /// No earlier file of the copy has a later key than `after`.
+    /// The index of the copy's file at which reading resumes. No earlier file has a key greater
+    /// than `after`.
     file: usize,
     after: Vec<u8>,
 }
 
 impl Cursor {
-    /// The share of all tokens that lies behind.
+    /// Returns the percentage of the token space that has been read.
     pub(crate) fn percent(&self) -> u64 {
         self.after.first().map_or(0, |byte| u64::from(*byte) * 100 / 256)
     }
@@ -65,7 +67,7 @@ pub(crate) struct Row {
     pub(crate) unix_ms: u64,
 }
 
-/// What the journals say about one key.
+/// The net effect of the journals on one key.
 #[derive(Default)]
 struct Changed {
     choice: Option<Choice>,
@@ -75,7 +77,7 @@ struct Changed {
     first: Option<(u64, Option<PackedItem>)>,
 }
 
-/// The memory that a key takes with its items.
+/// Returns the memory that a key and its items take.
 pub(crate) fn weight(key: &[u8], items: [Option<&PackedItem>; 2]) -> usize {
     ROW_OVERHEAD_BYTES
         + key.len()
@@ -88,7 +90,7 @@ impl Changed {
     }
 }
 
-/// The journals' outcome for the keys from the cursor to before `end`.
+/// The net effect of the journals on the keys from the cursor up to, but not including, `end`.
 #[derive(Default)]
 struct Overlay {
     keys: BTreeMap<Vec<u8>, Changed>,
@@ -129,9 +131,11 @@ pub(crate) struct Reader {
     archive: Archive,
     /// The files of the copy, in the order of their keys.
     copy: Vec<String>,
-    /// By their lowest tokens. It is empty if they are too many, and each pass then reads their rounds again.
+    /// The journal files, sorted by their lowest tokens. Empty if there are too many to keep in
+    /// memory, in which case each pass reads the manifests of their rounds again.
     journals: Vec<File>,
-    /// The series and the rounds of the journals, and whether `journals` has all of them.
+    /// The series and the rounds that hold the journals. `has_journals` says whether `journals`
+    /// lists all of their files.
     rounds: Option<(SeriesId, RangeInclusive<u64>)>,
     has_journals: bool,
     /// The beginning of the period, if there is one, and the wanted time.
@@ -204,7 +208,8 @@ impl Reader {
                 copy.extend(round.items.into_iter().map(whole));
             }
         }
-        // The files of one item collection were written in order.
+        // The sort must be stable: the files of one item collection share a token, and were written
+        // in key order.
         copy.sort_by_key(|file| file.tokens.0);
         self.copy = copy.into_iter().map(|file| file.name).collect();
         self.journals.sort_by_key(|file| file.tokens.0);
@@ -221,7 +226,8 @@ impl Reader {
         &self.cursor
     }
 
-    /// The next rows, or none at the end. After an error the reader must be opened again.
+    /// Returns the next page of rows, which is empty at the end. After an error, the reader must be
+    /// opened again.
     pub(crate) async fn page(&mut self) -> Result<Vec<Row>, Error> {
         let (mut rows, mut bytes, bytes_max) = (Vec::new(), 0, file_bytes());
         while bytes < bytes_max {
@@ -253,7 +259,7 @@ impl Reader {
         Some(Row { key, new: item, old: first.and_then(|it| it.1), unix_ms })
     }
 
-    /// Reads on until the next key of both the copy and the journals is in memory.
+    /// Reads until the next key of both the copy and the journals is in memory.
     async fn fill(&mut self) -> Result<(), Error> {
         while self.entries.is_empty()
             && let Some(name) = self.copy.get(self.next_file)
@@ -276,7 +282,8 @@ impl Reader {
         if self.has_journals {
             return self.add_journals(&mut overlay, series, &self.journals).await.map(|()| overlay);
         }
-        // Each batch ends before any journal is read. A read that nobody polls may hold a worker that the journals need.
+        // Finish each batch of manifests before reading any journal. A manifest read that is not
+        // being polled could hold on to a worker that the journal reads need.
         let (mut batches, mut files) =
             (stream::iter(numbers).chunks(MANIFESTS_AT_ONCE), Vec::new());
         loop {
@@ -294,7 +301,8 @@ impl Reader {
         }
     }
 
-    /// Adds the records of journals that are in the order of their lowest tokens.
+    /// Adds the records of `journals` to the overlay. The journals must be sorted by their lowest
+    /// tokens.
     async fn add_journals(
         &self,
         overlay: &mut Overlay,

@@ -1,9 +1,10 @@
-//! Chooses the records that outlive the rest of their file, so that a flood of requests does not erase them.
+//! Selects the records to keep when an old log file is condensed, so that a flood of requests does
+//! not erase the important ones.
 
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// An author is quiet if its records take at most this part of the file.
+/// An author counts as quiet if its records take at most `1 / QUIET_ONE_IN` of the file.
 const QUIET_ONE_IN: usize = 16;
 
 #[derive(Default, Deserialize)]
@@ -21,8 +22,10 @@ struct Identity {
     arn: String,
 }
 
-/// Returns fewer than `bytes_max` bytes of a file's lines: those of quiet authors, and if there is room, all that have
-/// changed a table's definition or the cluster.
+/// Returns a selection of a file's lines that is smaller than `bytes_max`. It keeps the records of
+/// quiet authors, and the records of changes to a table's definition or to the cluster. If those do
+/// not fit, it tries only the changes, then only the quiet authors, and then only the changes by
+/// quiet authors.
 pub(super) fn condense(file: &[u8], bytes_max: u64) -> Vec<u8> {
     let lines = file.split_inclusive(|it| *it == b'\n');
     let events: Vec<(&[u8], Line)> =

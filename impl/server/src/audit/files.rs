@@ -1,4 +1,5 @@
-//! The files `audit-NUMBER.jsonl`. Only the one with the highest number is written, and others may remove any.
+//! The log's files, named `audit-NUMBER.jsonl`. Only the file with the highest number is written.
+//! Other programs may remove any of the files.
 
 use super::condense::condense;
 use crate::config::access::WhenFull;
@@ -9,22 +10,23 @@ use std::sync::Arc;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The name of a condensed file until it is whole.
+/// The temporary name of a condensed file while it is being written.
 const CONDENSED: &str = "condensed.tmp";
 
-/// The file that names the users who have used up their share of a log that refuses, as JSON.
+/// The JSON file that lists the users who have used up their share of the log. It is written only
+/// if a full log refuses requests.
 const HEAVY_USERS: &str = "heavy-users.json";
 
-/// The condensed files that are kept. Each write lists all files.
+/// The maximum number of condensed files. It is limited because every write lists all files.
 const CONDENSED_MAX: usize = 256;
 
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
     bytes_max: u64,
     when_full: WhenFull,
-    /// By number.
+    /// The length of each file, by its number.
     lengths: BTreeMap<u64, u64>,
-    /// The number of the file that is written.
+    /// The number of the file that is being written.
     current: u64,
     /// The content of [`HEAVY_USERS`].
     pub(super) heavy_users: Vec<String>,
@@ -41,13 +43,14 @@ fn read(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
 }
 
 impl Files {
-    /// Cuts off what a crash has left of an unfinished write.
+    /// Opens the log's files, and truncates any incomplete write that a crash has left behind.
     pub(super) fn open(
         disk: Arc<dyn Disk>,
         bytes_max: u64,
         when_full: WhenFull,
     ) -> io::Result<Self> {
-        // Without the file, each user only gets a fresh share.
+        // Ignore a missing or unreadable file. The only consequence is that every user gets a fresh
+        // share.
         let stored = disk.open(HEAVY_USERS).and_then(|it| read(&*it)).unwrap_or_default();
         let heavy_users = serde_json::from_slice(&stored).unwrap_or_default();
         let mut files =
@@ -92,7 +95,7 @@ impl Files {
         self.lengths.values().sum()
     }
 
-    /// Stores the users who have used up their share, if they have changed.
+    /// Stores the list of users who have used up their share, if the list has changed.
     pub(super) fn keep_heavy_users(&mut self, users: Vec<String>) -> io::Result<()> {
         if self.when_full != WhenFull::Refuse || users == self.heavy_users {
             return Ok(());
@@ -106,7 +109,8 @@ impl Files {
         self.disk.sync_directory()
     }
 
-    /// Makes whole lines durable. Returns how many records, old or new, have been dropped.
+    /// Appends complete lines durably. Returns the number of records that were dropped, whether old
+    /// or new.
     pub(super) fn append(&mut self, mut lines: &[u8]) -> io::Result<u64> {
         self.list()?;
         let (file_max, mut dropped) = ((self.bytes_max / 8).min(FILE_BYTES_MAX), 0);
@@ -133,7 +137,8 @@ impl Files {
         Ok(dropped)
     }
 
-    /// Condenses or deletes old files. A closed file below `small_bytes` is condensed already.
+    /// Condenses or deletes old files to make room for `bytes`, and returns the number of dropped
+    /// records. A closed file smaller than `small_bytes` counts as already condensed.
     fn make_room(&mut self, bytes: u64, small_bytes: u64) -> io::Result<u64> {
         let mut dropped = 0;
         while self.when_full == WhenFull::Drop
@@ -152,7 +157,7 @@ impl Files {
                 self.disk.remove(&name)?;
                 continue;
             }
-            // A crash may have left one.
+            // A crash may have left the temporary file behind.
             let _ = self.disk.remove(CONDENSED);
             let file = self.disk.create(CONDENSED)?;
             file.write_at(0, &kept).and_then(|()| file.sync())?;
@@ -162,7 +167,8 @@ impl Files {
         Ok(dropped)
     }
 
-    /// The oldest file that is not condensed, unless the condensed ones have used up their quarter of the log.
+    /// Returns the oldest file that is not condensed yet. Returns the oldest condensed file instead
+    /// if there is no other, or if the condensed files have used up their quarter of the log.
     fn next_to_shrink(&self, small_bytes: u64) -> Option<u64> {
         let closed = self.lengths.iter().filter(|it| *it.0 != self.current);
         let (small, large): (Vec<_>, Vec<_>) = closed.partition(|it| *it.1 < small_bytes);
@@ -178,7 +184,8 @@ impl Files {
         }
         let file = self.disk.open(&name(self.current))?;
         file.write_at(start, lines).and_then(|()| file.sync()).inspect_err(|_| {
-            // The lines are written again. If this fails too, some occur twice.
+            // Undo the partial write, because the lines will be written again. If the truncation
+            // fails too, some lines will appear twice.
             let _ = file.set_length(start);
         })
     }

@@ -1,4 +1,5 @@
-//! Each client's share of the audit log, so that none can erase or fill the log for the others.
+//! Limits each client's share of the audit log, so that no client can erase the others' records or
+//! fill the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,14 +7,14 @@ use tokio::time::Instant;
 
 const PERIOD: Duration = Duration::from_hours(1);
 
-/// In each period, the denials of all clients without a valid key may fill this part of the log. So may those of all
-/// users together.
+/// In each period, the denials of all clients without a valid key may fill `1 / DENIALS_ONE_IN` of
+/// the log. The denials of all users together have a second share of the same size.
 const DENIALS_ONE_IN: u64 = 16;
 
-/// The part for the denials of one user.
+/// In each period, the denials of one user may fill `1 / USER_ONE_IN` of the log.
 const USER_ONE_IN: u64 = 64;
 
-/// Who a record is about.
+/// The sender of the request that a record describes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Author {
     /// Any client without a valid key.
@@ -25,22 +26,25 @@ pub(crate) enum Author {
 /// The denials of one author.
 #[derive(Default)]
 struct Denials {
-    /// Their bytes in this period.
+    /// The bytes of the author's denials that were recorded in this period.
     bytes: u64,
     is_exhausted: bool,
-    /// The periods in a row in which the author has exhausted its share. Each halves the share, so that a flood which
-    /// never ends takes no more than two shares, and one record in each period.
+    /// The number of consecutive periods in which the author has exhausted its share. Each one
+    /// halves the share, so an endless flood takes at most two full shares in total, plus one
+    /// record per period.
     halvings: u32,
 }
 
-/// The number of users bounds both maps.
+/// Tracks how much of the log each author has used. The size of both maps is bounded by the number
+/// of users.
 pub(super) struct Shares {
     log_bytes: u64,
     since: Instant,
     denials: BTreeMap<Author, Denials>,
     /// The bytes of users' denials in this period.
     denied_bytes: u64,
-    /// The bytes of each author's other records since the log last had much room.
+    /// The bytes of each author's records other than denials, since the log was last less than a
+    /// quarter full.
     written: BTreeMap<Author, u64>,
 }
 
@@ -55,7 +59,7 @@ impl Shares {
         }
     }
 
-    /// Returns whether another denial of an author is recorded.
+    /// Returns whether another denial of `author` may be recorded.
     pub(super) fn admits_denial(&mut self, author: &Author) -> bool {
         if self.since.elapsed() >= PERIOD {
             (self.since, self.denied_bytes) = (Instant::now(), 0);
@@ -78,7 +82,7 @@ impl Shares {
         self.denials.entry(author).or_default().bytes += bytes;
     }
 
-    /// Counts any other record, which is added to a log of `stored_bytes`.
+    /// Counts a record that is not a denial. `stored_bytes` is the current size of the log.
     pub(super) fn count(&mut self, author: Author, bytes: u64, stored_bytes: u64) {
         if stored_bytes < self.log_bytes / 4 {
             self.written.clear();
@@ -87,7 +91,7 @@ impl Shares {
         }
     }
 
-    /// The users that have written more than their share.
+    /// Returns the users who have written more than their share.
     pub(super) fn heavy_users(&self) -> Vec<String> {
         let heavy = self.written.iter().filter(|it| *it.1 > self.log_bytes / 8);
         heavy
@@ -95,13 +99,14 @@ impl Shares {
             .collect()
     }
 
-    /// Takes over what [`Self::heavy_users`] has returned before a restart.
+    /// Restores the list that [`Self::heavy_users`] returned before a restart.
     pub(super) fn recall(&mut self, heavy_users: &[String]) {
         self.written
             .extend(heavy_users.iter().map(|it| (Author::User(it.clone()), self.log_bytes)));
     }
 
-    /// Whether a user has done so much to fill the log that it must leave the rest to the others.
+    /// Returns whether a user must leave the rest of the log to others. This is so if the log is
+    /// more than three quarters full and the user has written more than an eighth of it.
     pub(super) fn is_greedy(&self, author: &Author, stored_bytes: u64) -> bool {
         let is_heavy = || self.written.get(author).is_some_and(|it| *it > self.log_bytes / 8);
         stored_bytes > self.log_bytes / 4 * 3 && *author != Author::Root && is_heavy()
@@ -114,7 +119,7 @@ mod tests {
 
     const LOG: u64 = 64 << 20;
 
-    /// The bytes that an author gets recorded until its share ends.
+    /// Records denials of `author` until its share is used up, and returns the bytes recorded.
     fn flood(shares: &mut Shares, author: &Author) -> u64 {
         let mut bytes = 0;
         while shares.admits_denial(author) {

@@ -13,15 +13,15 @@ pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// The query parameter that holds the signature, and so is not signed itself.
 pub(super) const SIGNATURE_PARAMETER: &str = "X-Amz-Signature";
 
-/// Who signed a request, when, and which of its headers.
+/// The parameters of a request's signature, including the signer, the time and the signed headers.
 pub(super) struct Authorization<'a> {
     credential: Cow<'a, str>,
     pub(super) signed_headers: Cow<'a, str>,
     pub(super) signature: Cow<'a, str>,
-    /// The time of signing, like `20150830T123600Z` unless the client got that wrong.
+    /// The time of signing. It should look like `20150830T123600Z`, but has not been validated.
     pub(super) sent_at: Cow<'a, str>,
     pub(super) session_token: Option<Cow<'a, str>>,
-    /// For how many seconds a presigned URL is valid.
+    /// The number of seconds for which a presigned URL is valid.
     pub(super) expires: Option<u64>,
 }
 
@@ -111,7 +111,7 @@ impl<'a> Authorization<'a> {
     }
 
     pub(super) fn scope(&self) -> Result<Scope<'_>, ApiError> {
-        // From the end: an access key may hold a slash.
+        // Split from the end, because an access key may contain a slash.
         let mut parts = self.credential.rsplitn(5, '/');
         let mut part = || parts.next();
         let (Some(terminator), Some(service), Some(region), Some(date), Some(access_key)) =
@@ -127,7 +127,8 @@ impl<'a> Authorization<'a> {
     }
 }
 
-/// All values; or a sentence for each that is missing, each with this beginning.
+/// Returns all values if all are present. Otherwise returns an error message with one sentence,
+/// starting with `beginning`, for each missing value.
 fn all<'a, const N: usize>(
     found: [(&str, Option<Cow<'a, str>>); N],
     beginning: &str,
@@ -141,7 +142,7 @@ fn text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
-/// The names and values of a query string, still percent-encoded.
+/// Returns the names and values of a query string, still percent-encoded.
 pub(super) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
     query.split('&').filter(|it| !it.is_empty()).map(|it| it.split_once('=').unwrap_or((it, "")))
 }
@@ -151,7 +152,8 @@ fn parameter<'a>(query: &'a str, wanted: &str) -> Option<Cow<'a, str>> {
     Some(percent_decode_str(value).decode_utf8_lossy())
 }
 
-/// The value of a `Date` header in the form that is signed. botocore writes `-0000` for `GMT`.
+/// Converts the value of a `Date` header to the form that is signed. Also accepts `-0000`, which
+/// botocore writes for `GMT`.
 fn from_http_date(date: &str) -> Cow<'_, str> {
     let time = ["GMT", "-0000", "+0000"].iter().find_map(|zone| date.strip_suffix(zone));
     let time = time.and_then(|it| httpdate::parse_http_date(&format!("{it}GMT")).ok());

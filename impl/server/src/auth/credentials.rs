@@ -7,8 +7,9 @@
 //! aws_session_token = optional; a request must then carry it
 //! ```
 //!
-//! Every profile from which botocore gets a key gives the same key, secret and token here. Other settings,
-//! such as `region`, are ignored. The differences are deliberate:
+//! If botocore gets a key from a profile, this parser gets the same key, secret and token from it.
+//! Other settings, such as `region`, are ignored. The following differences from botocore are
+//! deliberate:
 //!
 //! * A profile with an empty key or secret is skipped with a warning, like one that lacks either.
 //! * The first release ignored indentation and took `[DEFAULT]` for a profile, and its files still work: a
@@ -26,22 +27,23 @@ use std::fmt;
 const KEY: &str = "aws_access_key_id";
 const SECRET: &str = "aws_secret_access_key";
 
-/// In order of precedence.
+/// The settings that hold a session token, in order of precedence.
 const TOKENS: [&str; 2] = ["aws_security_token", "aws_session_token"];
 
-/// Every profile inherits the settings of this section. It is not the profile `default`.
+/// The section whose settings every profile inherits. It is distinct from the profile `default`.
 const DEFAULTS: &str = "DEFAULT";
 
-/// Who may sign: access keys with their secrets.
+/// The access keys that may sign requests, with their secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Credentials {
-    /// Two profiles may give one access key different secrets or tokens.
+    /// The secrets of each access key. There may be several, because two profiles may give one
+    /// access key different secrets or tokens.
     keys: BTreeMap<String, Vec<Secret>>,
     /// The name, the access key and the secret of each profile, in the order of the file.
     profiles: Vec<(String, String, Secret)>,
 }
 
-/// What belongs to an access key. Never printed.
+/// The secret and the optional session token of an access key. They are never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Secret {
     pub(crate) secret_key: String,
@@ -59,7 +61,8 @@ impl Credentials {
     /// Reads the text of a credentials file, and logs a warning for each profile that looks like a mistake.
     ///
     /// # Errors
-    /// A message that names the line or the profile: a malformed line, or no key.
+    /// Fails if a line is malformed or the file has no key. The message names the line or the
+    /// profile.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (credentials, warnings) = Self::parse_with_warnings(text)?;
         for warning in warnings {
@@ -128,18 +131,18 @@ impl Credentials {
         self.profiles.push((profile.to_owned(), key, secret));
     }
 
-    /// The secrets of an access key.
+    /// Returns the secrets of an access key.
     pub(crate) fn find(&self, access_key: &str) -> &[Secret] {
         self.keys.get(access_key).map_or(&[], Vec::as_slice)
     }
 
-    /// The access key and the secret of a profile.
+    /// Returns the access key and the secret of the named profile.
     pub(crate) fn profile(&self, name: &str) -> Option<(&str, &Secret)> {
         let (_, key, secret) = self.profiles.iter().find(|(its, ..)| its == name)?;
         Some((key, secret))
     }
 
-    /// The access key and the secret of the file's first profile that has them.
+    /// Returns the access key and the secret of the first complete profile in the file.
     pub(crate) fn first(&self) -> Option<(&str, &Secret)> {
         self.profile(&self.profiles.first()?.0)
     }
@@ -150,7 +153,7 @@ fn has_quotes_or_a_comment(value: &str) -> bool {
         || value.split_whitespace().skip(1).any(|it| it.starts_with(['#', ';']))
 }
 
-/// Whether a continuation line looks like a key, a secret or a token.
+/// Returns whether a continuation line looks like the setting of a key, a secret or a token.
 fn swallows_a_credential(section: &Section<'_>) -> bool {
     let mut continuations = section.settings.iter().flat_map(|(_, value)| value.lines().skip(1));
     let names = [KEY, SECRET, TOKENS[0], TOKENS[1]];

@@ -1,10 +1,12 @@
-//! The names and the validity of an X.509 certificate (RFC 5280, section 4.1), which the TLS library does not expose.
+//! Parses the names and the validity period of an X.509 certificate (RFC 5280, section 4.1), which
+//! the TLS library does not expose.
 
 use super::time::unix_seconds;
 
 const VERSION_TAG: u8 = 0xa0;
 
-/// What a certificate says about itself. Names are in DER, and times are seconds since 1970.
+/// The issuer, subject and validity period of a certificate. Names are in DER, and times are
+/// seconds since 1970.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Validity<'a> {
     pub(crate) issuer: &'a [u8],
@@ -13,7 +15,7 @@ pub(crate) struct Validity<'a> {
     pub(crate) not_after: u64,
 }
 
-/// The content of the first DER element, and the bytes after it.
+/// Returns the content of the first DER element, and the bytes after that element.
 fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (&[_tag, length], rest) = der.split_first_chunk()?;
     if length < 0x80 {
@@ -37,7 +39,7 @@ fn time(text: &[u8]) -> Option<u64> {
 impl<'a> Validity<'a> {
     pub(crate) fn of(der: &'a [u8]) -> Option<Self> {
         let mut fields = element(element(der)?.0)?.0;
-        // The version is optional. The serial number and the algorithm follow.
+        // Skip the version, which is optional, and then the serial number and the algorithm.
         for _ in 0..2 + u8::from(fields.first() == Some(&VERSION_TAG)) {
             fields = element(fields)?.1;
         }

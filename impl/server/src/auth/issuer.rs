@@ -1,4 +1,5 @@
-//! The keys of users. A key's secret is derived from its id and from `access_secret_file`, so the cluster stores none.
+//! Issues the access keys of users. A key's secret is derived from its id and from
+//! `access_secret_file`, so the cluster does not store any secrets.
 //!
 //! ```text
 //! id     = "RLAK", 4 characters that name the access secret, 12 random characters
@@ -15,16 +16,18 @@ const PREFIX: &str = "RLAK";
 const ID_LENGTH: usize = 20;
 const SECRET_LENGTH_MIN: usize = 32;
 
-/// The access secrets, each with the beginning of its ids. The first one issues new keys.
+/// The access secrets, each with the prefix of the ids that it issues. New keys are issued with the
+/// first secret.
 #[derive(Default)]
 pub(crate) struct Issuer(Vec<(String, hmac::Key)>);
 
-/// Whether an access key has the form of a user's. Such a key never gets the rights of the credentials file.
+/// Returns whether an access key has the form of a user's key. Such a key never gets the
+/// permissions of the credentials file.
 pub(crate) fn is_issued(id: &str) -> bool {
     id.len() == ID_LENGTH && id.starts_with(PREFIX)
 }
 
-/// One letter or digit for each byte.
+/// Maps each byte to one letter or digit.
 pub(crate) fn letters(bytes: &[u8]) -> String {
     bytes
         .iter()
@@ -32,7 +35,7 @@ pub(crate) fn letters(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// The secrets in a file, one on each line.
+/// Returns the secrets in a file that has one secret per line.
 pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     let lines: Vec<_> = lines.filter(|it| !it.is_empty() && !it.starts_with('#')).collect();
@@ -51,7 +54,7 @@ impl Issuer {
         Ok(Self(secret_lines(text)?.into_iter().map(named).collect()))
     }
 
-    /// A new id and its secret, if there is an access secret.
+    /// Returns the id and the secret of a new key, or `None` if there is no access secret.
     pub(crate) fn issue(&self) -> Option<(String, String)> {
         let id = self.0.first()?.0.clone() + &letters(&Random::secret::<12>());
         let secret = self.secret(&id)?.secret_key;

@@ -1,5 +1,5 @@
-//! Whether a request was signed by the holder of a secret: AWS Signature Version 4
-//! ("Signing AWS API requests", IAM user guide).
+//! Verifies that a request was signed by the holder of a secret, according to AWS Signature Version
+//! 4 ("Signing AWS API requests", IAM user guide).
 //!
 //! ```text
 //! canonical request = method \n path \n query \n headers, each name:value\n \n names;.. \n sha256(body)
@@ -32,13 +32,13 @@ use subtle::ConstantTimeEq;
 /// How far a client's clock may be off, in seconds.
 const SKEW_SECONDS_MAX: u64 = 15 * 60;
 
-/// For how long a presigned URL may be valid, in seconds.
+/// The maximum validity of a presigned URL, in seconds.
 const EXPIRES_SECONDS_MAX: u64 = 7 * 24 * 3_600;
 
 const SERVICE: &str = "dynamodb";
 const TERMINATOR: &str = "aws4_request";
 
-/// Signing keys that are kept: one per secret.
+/// The maximum number of cached signing keys. The cache holds one key per secret.
 const SIGNING_KEYS_MAX: usize = 16_384;
 
 /// Checks signatures.
@@ -46,11 +46,11 @@ pub(crate) struct Verifier {
     credentials: Credentials,
     pub(crate) issuer: Issuer,
     region: String,
-    /// Derived keys by secret: four HMACs less per request.
+    /// The derived signing keys, by secret. The cache saves four HMACs per request.
     signing_keys: Mutex<BTreeMap<String, SigningKey>>,
 }
 
-/// What is derived from a secret for one day.
+/// The signing key that is derived from a secret for one day.
 struct SigningKey {
     date: String,
     key: hmac::Key,
@@ -74,16 +74,16 @@ fn mismatch() -> ApiError {
     )
 }
 
-/// A signature of which everything was checked that does not depend on the body.
+/// A signature that has passed all checks that do not depend on the body.
 pub(crate) struct Claim {
     access_key: String,
-    /// One for each secret of the access key.
+    /// One signing key for each secret of the access key.
     keys: Vec<hmac::Key>,
     /// The canonical request up to the body's hash.
     canonical: String,
     /// The string to sign up to the canonical request's hash.
     to_sign: String,
-    /// `None` if its length is wrong.
+    /// The signature's hexadecimal digits, or `None` if their number is wrong.
     signature: Option<[u8; 64]>,
 }
 
@@ -91,7 +91,7 @@ impl Claim {
     /// Checks the signature against the body as it was sent, and returns the access key.
     ///
     /// # Errors
-    /// The answer to give if it does not match.
+    /// Returns the error for the client if the signature does not match.
     pub(crate) fn verify(mut self, body: &[u8]) -> Result<String, ApiError> {
         let words = |digits: [u8; 64]| -> [u64; 8] {
             std::array::from_fn(|at| u64::from_ne_bytes(digits.as_chunks().0[at]))
@@ -108,27 +108,28 @@ impl Claim {
     }
 }
 
-/// The access key that a request names, whether or not its signature is right.
+/// Returns the access key that a request names, without verifying the signature.
 pub(crate) fn claimed_key(request: &Parts) -> Option<String> {
     let of = Authorization::read(&request.headers, request.uri.query().unwrap_or_default()).ok()?;
     Some(of.scope().ok()?.access_key.to_owned())
 }
 
-/// The region that a request says it is signed for.
+/// Returns the region that a request claims to be signed for.
 pub(crate) fn claimed_region(request: &Parts) -> Option<String> {
     claimed_key_and_region(request).map(|it| it.1)
 }
 
-/// The access key and the region that a request says it is signed with.
+/// Returns the access key and the region that a request claims to be signed with.
 pub(crate) fn claimed_key_and_region(request: &Parts) -> Option<(String, String)> {
     let of = Authorization::read(&request.headers, request.uri.query().unwrap_or_default()).ok()?;
     of.scope().ok().map(|it| (it.access_key.to_owned(), it.region.to_owned()))
 }
 
-/// Signs a request that has a `Host` header, at this time in seconds since 1970.
+/// Signs a request, which must have a `Host` header. `now_unix` is the time of signing, in seconds
+/// since 1970.
 ///
 /// # Errors
-/// When the access key or the token cannot stand in a header.
+/// Fails if the access key or the token is not a valid header value.
 pub(crate) fn sign(
     (request, body): (&mut Parts, &[u8]),
     (access_key, secret): (&str, &Secret),
@@ -172,15 +173,17 @@ impl Verifier {
         Self { issuer, ..self }
     }
 
-    /// Checks the key, the scope and the date of a request, with the current time in seconds since 1970.
+    /// Checks the key, the scope and the date of a request. `now_unix` is the current time, in
+    /// seconds since 1970.
     ///
     /// # Errors
-    /// The answer to give to a request that is not signed as it must be.
+    /// Returns the error for the client if the request is not signed correctly.
     pub(crate) fn claim(&self, request: &Parts, now_unix: u64) -> Result<Claim, ApiError> {
         self.claim_for(&self.region, request, now_unix)
     }
 
-    /// Does the same for a request that is signed for this or another region.
+    /// Checks a request like `claim`, but expects it to be signed for `region`, which may be
+    /// another region.
     pub(crate) fn claim_for(
         &self,
         region: &str,
@@ -192,7 +195,7 @@ impl Verifier {
         check_time(&of, now_unix)?;
         let secrets = self.secrets(scope.access_key, of.session_token.as_deref())?;
         check_scope(&scope, region, &of.sent_at)?;
-        // `collect` would make room for four keys, which are large.
+        // Avoid `collect`, which would allocate room for four of these large keys.
         let mut keys = Vec::with_capacity(1);
         keys.extend(secrets.map(|secret| self.key(&scope, &secret)));
         Ok(Claim {
@@ -204,7 +207,8 @@ impl Verifier {
         })
     }
 
-    /// Whether a text is an access key, and therefore no secret that a client has sent by mistake.
+    /// Returns whether a text is an access key. If it is not, it might be a secret that a client
+    /// has sent by mistake.
     pub(crate) fn knows(&self, access_key: &str) -> bool {
         is_issued(access_key) || !self.credentials.find(access_key).is_empty()
     }
@@ -212,7 +216,7 @@ impl Verifier {
     /// Checks the proof of a client that signs in on a native connection.
     ///
     /// # Errors
-    /// The answer to give to those who may not.
+    /// Returns the error for the client if the key is unknown or the proof does not match.
     pub(crate) fn verify_proof(
         &self,
         access_key: &str,
@@ -224,7 +228,8 @@ impl Verifier {
         if self.secrets(access_key, session_token)?.any(is_same) { Ok(()) } else { Err(mismatch()) }
     }
 
-    /// The secrets that belong to an access key with this token; at least one.
+    /// Returns the secrets of an access key whose session token is `token`. Fails if there are
+    /// none.
     fn secrets(
         &self,
         access_key: &str,
@@ -247,7 +252,7 @@ impl Verifier {
         if found.peek().is_some() { Ok(found) } else { Err(unknown_key()) }
     }
 
-    /// The signing key of that day, which is derived once.
+    /// Returns the signing key for the scope's date. Keys for this server's region are cached.
     fn key(&self, of: &Scope<'_>, secret: &Secret) -> hmac::Key {
         if of.region != self.region {
             return signing_key(&secret.secret_key, of);
@@ -326,16 +331,17 @@ fn check_time(of: &Authorization<'_>, now: u64) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The request in the one form that both sides sign, up to the body's hash.
+/// Returns the canonical request, which is the form that both sides sign, up to the body's hash.
 ///
 /// # Errors
-/// When a header that must be signed is not, or one that is signed is not there.
+/// Fails if a header that must be signed is not, or if a signed header is missing.
 fn canonical_request(request: &Parts, signed_headers: &str) -> Result<String, ApiError> {
     let headers = &request.headers;
     let query = pairs(request.uri.query().unwrap_or_default());
     let mut query: Vec<_> = query.filter(|&(name, _)| name != SIGNATURE_PARAMETER).collect();
     query.sort_unstable();
-    // Nearly all are shorter: a request of one of Amazon's libraries has some 400 bytes of headers.
+    // Nearly all canonical requests fit: a request from one of Amazon's SDKs has about 400 bytes of
+    // headers.
     let mut canonical = String::with_capacity(512);
     canonical.extend([request.method.as_str(), "\n", request.uri.path(), "\n"]);
     for (at, (name, value)) in query.into_iter().enumerate() {
@@ -351,7 +357,7 @@ fn canonical_request(request: &Parts, signed_headers: &str) -> Result<String, Ap
             "'{name}' must be a 'SignedHeader' in the AWS Authorization."
         )));
     }
-    // Each header is copied once for each time that it is named.
+    // Limit the number of names, because a header is copied once for each time that it is named.
     if names.len() > headers.keys_len() {
         return Err(mismatch());
     }
@@ -373,9 +379,10 @@ fn canonical_request(request: &Parts, signed_headers: &str) -> Result<String, Ap
     Ok(canonical)
 }
 
-/// White space around a value does not count, and a run of it inside counts as one blank.
+/// Appends a header's value without its surrounding white space, and with each inner run of white
+/// space replaced by one space.
 fn push_trimmed(value: &[u8], text: &mut String) {
-    // Without an early exit, this looks at many bytes at once.
+    // `fold` has no early exit, which lets the compiler check many bytes at once.
     let is_one_word = value.iter().fold(true, |all, it| all & it.is_ascii_graphic());
     if is_one_word && let Ok(word) = str::from_utf8(value) {
         return text.push_str(word);
@@ -385,7 +392,7 @@ fn push_trimmed(value: &[u8], text: &mut String) {
     }
 }
 
-/// The string to sign, up to the canonical request's hash.
+/// Returns the string to sign, up to the canonical request's hash.
 fn string_to_sign(sent_at: &str, of: &Scope<'_>) -> String {
     let mut text = String::with_capacity(200);
     let scope = ["\n", of.date, "/", of.region, "/", of.service, "/", TERMINATOR, "\n"];
@@ -412,7 +419,8 @@ fn authenticated(key: &[u8], message: &[u8]) -> [u8; 32] {
     tag.as_ref().try_into().expect("a tag has 32 bytes")
 }
 
-/// The digits of 32 bytes. Three times for each request, so without `format!`, which takes longer.
+/// Returns the hexadecimal digits of 32 bytes. This runs three times per request, so it avoids the
+/// slower `format!`.
 fn hex(bytes: &[u8]) -> [u8; 64] {
     let mut text = [0; 64];
     for (digits, byte) in text.chunks_exact_mut(2).zip(bytes) {

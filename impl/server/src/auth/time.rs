@@ -2,7 +2,8 @@
 
 use chrono::{DateTime, Datelike as _, NaiveDate, Timelike as _};
 
-/// Reads such a time as seconds since 1970. Every field must have its full width.
+/// Parses a time such as `20150830T123600Z` into seconds since 1970. Every field must have its full
+/// width.
 pub(super) fn unix_seconds(text: &str) -> Option<u64> {
     let bytes = text.as_bytes();
     if bytes.len() != 16 || bytes[8] != b'T' || bytes[15] != b'Z' {
@@ -18,7 +19,7 @@ pub(super) fn unix_seconds(text: &str) -> Option<u64> {
     Some(u64::try_from(minute).ok()? + u64::from(second))
 }
 
-/// Writes seconds since 1970 as such a time.
+/// Formats seconds since 1970 as a time such as `20150830T123600Z`.
 pub(super) fn basic_format(unix: u64) -> String {
     let time = i64::try_from(unix).ok().and_then(|it| DateTime::from_timestamp(it, 0));
     let time = time.unwrap_or(DateTime::<chrono::Utc>::MAX_UTC);

@@ -1,4 +1,5 @@
-//! AWS's operations, as the coordinator answers them. `ringleader_api` has checked the constraints of their members.
+//! The coordinator's handlers for AWS's operations. `ringleader_api` has already checked the
+//! constraints on the members of each request.
 //!
 //! | module | holds |
 //! |---|---|
@@ -31,24 +32,28 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Unfinished jobs of one kind, as AWS allows restores and imports.
+/// The maximum number of unfinished jobs of one kind. This is AWS's limit for restores and imports.
 const RUNNING_JOBS_MAX: usize = 50;
 
-/// All jobs of one kind. The coordinator's memory holds them.
+/// The maximum number of jobs of one kind, finished or not. The coordinator holds them all in
+/// memory.
 const JOBS_MAX: usize = 20_000;
 
-/// How long a client token stands for its job after that has ended.
+/// How long a client token still identifies its job after the job has ended.
 const TOKEN_MS: u64 = 8 * 3_600_000;
 
-/// How long a request waits for its job to end, so that a small one is done when the client first asks.
+/// How long a request waits for its job to end, so that a small job is already done when the client
+/// first polls.
 const SMALL_JOB_MAX: Duration = Duration::from_secs(1);
 
-/// The ledger keeps parts of a request, and its parser limits their nesting.
+/// The maximum nesting depth of a request. The backup catalog stores parts of a request, and its
+/// parser limits their depth.
 const DEPTH_MAX: usize = 32;
 
 type Answer = Result<Value, ApiError>;
 
-/// Whether a request does more than to ask, or to switch recovery off.
+/// Returns whether a request starts new work. Requests that only describe, list or delete do not,
+/// nor does one that turns point-in-time recovery off.
 pub(super) fn begins_work(operation: &str, body: &str) -> bool {
     let enables =
         |body: Value| body[recovery::SPECIFICATION]["PointInTimeRecoveryEnabled"] != false;
@@ -58,13 +63,13 @@ pub(super) fn begins_work(operation: &str, body: &str) -> bool {
     }
 }
 
-/// A time in seconds since 1970.
+/// Converts milliseconds since 1970 to a JSON number of seconds.
 #[expect(clippy::cast_precision_loss, reason = "no time has 53 bits of milliseconds")]
 fn seconds(unix_ms: u64) -> Value {
     (unix_ms as f64 / 1_000.0).into()
 }
 
-/// Some members of an object.
+/// Returns an object with only the named members of `object`, leaving out nulls.
 fn pick(object: &Value, names: &[&str]) -> Value {
     names
         .iter()
@@ -72,7 +77,8 @@ fn pick(object: &Value, names: &[&str]) -> Value {
         .collect()
 }
 
-/// An object with the members of both. Those of the second count, unless they are null.
+/// Merges the members of `more` into `object`. A member of `more` takes precedence unless it is
+/// null.
 fn merged(mut object: Value, more: Value) -> Value {
     if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
         object.extend(more.into_iter().filter(|(_, value)| !value.is_null()));
@@ -95,7 +101,7 @@ fn remove_nulls(value: &mut Value) {
 }
 
 impl Job {
-    /// The status of an export or an import.
+    /// Returns the status of an export or an import.
     fn status(&self) -> &'static str {
         match (self.stage, &self.failure) {
             (Stage::Ended, None) if self.progress.bad_rows == 0 => "COMPLETED",
@@ -107,7 +113,8 @@ impl Job {
 }
 
 impl Documents {
-    /// The export or import that an earlier request with the same client token has begun.
+    /// Returns the export or import that an earlier request with the same client token has started.
+    /// Fails if that request had different parameters.
     fn repeated(&self, kind: &str, request: &Value) -> Result<Option<Job>, ApiError> {
         let Some(token) = request.get("ClientToken") else { return Ok(None) };
         let is_valid =
@@ -132,7 +139,8 @@ impl Documents {
         }
     }
 
-    /// Adds a job within the limits, unless its request is a repetition. Returns the job of the request.
+    /// Adds a job, subject to the limits on jobs, and returns it. If the request repeats an earlier
+    /// one, returns the earlier job instead.
     fn add(&self, changes: &mut Changes, job: &Job) -> Result<Job, ApiError> {
         let kind = job.kind.name();
         if let Some(earlier) = self.repeated(kind, &job.request)? {
@@ -145,7 +153,8 @@ impl Documents {
             return exceeded(format!("{RUNNING_JOBS_MAX} {kind}s are in progress already"));
         }
         if self.jobs.values().filter(|it| it.kind.name() == kind).count() >= JOBS_MAX {
-            // The record of a finished backup is the backup. Any other only describes the past.
+            // Make room by dropping the oldest record that is only history. The record of a
+            // finished backup must stay, because it represents the backup itself.
             let is_history = |it: &&Job| {
                 let is_backup = matches!(it.kind, Kind::Backup { .. })
                     && (it.failure.is_none() || it.is_system_backup());
@@ -205,18 +214,18 @@ impl Coordinator {
         format!("{}/{}/{}", self.table_arn(job), job.kind.name(), job.id)
     }
 
-    /// The job that the member `BackupArn`, `ExportArn` or `ImportArn` names.
+    /// Returns the job that the member `BackupArn`, `ExportArn` or `ImportArn` names.
     fn find_job(&self, input: Input<'_>, kind: &str, missing: ErrorKind) -> Result<Job, ApiError> {
         let (arn, table, id) = input.job_arn(kind, &format!("{kind}Arn"))?;
         let job = self.ledger.job(id).filter(|job| {
             job.kind.name().eq_ignore_ascii_case(kind) && job.table_name().as_str() == table
         });
-        // A deleted backup stays until its files are gone.
+        // A deleted backup stays in the backup catalog until its files are gone, so hide it here.
         let job = job.filter(|job| job.stage != Stage::Cleaning || job.failure.is_some());
         job.ok_or_else(|| ApiError::new(missing, format!("{kind} not found: {arn}")))
     }
 
-    /// A page of exports or imports, the latest first, and the token of the next page.
+    /// Returns a page of exports or imports, latest first, and the token of the next page.
     fn list_jobs(
         &self,
         input: Input<'_>,
@@ -239,7 +248,7 @@ impl Coordinator {
         Ok((page, token))
     }
 
-    /// What the descriptions of exports and imports have in common.
+    /// Returns the members that the descriptions of exports and imports have in common.
     fn describe_job(&self, job: &Job) -> Value {
         let own = json!({
             "TableArn": self.table_arn(job),
@@ -252,7 +261,8 @@ impl Coordinator {
         merged(job.request.clone(), own)
     }
 
-    /// Waits briefly until a job has left its first stage, and then until it has ended. Returns its failure.
+    /// Waits briefly for a job to leave its first stage, and then briefly for it to end. Returns
+    /// the job's failure, if any.
     async fn await_job(&self, job: &Job) -> Option<(String, String)> {
         for (stage, limit) in [(Stage::Copying, WAIT_MAX), (Stage::Ended, SMALL_JOB_MAX)] {
             let has_reached =
@@ -271,13 +281,15 @@ impl Coordinator {
         self.backups.table(&name).await?.ok_or_else(missing)
     }
 
-    /// Refuses to begin archiving a table that is being created or deleted, or without an archive that takes files.
+    /// Checks that archiving of a table can begin. Fails if the table is being created or deleted,
+    /// or if there is no writable archive.
     async fn check_archiving(&self, table: &TableDetails, busy: ErrorKind) -> Result<(), ApiError> {
         let name = &table.description().definition.name;
         if matches!(table.report.extent.status, TableStatus::Creating | TableStatus::Deleting) {
             return Err(ApiError::new(busy, format!("Table is being created or deleted: {name}")));
         }
-        // Tools retry the other error for many minutes.
+        // Return a validation error, because tools retry `ContinuousBackupsUnavailable` for many
+        // minutes.
         self.backups.archive().map_err(|it| invalid(format!("Backups are off, because {it}")))?;
         let prepared = timeout(WAIT_MAX, self.prepare_archive())
             .await
@@ -290,7 +302,7 @@ impl Coordinator {
         })
     }
 
-    /// A table as `DescribeTable` shows it while it is being created.
+    /// Returns the description that `DescribeTable` gives of a table while it is being created.
     fn described(&self, schema: &Schema) -> Value {
         let report = ringleader_item::TableReport::creating(schema.description.clone());
         let table = TableDetails::new(report, schema.options.clone());

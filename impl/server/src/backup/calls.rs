@@ -1,4 +1,5 @@
-//! The requests that nodes send to the coordinator, and that it sends to the leaders of partitions. They are JSON.
+//! The requests that nodes send to the coordinator, and that the coordinator sends to the leaders
+//! of partitions. They are encoded as JSON.
 
 use super::upload::Upload;
 use super::{Backups, LEDGER_GROUP, Revival, keys, unavailable};
@@ -14,10 +15,11 @@ use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// No request of these operations needs more. The ledger keeps parts of it.
+/// The maximum size of an API request's body. No request for these operations needs more, and the
+/// backup catalog stores parts of the body.
 const BODY_BYTES_MAX: usize = 128 << 10;
 
-/// How long `DeleteTable` waits for the archive to take the table's last state.
+/// How long `DeleteTable` waits for the table's final state to be archived.
 const DELETION_MAX: Duration = Duration::from_secs(5);
 
 const LEADERS_CACHED_MAX: usize = 1 << 16;
@@ -32,21 +34,24 @@ pub(super) enum Request {
         operation: String,
         body: String,
     },
-    /// A table waits to be deleted. The answer comes once it is, or after a while.
+    /// Reports that a table is waiting to be deleted. The response comes once the table is deleted,
+    /// or after a timeout.
     Deleting(TableId, TableName),
-    /// Asks for an archive that takes files.
+    /// Asks the coordinator to prepare the archive for writing.
     Prepare,
     /// Asks for the state of all archived tables and jobs.
     Report,
     Revive(Revival),
     Upload(Upload),
-    /// The table may have journals that the ledger does not know. It needs feature level 6.
+    /// Reports that a table may have journals that are not in the backup catalog. This request
+    /// needs feature level 6.
     Forgotten(TableId, TableName),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Response {
-    /// The request had no effect. This node may be the leader.
+    /// The receiver is not the leader, and the request had no effect. Holds the node that may be
+    /// the leader.
     NotLeader(Option<NodeId>),
     Answered(Result<String, (ErrorKind, String)>),
 }
@@ -80,7 +85,8 @@ pub(super) fn serve(backups: &Rc<Backups>) {
 }
 
 impl Backups {
-    /// Answers an operation of the API. `None` if it only asks, and the cluster cannot have backups yet.
+    /// Answers an operation of the API. Returns `None` if the cluster does not support backups yet
+    /// and the operation starts no work.
     pub(crate) async fn answer(
         &self,
         operation: &str,
@@ -100,17 +106,19 @@ impl Backups {
         Some(self.ask_coordinator(&Request::Api { operation, body }).await.map(String::into_bytes))
     }
 
-    /// The state of all archived tables and jobs, as JSON.
+    /// Returns the state of all archived tables and jobs, as JSON.
     pub(crate) async fn report(&self) -> Result<String, ApiError> {
         self.ask_coordinator(&Request::Report).await
     }
 
-    /// Begins or finds the restore of a source in the archive, and describes its job in JSON.
+    /// Starts a disaster restore, or finds the one that was started earlier, and describes its job
+    /// in JSON.
     pub(crate) async fn revive(&self, request: Revival) -> Result<String, ApiError> {
         self.ask_coordinator(&Request::Revive(request)).await
     }
 
-    /// Has the coordinator end the journals of a table that a rollback has left open. They would only grow.
+    /// Asks the coordinator to close the journals of a table that a rollback has left open.
+    /// Otherwise they would keep growing.
     pub(crate) async fn close_forgotten_journals(
         &self,
         table: TableId,
@@ -122,7 +130,9 @@ impl Backups {
         Ok(())
     }
 
-    /// Waits briefly for a deletion that waits for the archive. The coordinator would find it later by itself.
+    /// If the deletion of a table is waiting for the archive, notifies the coordinator and waits
+    /// briefly for the deletion. Without this call, the coordinator would still find the deletion
+    /// later.
     pub(crate) async fn await_deletion(&self, name: &TableName) {
         let wait = async {
             let table = self.service.table(name, Consistency::Strong).await.ok()?.description().id;
@@ -136,7 +146,9 @@ impl Backups {
         }
     }
 
-    /// A node that has just joined assumes level 3 until a peer greets it, which precedes the check of its clock.
+    /// Waits until this node knows the cluster's feature level. A node that has just joined assumes
+    /// level 3 until a peer greets it. The greeting precedes the check of the node's clock, so
+    /// waiting for that check is enough.
     async fn await_level(&self) -> Result<(), ApiError> {
         if self.is_supported() { Ok(()) } else { self.service.router.await_clock().await }
     }
@@ -158,11 +170,12 @@ impl Backups {
         }
     }
 
-    /// Searches once for the leader of the request's group. `None` if no node has taken the request.
+    /// Sends a request to the leader of its group, trying each candidate node once. Returns `None`
+    /// if no node has accepted the request.
     pub(super) async fn ask_leader(&self, request: &Request) -> Option<Result<String, ApiError>> {
         let (node, group, request) =
             (&self.service.node, request.group(), Bytes::from(json(request)));
-        // The likeliest comes last.
+        // Candidates are taken from the end, so the most likely leader is added last.
         let (mut candidates, mut asked) = (node.peers(), Vec::new());
         candidates.extend(self.service.registry.nodes_of(group));
         candidates

@@ -11,22 +11,25 @@ use ringleader_item::TableId;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a round looks at idle tables, and at how many at once.
+/// How long a round spends checking whether other tables are idle. It checks `TABLES_AT_ONCE`
+/// tables at a time.
 const LOOK_MAX: Duration = Duration::from_millis(500);
 const TABLES_AT_ONCE: usize = 16;
 
-/// How long a table goes on with rounds after its last write, for the common time to pass that write.
+/// How long a table keeps running rounds after its last write, while it waits for the common time
+/// to pass that write.
 const SETTLING_MAX_MS: u64 = 60_000;
 
 impl Series {
-    /// Whether its window includes every write that it has archived.
+    /// Returns whether the series' window includes every write that the series has archived.
     pub(super) fn is_at_rest(&self) -> bool {
         !self.is_closing
             && self.unpublished.is_none()
             && self.window.is_some_and(|it| it.to_ms >= self.written_ms)
     }
 
-    /// Whether disaster recovery would restore those writes too, or another table has held that up for long.
+    /// Returns whether the series is at rest, and either a disaster restore would include all of
+    /// its writes or another table has held back the common time for more than `SETTLING_MAX_MS`.
     pub(super) fn has_settled(&self) -> bool {
         self.is_at_rest()
             && (self.common_ms >= self.written_ms
@@ -35,7 +38,7 @@ impl Series {
 }
 
 impl Walk {
-    /// Whether no group has a record, or a transaction that may still make one.
+    /// Returns whether no group has a journal record, or a transaction that may still add one.
     pub(super) fn is_quiet(&self) -> bool {
         self.failure.is_none()
             && self.groups.values().all(|it| it.journal.bytes == 0 && it.holders.is_empty())
@@ -43,7 +46,8 @@ impl Walk {
 }
 
 impl Coordinator {
-    /// The common time and the named tables, given that one table has just sealed a time and settled its transactions.
+    /// Returns the common time and the other tables to name in a round's manifest. The table `own`
+    /// must have just sealed `sealed_ms` and settled its transactions.
     pub(super) async fn common_time(
         &self,
         own: TableId,
@@ -56,7 +60,8 @@ impl Coordinator {
         record(sealed_ms, &self.peers(own), NAMED_MAX)
     }
 
-    /// The other tables that have recovery, or have had it. Only switching recovery sets `since_ms`.
+    /// Returns the other tables that have, or have had, point-in-time recovery. They are recognized
+    /// by `since_ms`, which is set only when recovery is turned on or off.
     fn peers(&self, own: TableId) -> Vec<Peer<TableId>> {
         let documents = self.ledger.documents();
         let others = documents.tables.values().filter(|it| it.id != own && it.since_ms > 0);
@@ -74,8 +79,10 @@ impl Coordinator {
         peers.collect()
     }
 
-    /// Notes that the archive has a table's writes up to a time, if its journals are empty. A transaction that another
-    /// table has archived by that time has left a lock or a record here. Any replica answers, which wakes no group.
+    /// Checks whether a table's journals are empty, and if so records that the archive has the
+    /// table's writes up to `wanted_ms`. This is safe because a transaction that another table has
+    /// archived by that time has left a lock or a record in this table. The reads go to any
+    /// replica, so they wake no group.
     async fn look_whether_idle(&self, id: TableId, wanted_ms: u64) {
         let (Some(name), now_ms) =
             (self.ledger.documents().tables.get(&id).map(|it| it.name.clone()), unix_ms())
@@ -86,7 +93,8 @@ impl Coordinator {
         let walk = backups
             .walk(&name, &|group| Box::pin(backups.status(group, id, Consistency::Eventual)))
             .await;
-        // A round may have taken the records meanwhile.
+        // The journals may be empty only because a round has just taken their records, so check
+        // that the series is at rest.
         let is_at_rest = self
             .ledger
             .documents()

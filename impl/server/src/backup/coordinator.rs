@@ -23,36 +23,39 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A new cluster gets its id moments after it has a leader.
+/// How long to wait for the cluster's id. A new cluster gets its id moments after it has a leader.
 const CLUSTER_ID_WAIT: Duration = Duration::from_secs(2);
 
-/// How often a node looks whether it leads.
+/// How often a node checks whether it leads group 0.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a request waits for the work that it has begun. A call between nodes may take ten seconds.
+/// How long a request waits for the work that it has started. This must stay below the ten seconds
+/// that a call between nodes may take.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(3);
 const WAIT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The pause after a failure.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Tables whose expired files are deleted at once, so that uploads do not wait behind many deletions.
+/// The maximum number of tables whose expired files are deleted at once, so that uploads do not
+/// queue behind many deletions.
 const DELETING_TABLES_MAX: usize = 2;
 
 pub(super) struct Coordinator {
     pub(super) backups: Rc<Backups>,
     pub(super) ledger: Ledger,
     pub(super) tables: RefCell<BTreeMap<TableId, Rc<Task>>>,
-    /// The jobs that have a task, and why the last attempt of each has stopped.
+    /// The jobs that have a task, each with the error that ended its last attempt, if any.
     pub(super) jobs: RefCell<BTreeMap<String, Option<String>>>,
     pub(super) turns: Turns,
     pub(super) deleting: Rc<Semaphore>,
-    /// The finished backups that this node's settings keep it from reading, such as for a missing key, and the causes.
+    /// The finished backups that this node cannot read because of its settings, such as a missing
+    /// key, each with the cause.
     pub(super) unreadable: RefCell<BTreeMap<String, String>>,
     shared_archive: RefCell<Option<Notice>>,
 }
 
-/// Coordinates whenever this node leads, for ever.
+/// Runs the coordinator whenever this node leads group 0. Never returns.
 pub(super) async fn run(backups: Rc<Backups>) {
     let node = &backups.service.node;
     let leads = || node.leader(LEDGER_GROUP) == Some(node.id());
@@ -155,14 +158,16 @@ impl Coordinator {
         }
     }
 
-    /// Shows that the archive takes files. It is created only while the ledger refers to no file, because otherwise
-    /// the right one is not mounted.
+    /// Prepares the archive, which also checks that it is writable. A missing archive is created
+    /// only if the backup catalog refers to no files. Otherwise a missing archive means that the
+    /// right one is not mounted.
     pub(super) async fn prepare_archive(&self) -> Result<(), crate::archive::Error> {
         let archive = self.backups.archive()?;
         if self.ledger.documents().refers_to_files() {
             archive.check().await?;
         }
-        // A marker without the id could land after a later one, and hide that the archive is in use.
+        // Wait for the cluster's id. A marker without the id could be stored after a later marker,
+        // and hide that the archive is in use.
         self.until(CLUSTER_ID_WAIT, &|| self.backups.writer().is_some()).await;
         let has_no_id =
             || crate::archive::Error::Unavailable("the cluster has no id yet".to_owned());
@@ -188,14 +193,15 @@ impl Coordinator {
         self.tables.borrow().get(&table).cloned()
     }
 
-    /// Has the task of a table look for work now.
+    /// Wakes a table's task, so that it checks for work now.
     pub(super) fn wake(&self, table: TableId) {
         if let Some(task) = self.task(table) {
             task.wake.notify_one();
         }
     }
 
-    /// Waits until a condition holds, but no longer than `limit` and than this node coordinates.
+    /// Waits until `holds` returns true, but at most for `limit` and only while this node is the
+    /// coordinator. Returns whether the condition holds.
     pub(super) async fn until(&self, limit: Duration, holds: &dyn Fn() -> bool) -> bool {
         let begun = Instant::now();
         while !holds() && begun.elapsed() < limit && !self.ledger.is_stale() {

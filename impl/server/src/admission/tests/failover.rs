@@ -1,4 +1,5 @@
-//! The model `admit-failover`: two admission servers that crash, pause and return while a router floods a table.
+//! Replays the model `admit-failover`, in which two admission servers crash, pause and return while
+//! a router floods a table.
 
 use super::{Frozen, NOW, Router, answer, granted, replay};
 use crate::admission::server::LeaseAnswer;
@@ -12,7 +13,8 @@ use ringleader_specs::admission::{Excess, at};
 use ringleader_specs::generate::{Implementation, same};
 use std::rc::Rc;
 
-/// A flood that is not throttled by then will never be.
+/// The maximum number of requests in a flood. A flood that is not throttled within this many
+/// requests never will be.
 const FLOOD_MAX: usize = 100;
 
 struct Served<'t> {
@@ -20,7 +22,7 @@ struct Served<'t> {
     model: &'t Servers,
     table: u128,
     second: u64,
-    /// `None` while crashed.
+    /// The admission servers. An entry is `None` while its server is down after a crash.
     servers: Vec<Option<Rc<Admission>>>,
     paused: Option<usize>,
     faults: u8,
@@ -29,7 +31,7 @@ struct Served<'t> {
 }
 
 impl Served<'_> {
-    /// An admission server with the view that the model's has.
+    /// Starts an admission server with the same view of its peers as the model's `server`.
     fn start(&self, server: &Server<()>) -> Rc<Admission> {
         self.node.admission(server.fleet().clone(), &[(self.table, &self.model.plan)])
     }
@@ -42,8 +44,9 @@ impl Served<'_> {
         self.servers[server].as_deref().filter(|_| self.paused != Some(server))
     }
 
-    /// Whether the router admits a request in this second. Just after a takeover, a server that has no token lets the
-    /// router ask again, where the model's refuses.
+    /// Returns whether the router admits a request in the current second. Just after a takeover, a
+    /// real server without tokens tells the router to ask again, whereas the model's server
+    /// refuses. Both count as not admitted.
     fn request(&mut self, server: usize) -> Result<bool, String> {
         let now = at(self.second);
         if self.router.request(now) {
@@ -128,7 +131,7 @@ fn servers_follow_every_edge_of_the_failover_model() {
     let bystander = node.bystander();
     let limits = Limits { servers: 2, seconds: 3, faults: 1, floods: 2, only_owner_crashes: false };
     let model = Servers::new(limits);
-    // A table that has the same first server as the model's.
+    // Choose a table whose initial owner is the same server as for the model's table.
     let first = model.start(0, 0, 0);
     let owner = |position| first.fleet().owner(at(0), position);
     let table = (0..100).find(|id| owner(position_of(*id)) == owner(POSITION)).unwrap();

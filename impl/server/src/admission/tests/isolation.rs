@@ -1,4 +1,5 @@
-//! The model `admit-isolation`: the grants of two tables pass the leader of their partitions, which cuts burst.
+//! Replays the model `admit-isolation`, in which the grants of two tables pass through the leader
+//! of their partitions, and the leader limits their burst capacity.
 
 use super::{Frozen, NOW, Router, ahead, alone, answer, granted, replay};
 use crate::admission::catalog::Partition;
@@ -16,13 +17,14 @@ use std::rc::Rc;
 struct Served {
     second: u64,
     server: Rc<Admission>,
-    /// It is also the router.
+    /// The leader of the partitions, which also acts as the router.
     leader: Rc<Admission>,
     excess: Excess,
 }
 
 impl Served {
-    /// Whether a request is admitted. The model has no lease, so each request begins with an empty one.
+    /// Makes a request and returns whether it is admitted. The model has no leases, so each request
+    /// starts with an empty lease.
     fn request(&self, table: u128) -> Result<bool, String> {
         let partition =
             Partition { range: KeyRange::EVERYTHING, group: GroupId(0), nodes: Vec::new() };

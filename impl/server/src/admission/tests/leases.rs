@@ -1,4 +1,5 @@
-//! The model `admit-leases`: routers whose grants are late, repeated or lost, and that crash.
+//! Replays the model `admit-leases`, in which routers crash and their grants are delayed,
+//! duplicated or lost.
 
 use super::{Call, Frozen, Router, advanced, ahead, alone, answer, granted, replay};
 use crate::admission::{Admission, encode};
@@ -32,7 +33,7 @@ impl Implementation<Routers> for Served {
                 let answer = encode(&answer(&self.server, ahead(now), &call)?);
                 *on_its_way = Some((call, answer));
             }
-            // A node drops a second answer to a call.
+            // A node drops a duplicate answer to a call, so the answer is delivered only once.
             Action::GrantArrives { router } => {
                 let (router, on_its_way) = &mut self.routers[router];
                 if let Some((call, answer)) = on_its_way.take() {

@@ -1,5 +1,5 @@
-//! Lists, expires and restores 35 days of a busy table with 16 partitions. The bucket makes up its 17 million files when
-//! they are asked for, and refuses to list a whole folder.
+//! Lists, expires and restores 35 days of a busy table with 16 partitions. The test's bucket
+//! generates its 17 million files on demand, and refuses to list a whole folder.
 
 use crate::archive::bucket::{Bucket, PAGE_NAMES, Pages, Reply};
 use crate::archive::inventory::Kind;
@@ -44,7 +44,8 @@ fn item(round: u64) -> PackedItem {
     PackedItem::pack(&Item::from([("round", round.into())]))
 }
 
-/// The table was empty at first and is never copied again, so a restore needs every round before its time.
+/// Generates the manifest of a round. The table started out empty and is never copied again, so a
+/// restore needs every round up to its target time.
 fn round(number: u64) -> Round {
     let mut timeline = Timeline::default();
     timeline.end_round(0, 0, true);
@@ -88,7 +89,7 @@ struct Synthetic {
     is_ordered: bool,
     pages: Rc<Cell<u64>>,
     deleted: RefCell<BTreeSet<String>>,
-    /// Another series, whose folder may not be listed.
+    /// A second series, whose folder the bucket refuses to list.
     denied: Cell<Option<SeriesId>>,
 }
 
@@ -204,13 +205,15 @@ async fn a_series_that_may_not_be_listed_hides_no_other() {
 #[tokio::test]
 async fn expiry_lists_only_what_it_deletes() {
     let (archive, bucket) = synthetic(true);
-    // That ends inside the second subfolder, some of whose names are listed in vain.
+    // The expired rounds end inside the second subfolder, so some of its names are listed without
+    // being deleted.
     let below = 4 * ROUNDS_PER_HOUR;
     archive.expire(SERIES, below).await.unwrap();
     let deleted = bucket.deleted.borrow();
     assert_eq!(deleted.len() as u64, below * (PARTITIONS + 1));
     assert!(deleted.iter().all(|it| round_of(it.rsplit('/').next().unwrap()) < Some(below)));
-    // Two subfolders have 131 pages, and each of five pages of rounds takes a search. The series has 17,000 pages.
+    // The two subfolders have 131 pages, and each of the five pages of rounds takes a search. The
+    // whole series has 17,000 pages.
     assert!(bucket.pages.get() < 300, "{} requests", bucket.pages.get());
 }
 

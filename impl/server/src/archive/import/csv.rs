@@ -1,5 +1,5 @@
-//! From the lines of a CSV file to items. As on AWS, the keys of the table and its indexes get their defined types,
-//! every other column is a string, and an empty field is left out.
+//! Converts the lines of a CSV file to items. As on AWS, the keys of the table and its indexes get
+//! their defined types, every other column is a string, and an empty field is left out.
 
 use super::text::UNKNOWN_ENCODING;
 use super::{ROW_BYTES_MAX, Row};
@@ -18,10 +18,10 @@ const DELIMITERS: [u8; 4] = *b",;\t|";
 /// The longest name of an attribute.
 const NAME_BYTES_MAX: usize = 65_535;
 
-/// A spreadsheet has at most this many.
+/// The maximum number of columns, which is also the limit of a spreadsheet.
 const COLUMNS_MAX: usize = 16_384;
 
-/// The lines above the header that count as a title.
+/// The maximum number of lines above the header that are skipped as a title.
 const TITLE_LINES_MAX: u64 = 20;
 
 /// The fields of a record, or what is wrong with it.
@@ -30,10 +30,11 @@ type Fields = Result<Vec<String>, &'static str>;
 /// Divides lines into fields.
 struct Splitter {
     reader: Reader,
-    /// The fields of the current record, and where each ends.
+    /// The concatenated fields of the current record. `ends` holds the offset at which each field
+    /// ends.
     text: Vec<u8>,
     ends: Vec<usize>,
-    /// The current field as the file has it.
+    /// The current field as it is written in the file, including any quotation marks.
     written: Vec<u8>,
     is_misquoted: bool,
 }
@@ -49,7 +50,7 @@ impl Splitter {
         }
     }
 
-    /// The fields of the record that ends with this line, if one does.
+    /// Adds a line. Returns the fields of the record if the line completes one.
     fn add(&mut self, line: &[u8]) -> Result<Option<Fields>, String> {
         let end: &[u8] = if matches!(line.last(), Some(b'\n' | b'\r')) { b"" } else { b"\n" };
         let mut output = [0; 1_024];
@@ -75,7 +76,8 @@ impl Splitter {
 
     fn end_field(&mut self) {
         let text = &self.text[self.ends.last().copied().unwrap_or(0)..];
-        // The library takes text after a closing mark, so one missing mark would swallow the rows up to the next.
+        // The library accepts text after a closing quotation mark, so a missing mark would swallow
+        // all rows up to the next mark. Detect this by counting the marks.
         if let [b'"', rest @ .., _] = &self.written[..] {
             let marks = |bytes: &[u8]| bytes.split(|byte| *byte == b'"').count() - 1;
             let inner = rest.trim_ascii_end().strip_suffix(b"\"");
@@ -104,9 +106,10 @@ pub(super) struct Records {
     header: Option<Vec<String>>,
     /// Whether the request has given the header.
     is_header_given: bool,
-    /// The first line above the header, and why it is none.
+    /// The number of the first line above the header, and the reason why that line is not a valid
+    /// header.
     title: Option<(u64, String)>,
-    /// How many fields the lines above the header have, with any delimiter.
+    /// The numbers of fields that the lines above the header have, for each candidate delimiter.
     title_widths: BTreeSet<(u8, usize)>,
     /// The attributes with a defined type.
     typed: Vec<KeyAttribute>,
@@ -132,14 +135,16 @@ impl Records {
         }
     }
 
-    /// The row that ends with this line, if one does. An error ends the file.
+    /// Adds a line, and returns the row that it completes, if any. After an error, the rest of the
+    /// file is not read.
     pub(super) fn add_line(
         &mut self,
         number: u64,
         mut line: &[u8],
     ) -> Result<Option<Row<PackedItem>>, String> {
         if self.first_line.is_none() {
-            // Files that were joined have a byte order mark before each header. Windows may end one with Ctrl-Z.
+            // Concatenated files have a byte order mark before each header, and a Windows file may
+            // end with Ctrl-Z.
             line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
             if matches!(line.trim_ascii(), b"" | b"\x1a") {
                 return Ok(None);
@@ -174,7 +179,8 @@ impl Records {
         };
         match &self.header {
             _ if fields.iter().all(String::is_empty) => {}
-            // A list of words may well have its own title among them.
+            // In a file with one column, such as a list of words, a row that equals the column's
+            // name may well be an item.
             Some(header) if named(header) == 1 && self.is_header_given => {
                 return Ok(Some((first_line, self.item(header, fields))));
             }
@@ -202,7 +208,7 @@ impl Records {
         Ok(None)
     }
 
-    /// The bad row that is left at the end of the file, if there is one.
+    /// Returns the error row for any input that is left incomplete at the end of the file.
     pub(super) fn unfinished(&self) -> Option<Row> {
         if let Some((line, cause)) = self.title.clone().filter(|_| self.splitter.is_none()) {
             return Some((line, Err(cause)));
@@ -213,7 +219,8 @@ impl Records {
         ))
     }
 
-    /// Whether a line that does not name the key is one of a title. It fails if the header is overdue.
+    /// Returns whether to skip a line that does not name the key, because it is part of a title
+    /// above the header. Fails if the title exceeds `TITLE_LINES_MAX` lines.
     fn skips_title(&mut self, number: u64, line: &[u8]) -> Result<bool, String> {
         let Some(fields) = Splitter::new(self.delimiter.unwrap_or(b',')).add(line)? else {
             return Ok(false);
@@ -225,7 +232,8 @@ impl Records {
             let fields = Splitter::new(delimiter).add(line)?.and_then(Result::ok);
             self.title_widths.extend(fields.map(|it| (delimiter, named(&it))));
         }
-        // A spreadsheet's empty row sets a title apart. An empty line does not, since some files have one after each row.
+        // A row of only delimiters, which is how a spreadsheet writes an empty row, separates the
+        // title from the data. An empty line does not, since some files have one after each row.
         if line.trim_ascii().iter().all(|it| DELIMITERS.contains(it)) {
             self.title_widths.clear();
         }
@@ -237,7 +245,8 @@ impl Records {
         }
     }
 
-    /// The delimiter with which a line names the table's key, or fits the given header.
+    /// Returns the delimiter under which the line names the table's partition key, or has as many
+    /// fields as the given header.
     fn find_delimiter(&self, line: &[u8]) -> Option<u8> {
         let given = self.delimiter.as_ref().map(std::slice::from_ref);
         given.unwrap_or(&DELIMITERS).iter().copied().find(|&delimiter| {
@@ -280,12 +289,12 @@ impl Records {
     }
 }
 
-/// The number of fields up to the last that is not empty.
+/// Returns the number of fields, not counting trailing empty ones.
 fn named(fields: &[String]) -> usize {
     fields.iter().rposition(|it| !it.is_empty()).map_or(0, |last| last + 1)
 }
 
-/// Whether a row is the header again, as where files were joined.
+/// Returns whether a row repeats the header, as happens in concatenated files.
 fn repeats(header: &[String], fields: &[String]) -> bool {
     fields[..named(fields)]
         .iter()
@@ -293,7 +302,7 @@ fn repeats(header: &[String], fields: &[String]) -> bool {
         .eq(header[..named(header)].iter().map(|it| it.trim()))
 }
 
-/// Whether a row has the names of the header in any order.
+/// Returns whether a row consists of the header's names, in any order.
 fn is_reordered(header: &[String], fields: &[String]) -> bool {
     fn names(row: &[String]) -> BTreeSet<&str> {
         row[..named(row)].iter().map(|it| it.trim()).collect()

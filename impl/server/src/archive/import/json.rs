@@ -1,39 +1,40 @@
-//! Divides `DynamoDB` JSON into rows. Each top-level object is one, wherever the line breaks are.
+//! Divides `DynamoDB` JSON into rows. Each top-level object is a row, regardless of line breaks.
 //!
-//! The brackets and commas of a list around the objects are skipped. An object that is not closed ends before the next
-//! line that can begin another, so it costs no further item.
+//! The brackets and commas of a list around the objects are skipped. An unclosed object ends before
+//! the next line that could begin another object, so that the following items are not lost with it.
 
-/// Finds the end of the next row in a text that grows.
+/// An incremental scanner that finds the end of the next row as more text arrives.
 #[derive(Default)]
 pub(super) struct Scanner {
-    /// The bytes of the text that it has passed.
+    /// The number of bytes of the text scanned so far.
     at: usize,
-    /// The line breaks in the file so far, and the bytes since the last one.
+    /// The number of line breaks in the file so far. `column` counts the bytes since the last one.
     breaks: u64,
     column: usize,
     follows_return: bool,
     /// Whether the current line has only white space so far.
     is_indentation: bool,
     row: Option<Open>,
-    /// The lists around the rows that have begun and not ended.
+    /// The number of unclosed lists around the rows.
     pub(super) open_lists: usize,
 }
 
-/// A row that has begun.
+/// A row whose start has been scanned, but not its end.
 struct Open {
     start: usize,
     breaks: u64,
     column: usize,
-    /// It is 0 if the row is no object. Such a row ends with its line.
+    /// The nesting depth of braces. It is 0 if the row is not an object, in which case the row ends
+    /// with its line.
     depth: usize,
     is_in_string: bool,
     is_escaped: bool,
 }
 
-/// What to take from the front of the text.
+/// A piece to remove from the front of the text.
 pub(super) struct Found {
     pub(super) length: usize,
-    /// Where a row begins within that, and its line.
+    /// The offset and the line number of the row in this piece, if the piece contains one.
     pub(super) row: Option<(usize, u64)>,
 }
 
@@ -57,12 +58,13 @@ impl Open {
 }
 
 impl Scanner {
-    /// The line of the row that has begun, or else the current one.
+    /// Returns the line on which the open row began, or the current line if no row is open.
     pub(super) fn line(&self) -> u64 {
         self.row.as_ref().map_or(self.breaks, |it| it.breaks) + 1
     }
 
-    /// `None` if it needs more text. The caller removes what is found from the text before the next call.
+    /// Scans to the end of the next piece, or returns `None` if more text is needed. The caller
+    /// must remove the piece from the text before the next call.
     pub(super) fn next(&mut self, text: &[u8], is_last: bool) -> Option<Found> {
         while let Some(&byte) = text.get(self.at) {
             let is_break = matches!(byte, b'\n' | b'\r');
@@ -92,8 +94,8 @@ impl Scanner {
         (self.at > 0 && (is_last || self.row.is_none())).then(|| self.take())
     }
 
-    /// The row that begins with this byte, unless it stands between rows. Files that were joined have byte order
-    /// marks there, and Windows may end one with Ctrl-Z.
+    /// Starts a row at this byte, unless the byte may appear between rows. Such bytes include the
+    /// byte order marks of concatenated files, and the Ctrl-Z that may end a Windows file.
     fn begin(&self, byte: u8) -> Option<Open> {
         let is_between = byte.is_ascii_whitespace() || b"[],\xef\xbb\xbf\x1a".contains(&byte);
         (!is_between).then_some(Open {

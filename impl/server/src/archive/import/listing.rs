@@ -1,4 +1,5 @@
-//! Notices that the files of an import change while it runs, also across its turns and coordinators.
+//! Detects changes to the files of an import while it runs, even if it is resumed later or by
+//! another coordinator.
 
 use super::super::{Error, Objects};
 use super::{File, Format, Refusal, files};
@@ -12,7 +13,8 @@ pub(crate) struct Listing {
     versions: BTreeMap<String, String>,
 }
 
-/// What an import stores of a listing. The names of the fields are part of the format.
+/// The summary of a listing that an import stores. The names of the fields are part of the stored
+/// format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fingerprint {
     count: usize,
@@ -32,7 +34,7 @@ impl Listing {
         Ok(Self { files: files(bucket, (prefix, objects), format).await?, versions })
     }
 
-    /// Returns `None` if there are no files.
+    /// Returns the fingerprint of the whole listing, or `None` if there are no files.
     pub(crate) fn fingerprint(&self) -> Option<Fingerprint> {
         self.fingerprint_of_first(self.files.len())
     }
@@ -58,7 +60,8 @@ impl Listing {
             return Ok(());
         }
         if self.files.last().is_none_or(|it| it.name < earlier.last) {
-            // This listing may have been cut short too, so only a read shows that the file is gone.
+            // This listing may have been cut short too, so read the file to find out whether it is
+            // really gone.
             bucket.get(&earlier.last, Some(0..1)).await?;
             let name = earlier.last.escape_debug();
             return Err(Error::Unavailable(format!("the bucket's listing lacks {name}")));

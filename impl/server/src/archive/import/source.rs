@@ -15,18 +15,18 @@ const STARTED: &str = "_started";
 /// The folder in which AWS puts a folder for each export.
 const EXPORTS: &str = "AWSDynamoDB/";
 
-/// Enough for 300,000 data files.
+/// The maximum size of a manifest, which is enough for 300,000 data files.
 const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
-/// The remedy for data files that differ from their manifest.
+/// The advice in the error message for data files that differ from their manifest.
 pub(super) const UNCHECKED: &str = "copy the export again, or to import the data files as they are, copy them to a folder without manifests";
 
-/// An object with items.
+/// An object that contains items.
 #[derive(Debug)]
 pub(crate) struct File {
     pub(crate) name: String,
     pub(crate) size: u64,
-    /// What its export says about it.
+    /// The file's entry in the manifest, if the file belongs to an export.
     pub(super) listed: Option<Listed>,
 }
 
@@ -51,7 +51,8 @@ struct Summary {
 #[derive(Debug)]
 pub(crate) enum Refusal {
     Bucket(Error),
-    /// They are not one whole, full export. The text quotes nothing of their content.
+    /// The files are not exactly one complete, full export. The message does not quote their
+    /// content.
     Export(String),
 }
 
@@ -61,18 +62,19 @@ impl From<Error> for Refusal {
     }
 }
 
-/// The folder of a name with its `/`, and the rest.
+/// Splits a name into its folder, including the trailing `/`, and the rest.
 fn split(name: &str) -> (&str, &str) {
     name.split_at(name.rfind('/').map_or(0, |it| it + 1))
 }
 
-/// The folder above a folder, and the name of the latter with its `/`.
+/// Splits a folder into its parent folder and its own name, including the trailing `/`.
 fn parent(folder: &str) -> (&str, &str) {
     folder.split_at(split(folder.strip_suffix('/').unwrap_or(folder)).0.len())
 }
 
-/// Whether an object under the prefix of an import holds items. The manifests of an export do not, nor do the files
-/// that Windows and Excel hide, or hidden files and folders that the prefix does not name.
+/// Returns whether an object under the prefix of an import holds items. This excludes the manifests
+/// of an export, the auxiliary files of Windows and Excel, and hidden files and folders unless the
+/// prefix names them.
 pub(super) fn holds_items(name: &str, prefix: &str) -> bool {
     let is_hidden = format!("/{name}").rfind("/.").is_some_and(|at| at >= prefix.len());
     let markers = [
@@ -87,7 +89,7 @@ pub(super) fn holds_items(name: &str, prefix: &str) -> bool {
     !is_hidden && !markers.iter().any(|it| split(name).1.starts_with(it))
 }
 
-/// The folder of the export to which an object belongs, as far as its name shows.
+/// Returns the folder of the export to which an object belongs, judging only by the object's name.
 fn export_of<'n>(name: &'n str, prefix: &str) -> Option<&'n str> {
     let (folder, file) = split(name);
     let is_hidden = format!("/{folder}").rfind("/.").is_some_and(|at| at >= prefix.len());
@@ -102,7 +104,8 @@ fn export_of<'n>(name: &'n str, prefix: &str) -> Option<&'n str> {
     }
 }
 
-/// The files among the objects that a bucket has under a prefix.
+/// Selects the files to import from the objects under a prefix, and checks them against their
+/// export's manifests, if any.
 pub(crate) async fn files(
     bucket: &Objects,
     (prefix, objects): (&str, Vec<(String, u64)>),
@@ -121,7 +124,8 @@ pub(crate) async fn files(
     }
     let mut exports: BTreeSet<_> =
         objects.iter().filter_map(|it| export_of(&it.0, prefix)).collect();
-    // A prefix within `data/` leaves the manifests outside, also in a folder that was renamed.
+    // If the prefix points into `data/`, the manifests lie outside the prefix. Look for them in the
+    // folder above, even if that folder was renamed.
     let folders = [split(prefix).0, objects.first().map_or("", |it| split(&it.0).0)].map(parent);
     if exports.is_empty() {
         exports.extend(
@@ -151,8 +155,8 @@ fn incremental(name: &str) -> Refusal {
     ))
 }
 
-/// A manifest or the marker of an export, if it exists. It is asked for by name, because it may lie outside the prefix,
-/// where the server may have no right to see it.
+/// Reads a manifest or the marker of an export, if it exists. The object is requested by name,
+/// because it may lie outside the prefix, where the server may not be allowed to list objects.
 async fn fetch(
     bucket: &Objects,
     name: String,
@@ -191,7 +195,8 @@ async fn read<T: DeserializeOwned + Send + 'static>(
     })
 }
 
-/// The data files of a finished, full export. `None` if the folder has nothing but data.
+/// Reads the manifests of a finished, full export and returns its list of data files. Returns
+/// `None` if the folder has neither manifests nor a marker.
 async fn read_manifests(
     bucket: &Objects,
     folder: &str,
@@ -230,8 +235,9 @@ async fn read_manifests(
     }
 }
 
-/// Gives each file its line of the manifest. The export may have been moved, so only the ends of the keys count. A
-/// prefix may choose some of the files.
+/// Attaches to each file its entry in the manifest, and fails if the files and the entries do not
+/// match. Only the last part of each key is compared, because the export may have been moved.
+/// Entries outside the prefix are ignored.
 async fn attach(
     bucket: &Objects,
     files: &mut [File],

@@ -1,4 +1,4 @@
-//! Files as people save them, and files with bad rows.
+//! Tests of imports with files as common programs save them, and with files that have bad rows.
 
 use super::source::holds_items;
 use super::*;
@@ -14,7 +14,8 @@ fn rows(format: &Format, file: &[u8]) -> Vec<String> {
     rows_of("people", format, file)
 }
 
-/// The rows of a file, which must not depend on the sizes of its parts.
+/// Parses a file in small and in large chunks, asserts that both give the same rows, and returns
+/// the rows.
 fn rows_of(name: &str, format: &Format, file: &[u8]) -> Vec<String> {
     let key =
         KeySchema { partition: KeyAttribute { name: "id".into(), kind: KeyKind::N }, sort: None };

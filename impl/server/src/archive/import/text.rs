@@ -1,6 +1,8 @@
-//! From the bytes of an object to its text. The first bytes say whether it is gzip or zstd, and whether it is UTF-16.
+//! Converts the bytes of an object to UTF-8 text. The first bytes show whether the object is
+//! compressed with gzip or zstd, and whether it is UTF-16.
 //!
-//! The bytes of a code page do not show which one it is, so only the key of the object can name one.
+//! A legacy code page cannot be detected from the content, so it must be named in the object's key,
+//! as in `people.charset=windows-1252.csv`.
 
 use bytes::{Buf, Bytes};
 use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
@@ -9,17 +11,18 @@ use std::io::{self, Write};
 use std::mem::take;
 use zstd::stream::raw::{self, Operation};
 
-/// About the most that one step yields, however well the object is compressed.
+/// The approximate maximum output of one decompression step, however well the object is compressed.
 const STEP_BYTES: usize = 128 << 10;
 
-/// The cause for a row that is not text.
+/// The error message for a row that is not valid text.
 pub(super) const UNKNOWN_ENCODING: &str = "the encoding is unknown; save the file as UTF-8 (\"CSV UTF-8\" in Excel), or \
     name its encoding in its key, as in people.charset=windows-1252.csv";
 
-/// It is no UTF-8, so a row with it has an unknown encoding.
+/// The byte that replaces malformed input. It is invalid in UTF-8, so its row is reported as having
+/// an unknown encoding.
 const MALFORMED: u8 = 0xff;
 
-/// The bytes that show the kind of a file.
+/// The number of leading bytes needed to detect a file's encoding.
 const START_BYTES: usize = 4;
 
 enum Compression {
@@ -40,7 +43,8 @@ impl Compression {
         })
     }
 
-    /// With an empty input it yields what is left, and then nothing.
+    /// Decompresses a part of `input`. Once `input` is empty, returns the remaining buffered
+    /// output, and after that an empty vector.
     fn step(&mut self, input: &mut Bytes) -> io::Result<Vec<u8>> {
         match self {
             Self::None => Ok(input.split_to(input.len().min(STEP_BYTES)).into()),
@@ -74,12 +78,12 @@ impl Compression {
 #[derive(Default)]
 pub(super) struct Decoder {
     compression: Option<Compression>,
-    /// What follows `charset=` in the object's key.
+    /// The text after `charset=` in the object's key, if any.
     label: Option<String>,
-    /// The first bytes, until they are enough to show the encoding.
+    /// The first bytes, which are buffered until there are enough to detect the encoding.
     start: Vec<u8>,
     has_begun: bool,
-    /// `None` for UTF-8.
+    /// The decoder for an encoding other than UTF-8, or `None` for UTF-8.
     other: Option<encoding_rs::Decoder>,
     has_ended: bool,
 }
@@ -90,7 +94,7 @@ impl Decoder {
         Self { label: label.map(str::to_owned), ..Self::default() }
     }
 
-    /// The encoding, and the length of its byte order mark.
+    /// Detects the encoding, and returns it with the length of its byte order mark.
     fn encoding(&self) -> Result<(&'static Encoding, usize), String> {
         let refused = |what| Err(format!("the file is {what}; save it as text in UTF-8"));
         match (&self.start[..], &self.label) {
@@ -120,7 +124,7 @@ impl Decoder {
         self.has_ended
     }
 
-    /// Takes bytes from the front of `input`. An empty input is the end of the object.
+    /// Decodes bytes from the front of `input`. An empty `input` signals the end of the object.
     pub(super) fn decode(&mut self, input: &mut Bytes) -> Result<Vec<u8>, String> {
         let damaged = |error| format!("the compressed data is damaged or cut off ({error})");
         let compression = self.compression.take().map_or_else(|| Compression::of(input), Ok);

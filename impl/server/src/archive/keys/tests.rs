@@ -1,4 +1,4 @@
-//! The keys of an archive whose listings are often cut short.
+//! Tests of the data keys in an archive whose listings are often cut short.
 
 use crate::archive::bucket::{Bucket, Reply};
 use crate::archive::{Archive, Objects};
@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
-/// A bucket of whose listings only every fifth has any names.
+/// A bucket that returns an empty listing four times out of five.
 struct ShortListings {
     inner: Objects,
     listings: Cell<u32>,

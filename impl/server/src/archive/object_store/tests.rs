@@ -1,4 +1,4 @@
-//! The real client against a server that gives S3's documented errors.
+//! Tests the real client against a mock server that returns S3's documented errors.
 
 use super::{Connector, open};
 use crate::archive::import::{Format, Listing};
@@ -8,7 +8,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc;
 
-/// A bucket whose server answers each request line by `answer`, and the heads of the requests that it has got.
+/// Starts a mock server that responds to each request line with `answer`. Returns a bucket on that
+/// server, and a channel with the heads of the requests that it receives.
 fn bucket(
     answer: impl Fn(&str) -> (u16, String) + Send + 'static,
 ) -> (Objects, mpsc::Receiver<String>) {
@@ -229,7 +230,7 @@ async fn an_import_notices_a_file_that_is_replaced_by_one_of_the_same_size() {
     objects.put("a", "old".into()).await.unwrap();
     let file = std::fs::File::open(directory.path().join("a")).unwrap();
     file.set_modified(std::time::UNIX_EPOCH).unwrap();
-    // The ledger stores this text, so the hash must stay the same.
+    // The backup catalog stores this text, so the hash must stay the same.
     let stored = r#"{"count":1,"last":"a","digest":6316846909162377536}"#;
     let first = Some(serde_json::from_str(stored).unwrap());
     assert_eq!(list().await.fingerprint(), first);

@@ -4,12 +4,12 @@
 //! are part of a value. Text after a section's `]` is ignored. A line that is indented deeper than the
 //! setting before it continues that setting's value. Lines end in LF, CR LF or CR.
 //!
-//! Python refuses a byte order mark and repeated sections or settings. They are accepted here.
+//! Unlike Python, this parser accepts a byte order mark and repeated sections or settings.
 
 /// How indented lines are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Indentation {
-    /// A deeper line continues the value above it.
+    /// A line that is indented more deeply continues the value above it.
     Continues,
     /// Every line stands alone.
     Ignored,
@@ -22,13 +22,14 @@ pub(super) struct Section<'t> {
 }
 
 impl Section<'_> {
-    /// The last value of a setting.
+    /// Returns the last value of a setting.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.settings.iter().rfind(|(its, _)| its == name).map(|(_, value)| trim(value))
     }
 }
 
-/// Python also counts four ASCII separators as white space.
+/// Returns whether Python counts a character as white space. Python includes four ASCII separators
+/// that Rust does not.
 fn is_space(character: char) -> bool {
     character.is_whitespace() || ('\x1c'..='\x1f').contains(&character)
 }

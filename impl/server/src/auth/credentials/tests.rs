@@ -1,4 +1,4 @@
-//! Forms of a credentials file, and the keys that they give.
+//! Tests which keys the various forms of a credentials file yield.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn file(short: &str) -> String {
     short.replace("<key>", KEY).replace("<secret>", SECRET).replace("<token>", TOKENS[1])
 }
 
-/// Each profile as `name key secret token`.
+/// Formats each profile as `name key secret token`.
 fn profiles(credentials: &Credentials) -> String {
     let describe = |(name, key, secret): &(String, String, Secret)| {
         assert!(credentials.find(key).contains(secret));

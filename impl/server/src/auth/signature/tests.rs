@@ -1,4 +1,5 @@
-//! Signatures made by others: AWS's published examples, and botocore 1.43.11.
+//! Tests against independently made signatures: AWS's published examples, and signatures by
+//! botocore 1.43.11.
 
 use super::*;
 use hyper::{HeaderMap, Request};
@@ -27,7 +28,7 @@ fn authorization(scope: &str, signed: &str, signature: &str) -> String {
     format!("AWS4-HMAC-SHA256 Credential={scope}, SignedHeaders={signed}, Signature={signature}")
 }
 
-/// The request that botocore signed; `change` may spoil it.
+/// Verifies a request that botocore signed, after `change` has modified its headers.
 fn verify(change: impl FnOnce(&mut HeaderMap), body: &[u8], now: &str) -> Result<(), String> {
     let credentials = format!(
         "[stale]\naws_access_key_id=AKIDEXAMPLE\naws_secret_access_key=another\n\
@@ -60,7 +61,7 @@ fn set(name: &'static str, value: &str) -> impl FnOnce(&mut HeaderMap) {
 
 #[test]
 fn the_published_examples_come_out() {
-    // post-vanilla and post-x-www-form-urlencoded of the signature test suite.
+    // The cases post-vanilla and post-x-www-form-urlencoded from AWS's signature test suite.
     let sent_at = "20150830T123600Z";
     let (date, region, service) = ("20150830", "us-east-1", "service");
     let scope = Scope { access_key: "", date, region, service, terminator: TERMINATOR };
@@ -82,8 +83,8 @@ fn the_published_examples_come_out() {
     verify(&all, "content-type;host;x-amz-date", b"Param1=value1", signature);
 }
 
-/// Each line is a request that botocore signed at `SENT_AT`: what is special about it, its URI, and its
-/// headers.
+/// Each line of `botocore.jsonl` is a request that botocore signed at `SENT_AT`. It holds a
+/// description of what is unusual about the request, its URI, and its headers.
 #[test]
 fn unusual_requests_that_botocore_signs_are_accepted() {
     let keys = format!("[a]\naws_access_key_id=AKIDEXAMPLE\naws_secret_access_key={SECRET}\n");

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 const PAGE_LENGTH: usize = 1_000;
 
-/// How long `CreateBackup` waits to hear from the home group that the table is guarded.
+/// How long `CreateBackup` waits for the home group to confirm that the table is guarded, which
+/// means that its deletion would wait for the archive.
 const GUARD_READ_MAX: Duration = Duration::from_secs(1);
 
 impl Job {
@@ -47,10 +48,11 @@ impl Coordinator {
         Ok(json!({ "BackupDetails": self.details(&Job { started_ms, ..job }) }))
     }
 
-    /// Returns the date of a new backup that a deletion of its table cannot undo. Withdraws any other backup, because a
-    /// client may delete the table as soon as `CreateBackup` has succeeded.
+    /// Confirms that deleting the table cannot undo a new backup, and returns the backup's creation
+    /// time. If that cannot be confirmed, withdraws the backup, because a client may delete the
+    /// table as soon as `CreateBackup` has succeeded.
     async fn confirm(&self, job: &Job) -> Result<u64, ApiError> {
-        // The round that fixes a backup's time has guarded the table.
+        // Once a round has fixed the backup's time, that round has also guarded the table.
         let has_time = |job: &Job| !matches!(job.source, Source::NextRound);
         if let Some(job) = self.ledger.job(&job.id).filter(|it| it.failure.is_none())
             && let has_journal = !has_time(&job)
@@ -152,7 +154,8 @@ impl Coordinator {
         })
     }
 
-    /// AWS has no status for a backup that has failed or is lost, and no member for the cause.
+    /// Returns the `BackupDetails` of a backup. AWS has no status for a failed or lost backup, so
+    /// such a backup is shown as `DELETED`, with the cause in the extra member `FailureMessage`.
     fn details(&self, job: &Job) -> Value {
         let Kind::Backup { name, is_system } = &job.kind else { return Value::Null };
         let status = match (job.stage, &job.failure) {

@@ -80,7 +80,8 @@ impl Coordinator {
         Ok(json!({ "ExportDescription": self.export_description(&job) }))
     }
 
-    /// The period of an incremental export excludes its end.
+    /// Returns the time or the period that an export covers. The period of an incremental export
+    /// excludes `ExportToTime`.
     async fn export_point(
         &self,
         input: Input<'_>,
@@ -143,7 +144,7 @@ impl Coordinator {
         merged(self.describe_job(job), own)
     }
 
-    /// The content of `manifest-summary.json`.
+    /// Returns the content of `manifest-summary.json`.
     pub(in crate::backup) fn export_summary(&self, job: &Job) -> Value {
         let described = self.export_description(job);
         let mut summary = json!({

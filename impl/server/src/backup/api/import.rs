@@ -102,7 +102,8 @@ impl Coordinator {
         Ok(json!({ "ImportSummaryList": summaries.collect::<Value>(), "NextToken": token }))
     }
 
-    /// As on AWS, an import with bad rows has failed, and its table has all other rows.
+    /// Returns the description of an import. As on AWS, an import with bad rows counts as failed,
+    /// although its table has all the other rows.
     fn import_description(&self, job: &Job) -> Value {
         let Progress { items, bytes, bad_rows, named_rows, .. } = &job.progress;
         let mut own = json!({

@@ -9,7 +9,8 @@ pub(super) fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(ErrorKind::Validation, message)
 }
 
-/// A JSON object without nulls, or nothing.
+/// A JSON object of a request, from which nulls have been removed. An absent object behaves like an
+/// empty one.
 #[derive(Clone, Copy)]
 pub(super) struct Input<'i> {
     pub(super) json: &'i Value,
@@ -49,7 +50,7 @@ impl<'i> Input<'i> {
         self.member(name, "an integer", |it| u16::try_from(it.as_u64()?).ok().map(usize::from))
     }
 
-    /// In milliseconds since 1970.
+    /// Returns a timestamp member, in milliseconds since 1970.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
@@ -64,14 +65,14 @@ impl<'i> Input<'i> {
         Ok(Self { json: &self.json[name], ..self })
     }
 
-    /// The beginning of the keys of objects.
+    /// Returns a member that holds a prefix of object keys, after validating it.
     pub(super) fn prefix(self, name: &str) -> Result<String, ApiError> {
         let prefix = self.text(name)?.unwrap_or_default();
         check_prefix(prefix).map_err(|rule| invalid(format!("Invalid {name}: {rule}")))?;
         Ok(prefix.to_owned())
     }
 
-    /// The same for objects that are read from S3, whose keys may have empty parts.
+    /// Like `prefix`, but for objects that are read from S3, whose keys may have empty parts.
     pub(super) fn s3_prefix(self, name: &str) -> Result<String, ApiError> {
         let prefix = self.text(name)?.unwrap_or_default();
         let parts: Vec<_> = prefix.split('/').filter(|it| !it.is_empty()).collect();
@@ -80,7 +81,8 @@ impl<'i> Input<'i> {
         Ok(prefix.to_owned())
     }
 
-    /// Refuses members that promise what this server does not do.
+    /// Fails if the request has any of these members, which ask for features that this server does
+    /// not support.
     pub(super) fn refuse(self, names: &[&str]) -> Result<(), ApiError> {
         let given = names.iter().find(|name| self.json.get(**name).is_some());
         given.map_or(Ok(()), |name| {
@@ -88,7 +90,8 @@ impl<'i> Input<'i> {
         })
     }
 
-    /// What follows `table/` in a resource name of this account.
+    /// Returns the part of an ARN after `table/`, or `None` if the text is not such an ARN. Fails
+    /// if the ARN belongs to another account.
     fn resource(self, arn: &'i str) -> Result<Option<&'i str>, ApiError> {
         let parts: Vec<_> = arn.splitn(6, ':').collect();
         let ["arn", _, "dynamodb", _, account, resource] = parts[..] else { return Ok(None) };
@@ -101,15 +104,15 @@ impl<'i> Input<'i> {
         Ok(resource.strip_prefix("table/"))
     }
 
-    /// A table, by its name or its resource name.
+    /// Returns the table that a member gives by name or by ARN.
     pub(super) fn table(self, name: &str) -> Result<Option<TableName>, ApiError> {
         let Some(text) = self.text(name)? else { return Ok(None) };
         let table = TableName::new(self.resource(text)?.unwrap_or(text));
         table.map(Some).map_err(|error| invalid(format!("Invalid {name}: {error}")))
     }
 
-    /// The resource name of a backup, an export or an import, with its table and its id. A text of another form
-    /// has neither, and so names nothing.
+    /// Returns the ARN of a backup, an export or an import, with the table name and the id in it.
+    /// For a malformed ARN the name and the id are empty, so they match no job.
     pub(super) fn job_arn(
         self,
         kind: &str,

@@ -12,9 +12,11 @@ use serde_json::{Value, json};
 
 pub(super) const SPECIFICATION: &str = "PointInTimeRecoverySpecification";
 
-/// The window that holds a time, and that time. Without one it is the latest.
+/// Returns the window that contains `wanted_ms`, and that time. If `wanted_ms` is `None`, uses the
+/// latest restorable time.
 ///
-/// Some SDKs send whole seconds, so the second in which a window begins stands for its beginning.
+/// Some SDKs send whole seconds, so the start of a window, rounded down to a second, is accepted as
+/// the start itself.
 pub(super) fn find_time(
     windows: &[Window],
     wanted_ms: Option<u64>,
@@ -95,8 +97,8 @@ impl Coordinator {
         Ok(self.recovery(table.description().id).await)
     }
 
-    /// The document of a table with point-in-time recovery. If the archive works, it reaches the wanted time, or
-    /// else the present.
+    /// Returns a table's entry in the backup catalog, if the table has point-in-time recovery.
+    /// First tries to bring the archive up to `wanted_ms`, or up to the present if that is `None`.
     async fn recoverable(&self, id: TableId, wanted_ms: Option<u64>) -> Option<Archived> {
         let find = || self.ledger.table(id).filter(|it| it.recovery_days.is_some());
         if find()?
@@ -110,7 +112,8 @@ impl Coordinator {
         find()
     }
 
-    /// AWS's members describe the latest window. The others are this server's own.
+    /// Describes a table's point-in-time recovery. AWS's standard members describe the latest
+    /// window. `EarlierWindows`, `GapMessage` and `FailureMessage` are extensions.
     async fn recovery(&self, id: TableId) -> Value {
         let recovery = self.recoverable(id, None).await.map_or(
             json!({ "PointInTimeRecoveryStatus": "DISABLED" }),
@@ -137,8 +140,8 @@ impl Coordinator {
         }})
     }
 
-    /// The windows of a table, of which there is at least one. The caller must add its job without waiting for
-    /// anything else, or their files may expire first.
+    /// Returns the restorable windows of a table, and fails if there are none. The caller must add
+    /// its job without awaiting anything else, or the windows' files may expire first.
     pub(super) async fn windows(
         &self,
         table: &TableDescription,

@@ -37,7 +37,8 @@ fn elements(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The key, the projection and the throughput of a table or an index, as far as a billing mode has them.
+/// Returns the key schema, the projection and the throughput of a table or an index. Only the kind
+/// of throughput that fits the billing mode is included.
 fn settings(described: &Value, is_provisioned: bool) -> Value {
     let mut settings = pick(described, &["IndexName", "KeySchema", "Projection"]);
     let provisioned = &described["ProvisionedThroughput"];
@@ -51,7 +52,7 @@ fn settings(described: &Value, is_provisioned: bool) -> Value {
     settings
 }
 
-/// What an override may not change of an index.
+/// Returns the members of an index that an override must not change.
 fn identity(index: &Value) -> Value {
     let mut identity = pick(index, &["IndexName", "KeySchema", "Projection"]);
     if let Some(names) =
@@ -63,7 +64,7 @@ fn identity(index: &Value) -> Value {
 }
 
 impl Coordinator {
-    /// The members of the `CreateTable` request for a table like this one.
+    /// Returns the members of a `CreateTable` request for a table like `source`.
     pub(super) fn creation_parameters(&self, source: &Schema) -> Value {
         self.parameters_in_mode(source, None)
     }
@@ -87,7 +88,8 @@ impl Coordinator {
         parameters
     }
 
-    /// The request for the target of a restore. As on AWS, it may leave out indexes and cannot add any.
+    /// Returns the `CreateTable` request for the target of a restore, with the overrides applied.
+    /// As on AWS, the overrides may leave out indexes but cannot add any.
     fn overridden(&self, source: &Schema, input: Input<'_>) -> Answer {
         let mut parameters = self.parameters_in_mode(source, input.text("BillingModeOverride")?);
         if source.options.security.is_encrypted
@@ -125,13 +127,14 @@ impl Coordinator {
         Ok(parameters)
     }
 
-    /// The request for a table like this one under another name.
+    /// Returns the `CreateTable` request for a table like `source` under another name.
     pub(super) fn renamed(&self, source: &Schema, name: &TableName) -> Answer {
         let request = json!({ "TargetTableName": name });
         self.overridden(source, Input::new(&request, &self.backups.service.place))
     }
 
-    /// The schema of a new table that a job is to fill, from the members of a `CreateTable` request.
+    /// Builds the schema of a new table that a job will fill, from the members of a `CreateTable`
+    /// request.
     pub(super) fn new_table(
         &self,
         parameters: &Value,
@@ -184,7 +187,8 @@ impl Coordinator {
         }
     }
 
-    /// Refuses a backup that the ledger lists, and that cannot be restored. Returns whether it is listed.
+    /// Returns whether the backup catalog lists a backup. Fails if the backup is listed but cannot
+    /// be restored.
     fn check_backup(&self, input: Input<'_>, id: &str) -> Result<bool, ApiError> {
         if !self.ledger.documents().jobs.contains_key(id) {
             return Ok(false);
@@ -203,7 +207,8 @@ impl Coordinator {
         }
     }
 
-    /// A backup that another cluster has made is found too, if it is in the archive.
+    /// Reads a backup's manifest from the archive. This also finds a backup that another cluster
+    /// has made.
     async fn read_backup(
         &self,
         input: Input<'_>,
@@ -283,8 +288,9 @@ impl Coordinator {
         Ok(json!({ "TableDescription": self.described(&job.table) }))
     }
 
-    /// The table must exist before the client hears of it. No later call can say why a restore has failed, so this
-    /// one does if it can.
+    /// Waits briefly for a restore, so that its table exists before the client gets the response.
+    /// Reports a failure that occurs in this time, because no later call can say why a restore has
+    /// failed.
     async fn await_restore(&self, job: &Job) -> Result<(), ApiError> {
         match self.await_job(job).await {
             Some((code, message)) if code == "TableAlreadyExists" => {

@@ -1,7 +1,9 @@
-//! The restore of `ringleader backup`: any source in the cluster's archive, together with the table's settings.
+//! The disaster restore of `ringleader backup`. It restores a table, together with its settings,
+//! from any source in the cluster's archive.
 //!
-//! It is an ordinary job. The settings follow once the table is open, so that neither its stream nor its recovery
-//! window shows the load. Until then they are part of the job's request.
+//! A disaster restore is an ordinary job. The settings are applied once the table is open, so that
+//! loading the items shows up neither in the table's stream nor in its recovery window. Until then,
+//! the settings are stored in the job's request.
 
 use super::{Answer, invalid, merged};
 use crate::archive::manifest::{is_id, series_of};
@@ -21,7 +23,7 @@ use serde_json::{Value, json};
 use std::rc::Rc;
 use tokio::time::sleep;
 
-/// The members of such a job's request.
+/// The names of the members in the request of a disaster restore job.
 const SOURCE: &str = "Source";
 const SETTINGS: &str = "Settings";
 
@@ -29,16 +31,16 @@ const SETTINGS: &str = "Settings";
 pub(crate) struct Revival {
     /// The id of a backup or a series.
     pub(crate) source: String,
-    /// For a series: a round, and a time in its window.
+    /// The round and the time within its window to restore, if the source is a series.
     pub(crate) point: Option<(u64, u64)>,
     pub(crate) target: TableName,
     pub(crate) has_settings: bool,
-    /// The recovery period, if the source does not tell it.
+    /// The recovery period to use if the source does not record one.
     pub(crate) recovery_days: Option<u64>,
 }
 
 impl Job {
-    /// Whether its table is open, and still lacks some settings.
+    /// Returns whether the job has opened a restored table whose settings have yet to be applied.
     pub(in crate::backup) fn owes_settings(&self) -> bool {
         self.stage == Stage::Ended
             && matches!(self.kind, Kind::Restore)
@@ -56,7 +58,8 @@ impl Documents {
 }
 
 impl Coordinator {
-    /// Begins a restore, or describes the earlier one that has made the target.
+    /// Starts a disaster restore and describes its job. If an earlier restore has created the
+    /// target or is still doing so, describes that job instead.
     pub(in crate::backup) async fn revive(&self, request: &Revival) -> Answer {
         let target = &request.target;
         let table = self.backups.table(target).await?;
@@ -106,7 +109,7 @@ impl Coordinator {
         job.request = json!({ SOURCE: source });
         if request.has_settings {
             job.table.description.definition.tags.clone_from(&old.definition.tags);
-            // A policy names its table, so it holds only under the same name.
+            // A policy names its table, so it is restored only if the table keeps its name.
             if old.definition.name == request.target {
                 let policy = schema.options.security.policies.get(&Security::TABLE).cloned();
                 job.table.options.security.policies.extend(policy.map(|it| (Security::TABLE, it)));
@@ -121,7 +124,8 @@ impl Coordinator {
         Ok(job)
     }
 
-    /// The last part is the recovery period.
+    /// Reads the source of a disaster restore. Returns the table's schema, its origin, the point to
+    /// restore, and the recovery period in days.
     async fn read_source(
         &self,
         request: &Revival,
@@ -156,21 +160,23 @@ impl Coordinator {
         }
     }
 
-    /// One attempt to give a restored table its settings. The coordinator starts another while they are owed.
+    /// Makes one attempt to apply a restored table's settings. The coordinator starts another
+    /// attempt as long as settings remain to be applied.
     pub(in crate::backup) async fn run_settings(self: Rc<Self>, job: Job) {
         if let Err(error) = self.apply_settings(&job).await {
             let cause = format!("its settings are not restored yet: {}", error.message());
             self.jobs.borrow_mut().insert(job.id.clone(), Some(cause));
             sleep(RETRY_DELAY).await;
         } else {
-            // After a failure the next coordinator takes over.
+            // If this update fails, the next coordinator takes over.
             let _ =
                 self.ledger.update(|_, changes| changes.job(&job).request[SETTINGS].take()).await;
         }
         self.jobs.borrow_mut().remove(&job.id);
     }
 
-    /// The stream comes first, so that it shows the items that expire at once.
+    /// Applies the settings that a restored table still lacks. The stream is enabled before time to
+    /// live, so that it records the items that expire immediately.
     async fn apply_settings(&self, job: &Job) -> Result<(), ApiError> {
         let (name, wanted, service) =
             (job.table_name(), &job.request[SETTINGS], &self.backups.service);
