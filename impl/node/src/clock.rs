@@ -1,32 +1,34 @@
-//! The clock that a replica judges leases by.
+//! The clock that replicas use for leases.
 //!
-//! It never jumps back, and it goes on while the machine is suspended: a leader that slept through
-//! its lease must notice when it wakes. That is `CLOCK_BOOTTIME`; the clock behind
-//! [`std::time::Instant`] stands still meanwhile. Its *rate* is what leases rest on: a daemon that
-//! corrects the time bends it, by a bounded fraction (see [`ringleader_core::group::Drift`]).
+//! The clock never goes backward, and keeps running while the machine is suspended, because a
+//! leader must notice on waking that its lease has expired. It therefore uses `CLOCK_BOOTTIME`
+//! rather than [`std::time::Instant`], which stops during a suspend. Leases depend on the clock's
+//! *rate*, which a time synchronization daemon may change by a bounded fraction (see
+//! [`ringleader_core::group::Drift`]).
 
 use crate::system::since_boot;
 use ringleader_core::ids::Tick;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Microseconds since the node started.
+/// A clock that counts the microseconds since the node started.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     origin: Duration,
     skew: Option<Skew>,
 }
 
-/// Makes a node's clock wrong on purpose, for fault injection: it runs too fast or too slowly, or
-/// jumps ahead. It never goes back. Clones bend the same clock.
+/// Distorts a node's clock for fault injection, so that it runs too fast or too slowly, or jumps
+/// ahead. The clock never goes backward. Clones control the same clock.
 ///
-/// Timers go on as they are: nothing that must hold depends on them.
+/// Timers are not affected, because no safety property depends on them.
 #[derive(Clone, Debug)]
 pub struct Skew {
     bend: Arc<Mutex<Bend>>,
 }
 
-/// The clock shows `shown` at `since`, and from there runs at its own rate.
+/// The current distortion: at the real time `since` the clock read `shown`, and it has run at its
+/// own rate since then.
 #[derive(Clone, Copy, Debug)]
 struct Bend {
     since: Duration,
@@ -50,18 +52,18 @@ impl Default for Skew {
 }
 
 impl Skew {
-    /// From now on the clock gains so many millionths; below zero, it loses them. A rate below
-    /// -1,000,000 is taken for that: the clock stands still.
+    /// Makes the clock run fast by `rate_ppm` parts per million from now on, or slow if the rate is
+    /// negative. The rate is clamped to at least -1,000,000, at which the clock stands still.
     pub fn set_rate(&self, rate_ppm: i32) {
         self.change(|bend| bend.rate_ppm = rate_ppm.max(-1_000_000));
     }
 
-    /// The clock jumps ahead.
+    /// Moves the clock ahead by the given duration.
     pub fn jump(&self, by: Duration) {
         self.change(|bend| bend.shown += by);
     }
 
-    /// What the clock shows, since the machine has booted.
+    /// Returns the distorted clock's reading of the time since the machine booted.
     #[must_use]
     pub fn shows(&self) -> Duration {
         self.lock().at(since_boot())
@@ -80,14 +82,14 @@ impl Skew {
 }
 
 impl Clock {
-    /// Counts from now on.
+    /// Creates a clock that starts at zero now.
     pub(crate) fn start(skew: Option<Skew>) -> Self {
         let origin = skew.as_ref().map_or_else(since_boot, Skew::shows);
         Self { origin, skew }
     }
 
-    /// Read it *after* taking an input from its queue: a read that waited there must not be judged
-    /// by a time at which the lease still held.
+    /// Returns the current time. Call this *after* taking an input from its queue. Otherwise, a
+    /// read could be checked against an earlier time, at which an expired lease was still valid.
     pub(crate) fn now(&self) -> Tick {
         let shown = self.skew.as_ref().map_or_else(since_boot, Skew::shows);
         let elapsed = shown.saturating_sub(self.origin).as_micros();

@@ -12,15 +12,15 @@ use tokio::net::TcpListener;
 
 /// A node that was started.
 pub struct Started<S: ReplicatedState> {
-    /// Its replicas, one of each group.
+    /// The node's replicas, one for each group.
     pub replicas: Vec<Hosted<S>>,
-    /// To be polled for as long as it is to run.
+    /// The future that runs the node. It must be polled for as long as the node is to run.
     pub running: Running,
 }
 
-/// Starts a node from what its disk holds: a replica for each state, in as many groups of the same nodes.
-/// They share the log, the links and the thread; a node that leads one group need not lead another. Its
-/// tasks live on the current `LocalSet`.
+/// Starts a node from the contents of its disk. Each of `states` becomes the replica of a separate
+/// group, and all groups have the same member nodes. The replicas share the log, the links and the
+/// thread, but each group elects its own leader. The node's tasks run on the current `LocalSet`.
 ///
 /// # Errors
 /// When the disk does not hold the state of a replica, or no thread can be started.
@@ -44,8 +44,8 @@ pub fn start<S: ReplicatedState + 'static>(
     .map(started)
 }
 
-/// Starts a node as [`start`] does, but one that knows its cluster: it refuses nodes of other clusters,
-/// and nodes without the cluster's secret.
+/// Like [`start`], but also takes the cluster's identity, so that the node refuses peers that
+/// belong to another cluster or lack the cluster's secret.
 ///
 /// # Errors
 /// As for [`start`].

@@ -4,11 +4,11 @@ use ringleader_replica::{RecoverError, StateError, StoredError};
 use ringleader_storage::wal::WriteError;
 use std::io;
 
-/// Why a node did not start, or ended.
+/// The reason that a node failed to start or has stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// What the disk holds is not the state of a replica.
+    /// The data on the disk is not a valid replica state.
     #[error("{0}")]
     Recover(#[from] RecoverError),
     /// The log cannot be written.
@@ -17,10 +17,10 @@ pub enum NodeError {
     /// The log cannot be read.
     #[error("write-ahead log: {0}")]
     Read(#[from] StoredError),
-    /// The tree failed.
+    /// The replicated state or its store has failed.
     #[error("{0}")]
     State(#[from] StateError),
-    /// The thread that writes the log has gone.
+    /// The thread that writes the log has ended.
     #[error("write-ahead log: its thread has ended")]
     LogThreadGone,
     /// No thread could be started.

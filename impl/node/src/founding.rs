@@ -1,14 +1,16 @@
-//! Makes one of the empty nodes that wait for a cluster found it.
+//! Founds a new cluster on exactly one of several empty nodes that are waiting for a cluster.
 //!
-//! The initiator locks every seed, and every seed of those seeds. A lock is an open connection to the peer
-//! port, after the usual handshake, and a waiting node grants one at a time. The initiator then follows
-//! [`ringleader_core::history::founding`], and the node that it orders to found grants no lock afterwards. So among
-//! nodes whose seeds lead to each other at most one founds, and none does while one of them is silent or has a store.
+//! The *initiator* is the process that starts the founding. It locks every seed and, transitively,
+//! the seeds of those seeds. A lock is an open connection to a node's peer port, after the usual
+//! handshake, and a waiting node grants only one lock at a time. The initiator then follows
+//! [`ringleader_core::history::founding`], and the node that it orders to found the cluster never
+//! grants a lock again. As a result, among nodes whose seeds lead to each other, at most one founds
+//! a cluster, and none does while any of them is silent or already has a store.
 //!
-//! A waiting node sends its seeds to grant the lock. The initiator's further requests and the node's answers are one
-//! byte each.
+//! A waiting node grants the lock by sending its list of seeds. All later requests and answers are
+//! one byte each.
 //!
-//! This module is no part of the stable interface.
+//! This module is not part of the stable interface.
 
 use crate::limits::{ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, PEERS_MAX};
 use crate::peer::{
@@ -28,7 +30,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-/// The ids of the two ends in the handshake. A node with a store refuses a greeting for another id.
+/// The ids that the waiting node and the initiator use in the handshake. A node that has a store
+/// refuses a greeting that is not addressed to its own id.
 const WAITING: NodeId = NodeId(FIRST_CLIENT.0 - 1);
 pub(crate) const INITIATOR: NodeId = NodeId(FIRST_CLIENT.0 - 2);
 
@@ -39,16 +42,16 @@ const FOUND: u8 = b'F';
 /// A node drops the lock of an initiator that stays silent for this long.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What an attempt has achieved.
+/// The result of a successful attempt to found a cluster.
 #[derive(Debug)]
 pub enum Progress {
     /// The node at this address has begun to found a cluster.
     Founding(String),
-    /// The node at this address belongs to this cluster.
+    /// The node at this address already belongs to the cluster with this id.
     Exists(String, ClusterId),
 }
 
-/// Why an attempt has founded nothing, or does not know whether it has.
+/// The reason that an attempt has not founded a cluster, or cannot tell whether it has.
 #[derive(Debug)]
 pub struct Obstacle {
     /// The address and what happened there.
@@ -64,8 +67,8 @@ impl Obstacle {
     }
 }
 
-/// Answers on the peer port of an empty node, and returns when an initiator orders it to found a cluster.
-/// `cluster` has the secret and no id.
+/// Serves the peer port of an empty node, and returns when an initiator orders the node to found a
+/// cluster. `cluster` holds the secret, but no id yet.
 pub async fn wait(listener: &Listener, cluster: Cluster, tls: Option<PeerTls>, seeds: &[String]) {
     let peers = Peers { id: WAITING, ..Peers::client(cluster, tls) };
     let node = Rc::new(Waiting { peers, seeds: seeds.join(" "), is_locked: Cell::new(false) });
@@ -107,7 +110,8 @@ impl Drop for Granted<'_> {
 }
 
 impl Waiting {
-    /// Serves one connection. Returns `Some` if it has brought the order to found.
+    /// Serves one connection. Returns `Some` if the initiator has ordered this node to found a
+    /// cluster.
     async fn answer(self: Rc<Self>, stream: Stream) -> Option<()> {
         let accepted = self.peers.accept(stream).await.ok()?;
         let mut stream = accepted.connection.stream;
@@ -123,13 +127,13 @@ impl Waiting {
         }
         (order == FOUND).then_some(())?;
         send(&mut stream, &[FOUND]).await.ok()?;
-        // The founder stays locked for good.
+        // Never release the founder's lock.
         std::mem::forget(lock);
         Some(())
     }
 }
 
-/// Makes one attempt to found a cluster. `cluster` has the secret and no id.
+/// Makes one attempt to found a cluster. `cluster` holds the secret, but no id yet.
 ///
 /// # Errors
 /// When no seed is in a cluster, and some seed cannot be locked.
@@ -141,7 +145,7 @@ pub async fn initiate(
     let peers = Peers { id: INITIATOR, ..Peers::client(cluster.clone(), tls) };
     let mut initiator = Initiator { peers, cluster, names: seeds.to_vec(), locks: Vec::new() };
     let (mut obstacles, mut next) = (Vec::new(), 0);
-    // It goes on after an obstacle, because a later seed may show that the cluster exists.
+    // Continue after a failure, because a later seed may show that the cluster already exists.
     while let Some(name) = initiator.names.get(next).cloned() {
         next += 1;
         let targets = Target::resolve(&name).await.unwrap_or_else(|error| {
@@ -180,13 +184,14 @@ pub async fn initiate(
     Err(Obstacle { reason: "there is no seed".to_owned(), is_misconfiguration: true })
 }
 
-/// Returns the node that answers at an address, if one of this cluster does.
+/// Returns the id of the node that answers at an address, if that node belongs to this cluster.
 pub async fn node_at(address: &str, cluster: &Cluster, tls: Option<&PeerTls>) -> Option<NodeId> {
     identify(cluster, tls, &Target::named(address)).await.ok().map(|it| it.node)
 }
 
-/// Says why a new process with these keys could not connect to a node that runs at an address. Failures that pass by
-/// themselves do not count. Without `keys`, only the name is looked up.
+/// Returns the reason, if any, that a new process with these keys could not connect to a node
+/// running at `address`. Transient failures are ignored. If `keys` is `None`, only the name lookup
+/// is checked.
 #[doc(hidden)]
 pub async fn obstacle_at(
     address: &str,
@@ -205,7 +210,7 @@ pub async fn obstacle_at(
 struct Initiator {
     peers: Peers,
     cluster: Cluster,
-    /// Its own seeds, and those of the nodes that it has locked.
+    /// The initiator's own seeds, and the seeds of the nodes that it has locked.
     names: Vec<String>,
     locks: Vec<Lock>,
 }
@@ -217,7 +222,8 @@ struct Lock {
 }
 
 impl Initiator {
-    /// Returns the cluster of the node at a target, or else locks that node.
+    /// Returns the cluster id of the node at `target`. If the node is not in a cluster, locks the
+    /// node and returns `None`.
     async fn visit(&mut self, target: &Target) -> Result<Option<ClusterId>, HandshakeError> {
         let refusal = |reason| HandshakeError::Io(io::Error::other(reason));
         match identify(&self.cluster, self.peers.tls.as_ref(), target).await {

@@ -1,4 +1,4 @@
-//! What reaches the driver through its input channel, and how a request's outcome gets back.
+//! The messages on the driver's input channel, and the channels that return a request's outcome.
 
 use crate::outcome::{ChangeOutcome, Outcome};
 use ringleader_core::group::Change;
@@ -18,50 +18,53 @@ use std::rc::Rc;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-/// An input of the driver, beside completions and timers.
+/// An input to the driver, other than a disk completion or a timer.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// A client of this node asks.
+    /// A request from one of this node's clients.
     Request { request: Request, reply: Reply },
-    /// What one read from a peer's socket has brought.
+    /// The frames received in one read from a peer's socket.
     Frames { from: NodeId, incarnation: Incarnation, frames: Vec<Arrived> },
     /// The link to a peer broke.
     LinkDown(NodeId),
-    /// A peer has replaced its connection to this node, so the answers that were in the old one are lost.
+    /// A peer has replaced its connection to this node, so any answers in transit on the old
+    /// connection are lost.
     PeerRedialed(NodeId),
     /// The cluster's feature level has risen.
     Level(FeatureLevel),
     /// The log could not be trimmed.
     Untrimmed(WriteError),
-    /// A group gets a peer list.
+    /// A request to assign a peer list to a group.
     Assign {
         group: GroupId,
         roster: PeerList,
         create: bool,
         reply: oneshot::Sender<Result<(), AssignRefusal>>,
     },
-    /// The members of a group are to change.
+    /// A request to change a group's membership.
     Change { group: GroupId, change: Change, reply: oneshot::Sender<ChangeOutcome> },
-    /// This replica is to lead a group.
+    /// A request to transfer a group's leadership to the replica `to`.
     Transfer { group: GroupId, to: ReplicaId, reply: oneshot::Sender<ChangeOutcome> },
-    /// Any other replica is to lead a group. `done` is dropped when this one leads no more, or must go on.
+    /// A request to transfer a group's leadership to any other replica. `done` is dropped once the
+    /// local replica is not the leader, or once it is clear that no peer can take over.
     HandOver { group: GroupId, done: oneshot::Sender<()> },
-    /// These are a group's lasting learners.
+    /// Sets a group's permanent learners.
     Learners { group: GroupId, learners: Vec<PeerId> },
-    /// A group's replica is to take a checkpoint.
+    /// A request for a group's local replica to take a checkpoint.
     Checkpoint(GroupId),
     /// A recovery forces a configuration on a group.
     Force { group: GroupId, force: Force },
     /// A recovery starts a group again, with a peer list of this version.
     Recreate { group: GroupId, version: u64 },
-    /// The node is to stop, or its replica of one home group.
+    /// A request to stop the node or, if a home group is given, only its replica of that group.
     Stop(Option<GroupId>),
 }
 
 /// A frame from a peer.
 #[derive(Debug)]
 pub(crate) enum Arrived {
-    /// A frame of feature level 1 or 2, with the group that its connection had named last.
+    /// A frame of feature level 1 or 2, together with the group that was last named on its
+    /// connection.
     Legacy(GroupId, Frame),
     Packet(Packet),
     Peer(PeerFrame),
@@ -75,11 +78,11 @@ pub(crate) struct Request {
     pub(crate) command: Command,
     /// Nodes that may hold a replica of the group.
     pub(crate) hints: Option<Rc<[NodeId]>>,
-    /// When the client began to send it to the driver.
+    /// The time at which the client began to send the request to the driver.
     pub(crate) sent: Instant,
 }
 
-/// What a request wants.
+/// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
     Write,
@@ -94,7 +97,7 @@ impl Asked {
         matches!(self, Self::Write | Self::WriteHere)
     }
 
-    /// Returns the event that hands such a request to a replica.
+    /// Returns the event that passes a request of this kind to a replica.
     pub(crate) fn event(self, id: RequestId, command: Command) -> Event {
         match self {
             Self::Write | Self::WriteHere => Event::Write { id, command },
@@ -104,33 +107,33 @@ impl Asked {
     }
 }
 
-/// The writes of a pipe that ended, by their numbers.
+/// The outcomes of a pipe's completed writes, each with the write's number.
 #[derive(Debug, Default)]
 pub(crate) struct Ended {
     pub(crate) outcomes: RefCell<Vec<(u64, Outcome)>>,
     pub(crate) some: Notify,
 }
 
-/// Where the outcome of a request goes.
+/// The destination of a request's outcome.
 #[derive(Debug)]
 pub(crate) enum Reply {
-    /// A caller that waits for this one alone.
+    /// A caller that waits for this request alone.
     One(oneshot::Sender<Outcome>),
-    /// One who waits for any of many.
+    /// A pipe, whose owner waits for any of many writes.
     Piped(PipedReply),
 }
 
-/// One write of a pipe. Dropped without an outcome, it says that it is unknown: what a node that stops had
-/// accepted may be in the log.
+/// The reply handle of one write in a pipe. If it is dropped without an outcome, it reports the
+/// outcome as unknown, because a write that a stopping node had accepted may be in the log.
 #[derive(Debug)]
 pub(crate) struct PipedReply {
     number: u64,
-    /// Where its outcome goes; nothing once it is there.
+    /// The destination of the outcome, or `None` once the outcome has been delivered.
     ended: Option<Rc<Ended>>,
 }
 
 impl Reply {
-    /// Reports the outcome. The caller may be gone.
+    /// Reports the outcome. It is not an error if the caller has stopped waiting.
     pub(crate) fn send(self, outcome: Outcome) {
         match self {
             Self::One(reply) => drop(reply.send(outcome)),
@@ -153,7 +156,7 @@ impl PipedReply {
     fn end(&mut self, outcome: Outcome) {
         let Some(ended) = self.ended.take() else { return };
         let mut outcomes = ended.outcomes.borrow_mut();
-        // Once for all that ended since the last look.
+        // Notify only for the first outcome since the outcomes were last collected.
         if outcomes.is_empty() {
             ended.some.notify_one();
         }

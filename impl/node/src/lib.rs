@@ -1,4 +1,5 @@
-//! A durable replicated state machine over TCP, with Raft, snapshots and retries that apply once.
+//! A durable replicated state machine over TCP, with Raft, snapshots, and retries that are applied
+//! only once.
 //!
 //! ```
 //! use ringleader_node::embed::{BoxError, Config, Member, StateMachine};
@@ -49,15 +50,17 @@
 //!  Reader ──────── looks directly ──────┘
 //! ```
 //!
-//! Everything but the disk threads lives on one single-threaded runtime, so a request meets its replica
-//! without a thread hop. Whatever is ready is one batch at every hop: the driver drains its inputs, passes
-//! them to the host, and then hands each peer one buffer and the log one group of records. A group has no
-//! task, thread or queue of its own.
+//! Everything except the disk threads runs on one single-threaded runtime, so a request reaches its
+//! replica without changing threads. Each stage handles everything that is ready as one batch: the
+//! driver drains its inputs, passes them to the host, and then gives one buffer to each peer's link
+//! and one batch of records to the log. A replication group has no task, thread or queue of its
+//! own.
 //!
-//! **A write is never repeated once a leader may have seen it.** A node that does not lead hands a
-//! request to the leader over its link. As long as nothing was sent, or the leader's node said that
-//! it does not lead, the request may be sent again or refused for good; after that its outcome is
-//! what the leader's node answers, or *unknown*.
+//! **A write is never repeated once a leader may have seen it.** A node that is not the leader
+//! forwards a request over its link to the leader. The request may be resent or definitely refused
+//! only if it has not been sent yet, or if the receiving node has replied that it is not the
+//! leader. Otherwise, the outcome is the receiving node's answer, or *unknown* if no answer
+//! arrives.
 
 // Each module imports only from those above it:
 //
@@ -65,18 +68,18 @@
 // |---|---|
 // | `limits`, `clock`, `error`, `outcome`, `input`, `tasks` | bounds and shared types |
 // | `system` | clocks, random numbers, sockets, files and threads, which a simulator replaces |
-// | `waits`, `stopwatch` | where requests wait |
-// | `local` | the host, as the driver shares it with readers |
-// | `peer` | addresses, the handshake, links and detours, the listener and discovery |
-// | `founding` | how one of several empty nodes comes to found a cluster |
+// | `waits`, `stopwatch` | measurements of where requests spend their time |
+// | `local` | the host, which the driver shares with readers |
+// | `peer` | addresses, the handshake, links and relays, the listener and discovery |
+// | `founding` | choosing which of several empty nodes founds a cluster |
 // | `wal` | the log thread, trimming and `Journal`s |
 // | `services` | calls and one-way messages between nodes |
 // | `space` | free disk space, and the nodes that lack it |
 // | `client` | `Handle`, `Reader` and `Pipe` |
-// | `driver` | the loop, request forwarding, the disk threads and the grades of the disk |
+// | `driver` | the main loop, request forwarding, the disk threads and disk health |
 // | `node` | `Node` |
 // | `repair` | a copy of a group's state for a damaged node |
-// | `machine` | any other machine on the same links, log thread and clock |
+// | `machine` | running another state machine on the same links, log thread and clock |
 // | `start` | starting a node or a client |
 // | `embed` | a node on its own thread, for an application's state machine |
 // | `compat` | superseded ways to start a node |

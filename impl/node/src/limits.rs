@@ -1,191 +1,214 @@
-//! Every queue, buffer and wait of a node, with its reason.
+//! The limits on a node's queues, buffers and waits, each with its rationale.
 
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
-/// Inputs that wait for the driver: requests and reads from peers' sockets. Producers wait when
-/// it is full, which pushes back into their sockets.
+/// The capacity of the driver's input channel, which carries requests and the frames read from
+/// peers' sockets. Producers wait when it is full, which applies backpressure to their sockets.
 pub const INPUTS_MAX: usize = 1024;
 
-/// Inputs handled before what they lead to is handed on. Larger batches only add latency.
+/// The maximum number of inputs that the driver handles before it carries out the resulting
+/// actions. Larger batches only add latency.
 pub const INPUT_BATCH_MAX: usize = 256;
 
-/// Records of one replica that may be on their way to the disk. When the node has a quarter of it, the
-/// driver takes no further input than completions.
+/// The maximum number of one replica's records that may be waiting for the disk. Once the node as a
+/// whole has a quarter of this number, the driver handles completions but takes no further input.
 pub const LOG_QUEUE_RECORDS_MAX: usize = 1 << 16;
 const _: () = assert!(ringleader_replica::interpreter::WRITES_PENDING_MAX <= LOG_QUEUE_RECORDS_MAX);
 
-/// Records on their way to the disk above which no further input is taken.
+/// The number of records waiting for the disk above which the driver takes no further input.
 pub const LOG_BACKLOG_RECORDS_MAX: usize = LOG_QUEUE_RECORDS_MAX / 4;
 
-/// Bytes on their way to the disk above which no further input is taken: a fraction of a second of
-/// a disk that writes 200 MB/s.
+/// The number of bytes waiting for the disk above which the driver takes no further input. A disk
+/// that writes 200 MB/s needs a fraction of a second for this amount.
 pub const LOG_BACKLOG_BYTES_MAX: usize = 64 << 20;
 
-/// When no input could be taken and no write has ended for so long, the disk has stalled: requests are
-/// refused, and what peers say is dropped.
+/// The disk counts as stalled once the backlog has blocked input for this long without any write
+/// completing. Requests are then refused, and messages from peers are dropped.
 pub const LOG_STALL: Duration = Duration::from_secs(1);
 
 /// Once a commit of the log has taken this long, a leader checks whether its followers' disks are ahead of its own.
 pub(crate) const DISK_SUSPECT: Duration = Duration::from_millis(500);
 
-/// A leader gives way once its followers have been ahead for this long within one commit. Disks that are all slow
-/// seldom differ by so much, so their leaders do not circle.
+/// A leader gives way once its followers have been ahead of it for this long during a single log
+/// commit. Disks that are all slow seldom differ by this much, so leadership does not keep moving
+/// between them.
 pub(crate) const OVERTAKEN_MAX: Duration = Duration::from_millis(1_500);
 
-/// Bytes that wait for one peer's socket; what does not fit is dropped, as on a network. Holds the
-/// largest number of entries in flight (1,024) at 8 KiB each, and beyond that one of the longest frames.
+/// The maximum number of bytes that wait for one peer's socket. Frames that do not fit are dropped,
+/// as a network would drop them. The buffer holds the maximum number of entries in flight (1,024)
+/// at 8 KiB each, and may exceed this limit by one frame of the maximum length.
 pub const LINK_BUFFER_BYTES_MAX: usize = 8 << 20;
 
-/// Bytes of answers that wait for room in that buffer. The work behind an answer is done, so an answer is dropped only if
-/// its peer has asked for far more than it reads.
+/// The maximum number of bytes of answers that wait for room in a link's buffer. The work for an
+/// answer has already been done, so an answer is dropped only if the peer requests far more than it
+/// reads.
 pub(crate) const LINK_ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// Further bytes for heartbeats, votes and acknowledgements when that buffer is full: one of the longest
-/// frames, by which the buffer may be overfull, and 1 MiB.
+/// Extra room for heartbeats, votes and acknowledgments when a link's buffer is full. It is 1 MiB
+/// plus one frame of the maximum length, by which the buffer may already exceed its limit.
 pub(crate) const LINK_RESERVE_BYTES: usize =
     ringleader_wire::limits::FRAME_PAYLOAD_LENGTH_MAX + (1 << 20);
 
-/// Appends that wait to be read back from the log for peers that lag: what may be in flight to two
-/// peers (1,024 entries in appends of 64). What does not fit is dropped; the leader asks again.
+/// The maximum number of appends for lagging peers that wait to be read back from the log. This
+/// covers what may be in flight to two peers (1,024 entries in appends of 64). Further appends are
+/// dropped, and the leader requests them again.
 pub const STORED_READS_MAX: usize = 64;
 
-/// A reader of old log entries keeps a segment of 16 MiB in memory; it goes after so long.
+/// How long an idle reader of old log entries is kept. Each reader holds a 16 MiB segment in
+/// memory.
 pub const STORED_READER_IDLE_MAX: Duration = Duration::from_secs(1);
 
-/// Connections on the peer port that have not finished their handshake. Each accepted peer may have two more.
+/// The maximum number of connections on the peer port that have not finished their handshake. Each
+/// accepted peer may have two more.
 pub const INBOUND_CONNECTIONS_MAX: usize = 64;
 
-/// A stranger on the peer port has so long to introduce itself.
+/// The time that a new connection on the peer port is given to identify itself.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A dialer gives up on one step of a handshake after this. Each step is one round trip, apart from the acceptor's probe.
+/// The dialer's timeout for one step of a handshake. Each step takes one round trip, apart from the
+/// acceptor's probe.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An acceptor gives up on one step of the probe of a dialer's address after this.
+/// The acceptor's timeout for one step of probing a dialer's address.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The first lookup of a name is waited for this long: a resolver turns to its next server after 5 s. A lookup that takes
-/// longer goes on, and serves a later attempt.
+/// How long to wait for the first lookup of a name. This allows for a resolver that moves on to its
+/// next server after 5 s. A lookup that takes longer continues in the background, and its result is
+/// used by a later attempt.
 pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Each later lookup is waited for this long. Then the last good address is used.
+/// How long to wait for each later lookup of a name, before falling back to the last good address.
 pub(crate) const LOOKUP_GRACE: Duration = Duration::from_millis(100);
 
-/// Time limits follow a link whose round trip is at least the first of these, and up to the second.
+/// Time limits are extended for a link whose round-trip time is at least this long. Round-trip
+/// times are capped at `ROUND_TRIP_MAX` for this purpose.
 pub(crate) const ROUND_TRIP_MIN: Duration = Duration::from_millis(50);
 pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// Longest wait before a node that does not know the cluster id asks its peers again.
 pub(crate) const COMPARE_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// Different rejections on the peer port that get a warning; further ones are logged at the debug level.
+/// The number of distinct rejections on the peer port that are logged as warnings. Further ones are
+/// logged at debug level.
 pub(crate) const WARNINGS_MAX: usize = 1024;
 
-/// A leader that is to stop waits so long for a peer to take over: three election timeouts of 300 ms.
+/// How long a stopping leader waits for a peer to take over. This is about three election timeouts
+/// of 300 ms.
 pub const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 
-/// Wait after a connection could not be accepted.
+/// The delay after a failure to accept a connection.
 pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Room that a peer's connection reads into at once.
+/// The buffer space for one read from a peer's connection.
 pub const READ_BUFFER_BYTES: usize = 64 << 10;
 
-/// An attempt to connect to a peer is repeated after this: the kernel repeats one that was lost only after a second. A
-/// distant peer gets more time.
+/// The timeout after which an attempt to connect to a peer is repeated. The kernel would repeat a
+/// lost attempt only after a second. A distant peer gets more time.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A connection to a peer breaks when sent data stays unacknowledged for so long. Left to itself
-/// the kernel tries more and more seldom: after a minute without a network, once in a minute.
+/// A connection to a peer is closed when sent data stays unacknowledged for this long. The kernel's
+/// own retransmissions back off exponentially: after a minute without a network, it retries only
+/// once a minute.
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
 
-/// A connection is closed if bytes arrive for so long without ending a frame: the longest frame at 4 Mbit/s. A
-/// frame's checksum is read last, so a damaged length would otherwise swallow all messages for hours.
+/// A connection is closed if bytes keep arriving for this long without completing a frame. This is
+/// enough for the longest frame at 4 Mbit/s. A frame's checksum is read last, so a corrupted length
+/// could otherwise swallow all messages for hours.
 pub(crate) const FRAME_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Wait before the second attempt to connect; doubles with each further one.
+/// The delay before the second attempt to connect. It doubles with each further attempt.
 pub const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(25);
 
-/// Longest wait between attempts to connect: a healed cut is noticed within an election timeout.
+/// The longest delay between attempts to connect. It is short enough that the end of a network
+/// partition is noticed within an election timeout.
 pub const RECONNECT_DELAY_MAX: Duration = Duration::from_millis(200);
 
-/// A request that has reached no leader is refused after this: several elections, each at most two
-/// election timeouts of 300 ms.
+/// How long a request may go without reaching a leader before it is refused. This allows for
+/// several elections, each of which takes at most two election timeouts of 300 ms.
 pub const LEADERLESS_MAX: Duration = Duration::from_secs(2);
 
-/// While there is no leader to hand requests to, they are tried again this often.
+/// The interval at which requests are retried while no leader can be reached.
 pub const ROUTE_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A request that has no answer after this is answered without one: a write as unknown.
+/// How long a request waits for its answer. A write that times out has an unknown outcome.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests of this node's clients that are open at once in one group, in whatever state.
+/// The maximum number of open requests from this node's clients to one group, in any stage.
 pub const CLIENT_REQUESTS_MAX: usize = 8192;
 
-/// Effects of a [`crate::machine::Process`] that wait for its disk or its host, above which it takes no
-/// further input: 64 MiB if all are messages of the greatest length.
+/// The number of a [`crate::machine::Process`]'s effects that may wait for its disk or its host
+/// before it stops taking input. They take 64 MiB if all are messages of the maximum length.
 pub const WAITING_EFFECTS_MAX: usize = 1024;
 
-/// How often a leader looks whether the copy for a repair is ready, and tells who waits for it.
+/// How often a leader checks whether a repair snapshot is ready, and reports that to the node that
+/// is waiting for it.
 pub const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Either end of a repair gives up on the other after this silence: the leader's write may take
-/// [`REQUEST_TIMEOUT`].
+/// How long either side of a repair tolerates silence from the other before giving up. It allows
+/// for the leader's write, which may take [`REQUEST_TIMEOUT`].
 pub const REPAIR_SILENCE_MAX: Duration = REQUEST_TIMEOUT.saturating_mul(2);
 
-/// Nodes that get a copy at once: a minority of the largest group. Each keeps a checkpoint's pages in use.
+/// The maximum number of nodes that receive a repair snapshot at once, which is a minority of the
+/// largest group. Each transfer keeps a checkpoint's pages in use.
 pub const REPAIRS_MAX: usize = 3;
 
-/// To apply one batch of entries for longer is worth a warning: a third of the usual election timeout.
+/// A warning is logged if applying one batch of entries takes longer than this, which is a third of
+/// the usual election timeout.
 pub const SLOW_APPLY: Duration = Duration::from_millis(100);
 
-/// For how long the host applies entries and answers reads before it takes inputs again: a tenth of the
-/// usual heartbeat interval.
+/// How long the host applies entries and answers reads before it takes inputs again. This is a
+/// tenth of the usual heartbeat interval.
 pub(crate) const APPLY_SLICE: Duration = Duration::from_millis(5);
 
-/// Requests of this node's clients that are open at once in all groups. A few groups without a leader
-/// leave room for the others.
+/// The maximum number of open requests from this node's clients across all groups. It is large
+/// enough that a few groups without a leader leave room for the others.
 pub(crate) const NODE_REQUESTS_MAX: usize = 8 * CLIENT_REQUESTS_MAX;
 
-/// A request is refused after this if every node that it reached has no replica of the group. A group that
-/// was just split off starts within this time.
+/// A request is refused after this time if none of the nodes that it reached has a replica of the
+/// group. A group that was just created by a split starts within this time.
 pub(crate) const NO_REPLICA_MAX: Duration = Duration::from_millis(300);
 
-/// A write waits for so long while the leader's store is behind, and is then refused. The wait slows its
-/// client, which would otherwise retry at once.
+/// How long a write waits while the leader's store is behind, before it is refused. The wait slows
+/// down the client, which would otherwise retry at once.
 pub(crate) const BEHIND_MAX: Duration = Duration::from_millis(500);
 
-/// Nodes that a request tries in a row before it waits for [`ROUTE_RETRY_INTERVAL`].
+/// The number of nodes that a request tries in a row before it waits for [`ROUTE_RETRY_INTERVAL`].
 pub(crate) const HOPS_MAX: usize = 8;
 
-/// Leaders that a node remembers of groups without a local replica: about 4 MiB.
+/// The maximum number of cached leaders of groups that have no local replica. A full cache takes
+/// about 4 MiB.
 pub(crate) const LEADERS_CACHED_MAX: usize = 1 << 17;
 
-/// Nodes whose addresses a node keeps.
+/// The maximum number of nodes whose addresses a node keeps.
 pub(crate) const PEERS_MAX: usize = 4096;
 
-/// Longest address of a node: a host name of 253 bytes and a port.
+/// The maximum length of a node's address: a host name of 253 bytes and a port.
 pub(crate) const ADDRESS_LENGTH_MAX: usize = 260;
 
-/// Clients, such as routers, that are connected to the peer port at once.
+/// The maximum number of clients, such as routers, that are connected to the peer port at once.
 pub(crate) const CLIENTS_MAX: usize = 256;
 
-/// A call that has no answer after this ends as unknown. A service may make one request of its own.
+/// How long a call waits for its answer before it ends with an unknown outcome. This leaves time
+/// for the service to make one request of its own.
 pub const CALL_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_mul(2);
 
-/// Calls that a node waits for in one service, and calls that one service runs at once.
+/// The maximum number of outgoing calls that a node has open for one service, and also of incoming
+/// calls that one service runs at once.
 pub(crate) const CALLS_MAX: usize = 8192;
 
-/// Longest call, answer or one-way message.
+/// The maximum length of a call, an answer or a one-way message.
 pub const CALL_BYTES_MAX: usize = ringleader_wire::limits::COMMAND_LENGTH_MAX;
 
 /// The streams of the log that are journals. The others belong to replicas.
 pub const JOURNAL_STREAMS: Range<u64> = ringleader_replica::host::JOURNALS;
 
-/// Threads that read from the store and the log for the host: so many reads may wait for the disk at once.
+/// The number of threads that read from the store and the log for the host, and therefore the
+/// number of reads that can wait for the disk at once.
 pub(crate) const READ_THREADS: usize = 4;
 
-/// A task that waits for the store tries again after this, even if no job has completed.
+/// The longest time that a task waits for the store before it tries again, even if no job has
+/// completed.
 pub const STORE_PROGRESS_MAX: Duration = Duration::from_millis(100);
 
 /// The interval of [`ringleader_storage::store::Store::tick`].
@@ -194,87 +217,100 @@ pub(crate) const STORE_TICK: Duration = Duration::from_secs(1);
 /// The service on which nodes report the state of their disks and relay frames. Its messages reach no listener.
 pub const SPACE_SERVICE: u8 = u8::MAX;
 
-/// The time between two measurements of the free space.
+/// The range of intervals between two measurements of the free disk space.
 pub(crate) const SPACE_INTERVAL: RangeInclusive<Duration> =
     Duration::from_millis(20)..=Duration::from_millis(500);
 
-/// A node whose disk is full measures it and tells its peers this often.
+/// How often a node whose disk is full measures its free space and notifies its peers.
 pub(crate) const FULL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Peers believe a full disk for this long, so that a full node which has stopped blocks no writes.
+/// How long a peer's report of a full disk stays valid. The report expires so that a full node that
+/// has stopped does not block writes.
 pub(crate) const FULL_ANNOUNCED_FOR: Duration = Duration::from_secs(3);
 
-/// How long a node that starts waits for the greeting of a peer that it has not found unreachable.
+/// How long a starting node waits for a peer's greeting, unless it has found the peer to be
+/// unreachable.
 pub(crate) const GREETING_TIMEOUT: Duration = HANDSHAKE_TIMEOUT;
 
 /// A request that takes this long is reported in the log. That is many times the latency of a healthy write in one region.
 #[doc(hidden)]
 pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
 
-/// A node logs at most one line about slow requests in this time.
+/// The minimum interval between two log lines about slow requests.
 #[doc(hidden)]
 pub const SLOW_REQUEST_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A node asks the kernel at most this often how long the protocol thread has waited for a core. Each time costs a system call.
+/// The minimum interval between two queries to the kernel about how long the protocol thread has
+/// waited for a core. Each query costs a system call.
 pub(crate) const SCHEDULER_SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
 
-/// How often a node grades its disk and its links, and checks its ways to its peers.
+/// The length of a tick: the interval at which a node rates the health of its disk and links, and
+/// checks its routes to its peers.
 pub(crate) const WATCH_TICK: Duration = Duration::from_millis(250);
 
-/// A node announces its grades after this many ticks, and whenever they change.
+/// The number of ticks between a node's announcements of its health. A change is announced at once.
 pub(crate) const ANNOUNCEMENT_TICKS: u32 = 2;
 
-/// A node measures the round trip of a fast link after this many ticks, and that of a slow link at each tick.
+/// The number of ticks between round-trip measurements of a fast link. A slow link is measured at
+/// every tick.
 pub(crate) const ECHO_TICKS: u32 = 8;
 
-/// An echo counts as lost after this many ticks. An earlier release returns none.
+/// The number of ticks after which an echo counts as lost. Nodes of an earlier release never answer
+/// an echo.
 pub(crate) const ECHO_LOST_TICKS: u32 = 20;
 
-/// A peer from which nothing has come for this many ticks is mute: three announcements are missing.
+/// The number of ticks without any frame from a peer after which it counts as mute. By then, three
+/// announcements have been missed.
 pub(crate) const MUTE_TICKS: u32 = 7;
 
-/// A connection that seems to carry nothing is replaced after this many ticks.
+/// The number of ticks after which a connection that seems to deliver nothing is replaced.
 pub(crate) const REDIAL_TICKS_MIN: u32 = 4;
 
-/// That wait doubles while the replacements do no better, up to this many ticks.
+/// The upper limit on the ticks before a connection is replaced. The wait doubles each time that a
+/// replacement delivers nothing either.
 pub(crate) const REDIAL_TICKS_MAX: u32 = 64;
 
 /// The connection for snapshots counts as stuck if no part has been acknowledged for this many ticks.
 pub(crate) const SNAPSHOT_STUCK_TICKS: u32 = 20;
 
-/// If a link stalls twice within this many ticks, requests avoid it for as many more.
+/// If a link stalls twice within this many ticks, requests avoid it for the same number of ticks.
 pub(crate) const STALL_TICKS: u32 = 120;
 
-/// A detour ends after this many ticks without a ping or its answer.
+/// The number of ticks without a ping or a pong after which a relay is no longer used.
 pub(crate) const DETOUR_TICKS: u32 = 4;
 
-/// For how many ticks a detour is sought to a node whose address is unknown.
+/// The number of ticks for which a node searches for a relay to a peer whose address is unknown.
 pub(crate) const WANTED_TICKS: u32 = 20;
 
-/// Peers to which a detour is sought in one tick.
+/// The maximum number of peers for which a node searches for a relay in one tick.
 pub(crate) const PINGS_PER_TICK: usize = 64;
 
-/// A grade fails after 1.5 s of slow samples, and is sound again after 10 s of quick ones.
+/// The rule for health levels: a disk or link is rated as failed after 1.5 s of slow samples, and
+/// as healthy again after 10 s of quick samples.
 pub(crate) const GRADING: ringleader_core::host::fitness::Grading =
     ringleader_core::host::fitness::Grading { strikes: 6, probation: 40 };
 
-/// A commit of the log is quick below the first of these, and slow from the second on, which is longer than the usual
-/// election timeout. Disks that are alike seldom differ by so much.
+/// A log commit counts as quick if it takes less than this, and as slow if it takes at least
+/// `DISK_SLOW`, which is longer than the usual election timeout. The gap between the two is wide
+/// because similar disks seldom differ by that much.
 pub(crate) const DISK_QUICK: Duration = Duration::from_millis(150);
 pub(crate) const DISK_SLOW: Duration = Duration::from_millis(400);
 
-/// A store hangs if requests have waited this long without any of its reads ending.
+/// The store counts as hung if requests have waited this long without any of its reads completing.
 pub(crate) const STORE_HUNG: Duration = Duration::from_secs(2);
 
-/// A flush counts as waiting once it has taken this long and the store is full.
+/// While the store is full, the time that a flush takes beyond this limit counts as waiting for the
+/// disk.
 pub(crate) const FLUSH_MAX: Duration = Duration::from_secs(20);
 
-/// An idle disk whose last commit was not quick is measured again after this many ticks.
+/// The number of ticks after which an idle disk is probed again if its last commit was not quick.
 pub(crate) const DISK_PROBE_TICKS: u32 = 8;
 
-/// A leader that gives up its group holds back writes for at most the first of these, and tries again after the second.
+/// The longest time that an unhealthy leader holds back writes to transfer its leadership. If the
+/// transfer fails, the next attempt starts `YIELD_REST` after the previous one began.
 pub(crate) const YIELD_MAX: Duration = Duration::from_secs(4);
 pub(crate) const YIELD_REST: Duration = Duration::from_secs(20);
 
-/// Groups that a node begins to give up in one tick. Each transfer wakes its group.
+/// The maximum number of leadership transfers that an unhealthy node starts in one tick. Each
+/// transfer wakes its group.
 pub(crate) const YIELDS_PER_TICK: usize = 64;

@@ -1,7 +1,7 @@
-//! The host of this node, as the driver shares it with handles and readers on the same thread.
+//! This node's host, which the driver shares with the handles and readers on the same thread.
 //!
-//! The driver borrows the host only between two awaits, and never while it calls other code. So a reader
-//! can look at a replica directly, without a message.
+//! The driver never holds a borrow of the host across an await, or while it calls other code. A
+//! reader can therefore access a replica directly, without sending a message.
 
 use crate::driver::OpenCommit;
 use crate::space::{Room, Space};
@@ -17,36 +17,39 @@ use std::rc::Rc;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// Hears that a local replica has started, was removed, or has another role or leader.
+/// A callback for when a local replica starts, is removed, or changes its role or leader.
 pub(crate) type Observer = Rc<dyn Fn(GroupId)>;
 
-/// The host, and the signals around it.
+/// The host, together with the state and notifications that the driver shares with other tasks.
 pub(crate) struct Local<S: ReplicatedState> {
-    /// `None` on a client, and once the node has stopped.
+    /// The host. It is `None` on a client, and once the node has stopped.
     host: RefCell<Option<Host<S>>>,
     /// The groups below this one are home groups. A node with fixed states may have any number of them.
     homes_end: GroupId,
     /// The home groups whose replicas were stopped before the node.
     stopped: RefCell<BTreeSet<GroupId>>,
-    /// For each replica whose removal a peer has reported, the index of that configuration.
+    /// For each local replica whose removal a peer has reported, the log index of the configuration
+    /// that removed it.
     removed: RefCell<BTreeMap<GroupId, LogIndex>>,
     observers: RefCell<Vec<Observer>>,
-    /// The store may have jobs that the driver has not seen.
+    /// Wakes the driver, because the store may have jobs that the driver has not seen.
     woken: Notify,
-    /// A job of the store has completed.
+    /// Notified whenever a job of the store has completed.
     progress: Notify,
-    /// The driver has ended a turn, and whether anybody waits for that.
+    /// The notification for the end of a driver turn, and a flag that is set while any task waits
+    /// for it.
     turn: (Notify, Cell<bool>),
     pub(crate) space: Space,
     pub(crate) open_commit: OpenCommit,
     pub(crate) stopwatch: Rc<Stopwatch>,
-    /// What the driver has found at its last tick.
+    /// The disk and link problems that the driver found at its last tick.
     pub(crate) impairments: RefCell<crate::Impairments>,
 }
 
-/// The status of local replicas, for a [`crate::Handle`], which does not know their state's type.
+/// Provides the status of local replicas to a [`crate::Handle`], which is not generic over their
+/// state's type.
 pub(crate) trait Statuses {
-    /// The slot and the status of the local replica of a group.
+    /// Returns the slot and the status of the local replica of a group.
     fn status(&self, group: GroupId) -> Option<(ReplicaId, Status)>;
 }
 
@@ -92,7 +95,7 @@ impl<S: ReplicatedState> Local<S> {
         self.with_host(|host| host.replica(group).filter(|_| !self.is_stopped(group)).map(look))?
     }
 
-    /// Whether the replica of a group belongs to it, as far as this node knows.
+    /// Returns whether the local replica is a member of its group, as far as this node knows.
     pub(crate) fn is_member(&self, group: GroupId, replica: &Replica<S>) -> bool {
         let raft = replica.group();
         let is_superseded = |&index: &LogIndex| raft.members_index() < index;
@@ -100,8 +103,9 @@ impl<S: ReplicatedState> Local<S> {
             && !self.removed.borrow().get(&group).is_some_and(is_superseded)
     }
 
-    /// The state of a replica, if it may answer eventual reads. One that is no member may not: it is new and
-    /// still empty, or it was removed and would fall behind for ever.
+    /// Returns the state of a replica if it may answer eventual reads. A replica that is not a
+    /// member may not, because it is either new and still empty, or was removed and will never
+    /// catch up.
     pub(crate) fn readable_eventually<'r>(
         &self,
         group: GroupId,
@@ -110,7 +114,8 @@ impl<S: ReplicatedState> Local<S> {
         replica.readable_eventually().filter(|_| self.is_member(group, replica))
     }
 
-    /// A member whose full disk stops the group's writes, if the local replica leads the group and the command adds data.
+    /// Returns a member whose full disk prevents this write, if there is one. The check applies
+    /// only if the local replica leads the group and the command adds data.
     pub(crate) fn lacks_room(
         &self,
         own: NodeId,
@@ -137,7 +142,8 @@ impl<S: ReplicatedState> Local<S> {
         }
     }
 
-    /// A peer says that the configuration at `index` lacks the local replica, or that replica is gone.
+    /// Records a peer's report that the configuration at `index` excludes the local replica. Clears
+    /// the record if `index` is `None` or the replica no longer exists.
     pub(crate) fn set_removed(&self, group: GroupId, index: Option<LogIndex>) {
         let mut removed = self.removed.borrow_mut();
         let known = removed.get(&group).copied().unwrap_or_default();
@@ -161,7 +167,8 @@ impl<S: ReplicatedState> Local<S> {
         self.stopped.borrow().contains(&group)
     }
 
-    /// Drops the host with its states, and the observers, which may hold the node.
+    /// Drops the host with its states. Also drops the observers, because they may hold references
+    /// to the node.
     pub(crate) fn close(&self) {
         drop(self.host.take());
         drop(self.observers.take());

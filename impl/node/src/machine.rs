@@ -1,8 +1,9 @@
-//! Any machine as a process: on the links, listener, log thread and clock of a node.
+//! Runs any `Machine` as a process, using the same links, listener, log thread and clock as a node.
 //! `docs/guide/state-machines.md` has an example.
 //!
-//! The host owns the [`Process`] and calls [`Process::turn`] in a loop. Between turns it may look at
-//! the machine, make requests, and answer what the machine has asked.
+//! The host, which here is the application, owns the [`Process`] and calls [`Process::turn`] in a
+//! loop. Between turns, the host may inspect the machine, make requests, and answer the machine's
+//! questions.
 
 use crate::clock::Clock;
 use crate::error::NodeError;
@@ -27,36 +28,40 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// A machine uses the log's stream and the frames of this group.
+/// The group whose log stream and frames a machine uses.
 const GROUP: GroupId = GroupId(0);
 
-/// A process's place among its peers.
+/// The identity of a process, and the means to communicate with its peers.
 #[derive(Debug)]
 pub struct Endpoint {
-    /// Who it is.
+    /// The id of this process.
     pub id: ReplicaId,
-    /// Where its peers reach it.
+    /// The listener to which the peers connect.
     pub listener: TcpListener,
-    /// Where it reaches them. It talks to no other node; its own entry is ignored.
+    /// The address of each peer. The process communicates with no other node, and ignores its own
+    /// entry.
     pub peers: BTreeMap<ReplicaId, String>,
-    /// Encrypts what they say. All have it, or none.
+    /// The TLS settings that encrypt traffic between the peers. Either all peers use TLS, or none
+    /// does.
     pub tls: Option<PeerTls>,
 }
 
-/// What a machine has for its host.
+/// An output of a machine that its host must handle.
 pub enum Notice<M: Machine> {
     /// A request has ended.
     Answer {
-        /// Which request.
+        /// The id of the request.
         id: RequestId,
-        /// How it ended.
+        /// The machine's answer to the request.
         answer: M::Answer,
     },
-    /// The machine asks; the host replies by [`Process::tell`], now or later.
+    /// A question from the machine, which the host answers with [`Process::tell`], either at once
+    /// or later.
     Ask(M::Ask),
 }
 
-/// Why a process did not start, or ended. The outcome of open requests is unknown.
+/// The reason that a process failed to start or has stopped. The outcome of open requests is
+/// unknown.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProcessError {
@@ -71,7 +76,8 @@ pub enum ProcessError {
     Halted(&'static str),
 }
 
-/// A request was refused and has no effect: too much waits for the disk or the host.
+/// The request was refused and has no effect, because too much work is waiting for the disk or the
+/// host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too much waits for the disk or the host")]
 pub struct Busy;
@@ -85,17 +91,19 @@ pub struct Process<M: Machine> {
     log: LogWriter,
     network: Rc<Network>,
     inputs: mpsc::Receiver<input::Input>,
-    /// Leads to `inputs`, for what the machine sends to itself.
+    /// The sender for `inputs`, used for messages that the machine sends to itself.
     loopback: mpsc::Sender<input::Input>,
-    /// The rest of one read from a socket.
+    /// The frames from the last socket read that have not been handled yet.
     arrived: VecDeque<(ReplicaId, Arrived)>,
     notices: VecDeque<Notice<M>>,
-    /// Links and listener. Never read: dropping it ends them.
+    /// The tasks of the links and the listener. They are held only so that dropping the process
+    /// ends them.
     _tasks: Tasks,
 }
 
 impl<M: Runnable> Process<M> {
-    /// Starts a machine from what its log holds. Its clock counts microseconds from now.
+    /// Starts a machine from the contents of its log. The machine's clock counts microseconds from
+    /// now.
     ///
     /// # Errors
     /// When the log is not that of this machine, or no thread can be started.
@@ -135,20 +143,21 @@ impl<M: Runnable> Process<M> {
         Ok(process)
     }
 
-    /// The machine, to look at. What it holds need not be durable yet.
+    /// Returns the machine for inspection. Its state is not necessarily durable yet.
     pub fn machine(&self) -> &M {
         self.interpreter.machine()
     }
 
-    /// What the machine's clock shows.
+    /// Returns the current time on the machine's clock.
     pub fn now(&self) -> Tick {
         self.clock.now()
     }
 
-    /// Makes a request, under an id that no open one has. A later turn brings its answer.
+    /// Submits a request, whose id must differ from that of every open request. A later turn
+    /// returns the answer.
     ///
     /// # Errors
-    /// When too much waits already. Turns make room.
+    /// Fails if too much work is already waiting. Calling `turn` makes room.
     pub fn request(&mut self, id: RequestId, request: M::Request) -> Result<(), Busy> {
         if self.is_busy() {
             return Err(Busy);
@@ -162,13 +171,15 @@ impl<M: Runnable> Process<M> {
         self.step(Input::Told(told));
     }
 
-    /// Returns the next notice. If there is none, waits for the disk, a timer or a peer, and lets the
-    /// machine know. Nothing is lost when it is cancelled, so it may be a branch of `select!`.
+    /// Returns the next notice. If there is none, waits for the disk, a timer or a peer, passes
+    /// that event to the machine, and returns `None`. This method is cancel safe, so it may be a
+    /// branch of `select!`.
     ///
     /// # Errors
     /// When the machine has halted or the log has failed. The host must drop the process then.
     pub async fn turn(&mut self) -> Result<Option<Notice<M>>, ProcessError> {
-        // Links share this thread, and a machine may always have something to do.
+        // Yield to the link tasks now and then. They share this thread, and a machine may always
+        // have work to do.
         tokio::task::coop::consume_budget().await;
         if let Some(notice) = self.notices.pop_front() {
             return Ok(Some(notice));
@@ -190,7 +201,8 @@ impl<M: Runnable> Process<M> {
                 }
             }
             input = self.inputs.recv(), if has_room => {
-                // The only other input says that a link broke: to a machine, messages were lost.
+                // The only other input reports a broken link. It can be ignored, because to a
+                // machine that is just message loss.
                 if let Some(input::Input::Frames { from, frames, .. }) = input
                     && let Some(from) = from.configured()
                 {
@@ -241,7 +253,8 @@ impl<M: Runnable> Process<M> {
         }
     }
 
-    /// What finds no connection or no room is lost, as the contract allows.
+    /// Sends a message to a peer or to the machine itself. The message is dropped if there is no
+    /// connection or no room, which the machine's contract allows.
     fn send(&self, to: ReplicaId, message: Command) {
         let frame = Frame::Machine(message);
         if to == self.id {
@@ -254,10 +267,11 @@ impl<M: Runnable> Process<M> {
     }
 }
 
-/// Waits so many microseconds, or for ever.
+/// Sleeps for the given number of microseconds, or forever if it is `None`.
 async fn elapse(micros: Option<u64>) {
     match micros {
-        // Even an empty sleep lasts until the next millisecond: a busy peer would always come first.
+        // Do not sleep at all. Even a zero-length sleep lasts until the next millisecond, so a busy
+        // peer would always win the `select!`.
         Some(0) => {}
         Some(micros) => sleep(Duration::from_micros(micros)).await,
         None => std::future::pending().await,

@@ -1,4 +1,4 @@
-//! [`Node`]: what a server holds of a running node. It reaches any group, any peer and the local store.
+//! [`Node`]: a server's handle to a running node, which gives access to any group, any peer and the local store.
 
 use crate::client::{Handle, Hosted, Reader, Route};
 use crate::clock::Clock;
@@ -29,7 +29,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
-/// A running node, or a client of a cluster. Clones are the same node; they stay on its thread.
+/// A running node, or a client of a cluster. Clones refer to the same node, and must stay on its
+/// thread.
 pub struct Node<S: ReplicatedState>(pub(crate) Rc<Parts<S>>);
 
 /// What the clones of a [`Node`] share with its driver.
@@ -48,80 +49,85 @@ pub(crate) struct Parts<S: ReplicatedState> {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ReplicaReport {
-    /// Its role, indexes and configuration.
+    /// The replica's role, indexes and configuration.
     pub status: Status,
-    /// The slot that it holds in its group.
+    /// The slot that the replica holds in its group.
     pub slot: ReplicaId,
-    /// Which node holds which slot. A home group has none until one is assigned.
+    /// The group's peer list, which maps slots to nodes. A home group has none until one is
+    /// assigned.
     pub roster: Option<PeerList>,
     /// The node of the leader, if the replica knows it.
     pub leader: Option<NodeId>,
-    /// The replica that is catching up to become a member, if this one leads.
+    /// The replica that is catching up to become a member, if the local replica is the leader.
     pub learner: Option<ReplicaId>,
     /// Whether the group is idle and its timers are suspended.
     pub asleep: bool,
 }
 
 impl<S: ReplicatedState + 'static> Node<S> {
-    /// This node's id. A client has a random one, for which [`Node::is_client`] holds.
+    /// Returns this node's id. A client (see [`Node::is_client`]) has a random id.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.0.network.id()
     }
 
-    /// Whether this is a client: it has no store, no replicas and no listener.
+    /// Returns whether this is a client, which has no store, no replicas and no listener.
     #[must_use]
     pub fn is_client(&self) -> bool {
         self.0.journals.is_none()
     }
 
-    /// What this node knows about its cluster.
+    /// Returns this node's information about its cluster.
     ///
     /// # Panics
-    /// Never: only the superseded `start` makes a node without it, and does not hand that node out.
+    /// Does not panic in practice. Only the superseded `start` creates a node without a cluster,
+    /// and it never exposes that node.
     #[must_use]
     pub fn cluster(&self) -> &Cluster {
         self.0.network.cluster().expect("a public node knows its cluster")
     }
 
-    /// The store that all local replicas share. A client has none, nor has a node with fixed states.
+    /// Returns the store that all local replicas share, or `None` for a client or a node with fixed
+    /// states.
     #[must_use]
     pub fn store(&self) -> Option<&Store> {
         self.0.store.as_ref()
     }
 
-    /// Looks at the host: its replicas, peer lists and states. A client has none, nor has a stopped node.
+    /// Calls `look` on the host, which holds the replicas, peer lists and states. Returns `None`
+    /// for a client or a stopped node.
     pub fn with_host<T>(&self, look: impl FnOnce(&Host<S>) -> T) -> Option<T> {
         self.0.local.with_host(look)
     }
 
-    /// The groups of which this node holds a replica, in ascending order.
+    /// Returns the groups of which this node holds a replica, in ascending order.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupId> {
         self.0.local.with_host(|host| host.groups().collect()).unwrap_or_default()
     }
 
-    /// This node's replica of a group, if it has one.
+    /// Returns this node's replica of a group, if it has one.
     #[must_use]
     pub fn replica(&self, group: GroupId) -> Option<Hosted<S>> {
         self.0.local.with_replica(group, |_| ()).map(|()| self.group(group, &[]))
     }
 
-    /// A way to reach a group, whether this node holds a replica or not. Requests go as those of
-    /// [`Node::write`] do; the reader finds nothing while there is no local replica.
+    /// Returns a handle and a reader for a group, whether or not this node holds a replica of it.
+    /// Requests are routed in the same way as by [`Node::write`]. The reader returns `None` while
+    /// there is no local replica.
     #[must_use]
     pub fn group(&self, group: GroupId, hints: &[NodeId]) -> Hosted<S> {
         let handle = Handle::new(self.route(group, hints), Rc::clone(&self.0.local) as _);
         Hosted { handle, reader: self.reader(group) }
     }
 
-    /// Direct reads of the local replica of a group. This allocates nothing.
+    /// Returns a reader for direct reads of a group's local replica. This does not allocate.
     #[must_use]
     pub fn reader(&self, group: GroupId) -> Reader<S> {
         Reader { local: Rc::clone(&self.0.local), group, clock: self.0.clock.clone() }
     }
 
-    /// The state of this node's replica of a group, if it has one.
+    /// Returns the state of this node's replica of a group, if it has one.
     #[must_use]
     pub fn report(&self, group: GroupId) -> Option<ReplicaReport> {
         self.0.local.with_host(|host| {
@@ -137,43 +143,46 @@ impl<S: ReplicatedState + 'static> Node<S> {
         })?
     }
 
-    /// The node that leads a group, as far as the local replica knows.
+    /// Returns the node that leads a group, as far as the local replica knows.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.0.local.with_host(|host| host.leader(group))?
     }
 
-    /// Calls `changed` whenever a local replica starts, is removed, or changes its role or leader. It runs
-    /// on the driver's task, so it must be brief; it may use this node.
+    /// Calls `changed` whenever a local replica starts, is removed, or changes its role or leader.
+    /// The callback runs on the driver's task, so it must return quickly. It may use this node.
     pub fn on_change(&self, changed: impl Fn(GroupId) + 'static) {
         self.0.local.observe(Rc::new(changed));
     }
 
-    /// Has a command applied by the group's leader. Without a local replica that knows the leader, the node
-    /// searches among `hints`, or among all peers if there are none, and remembers what it finds. A command
-    /// that a leader may have seen is never sent again.
+    /// Applies a command through the group's leader. If no local replica knows the leader, the node
+    /// searches for it among `hints`, or among all peers if `hints` is empty, and caches the
+    /// result. A command that a leader may have seen is never sent again.
     pub async fn write(&self, group: GroupId, hints: &[NodeId], command: Command) -> Outcome {
         self.route(group, hints).ask(Asked::Write, command).await
     }
 
-    /// Has a command applied if the local replica leads, and refuses it otherwise. Such writes, changes and
-    /// transfers reach the replica in the order in which they are made.
+    /// Applies a command if the local replica is the leader, and refuses it otherwise. These
+    /// writes, membership changes and transfers reach the replica in the order in which they are
+    /// made.
     pub async fn write_here(&self, group: GroupId, command: Command) -> Outcome {
         self.route(group, &[]).ask(Asked::WriteHere, command).await
     }
 
-    /// Answers a query with the effect of every write that was answered before. It is routed as a write is.
+    /// Runs a linearizable query, which reflects every write that was acknowledged before it. The
+    /// query is routed like a write.
     pub async fn read(&self, group: GroupId, hints: &[NodeId], query: Command) -> Outcome {
         self.route(group, hints).ask(Asked::Read, query).await
     }
 
-    /// Answers a query from what some storage replica has applied: the local one if there is one.
+    /// Runs an eventually consistent query on a storage replica, preferring the local one.
     pub async fn read_eventual(&self, group: GroupId, hints: &[NodeId], query: Command) -> Outcome {
         self.route(group, hints).ask(Asked::ReadEventual, query).await
     }
 
-    /// Gives this node a group's peer list, and returns once that is durable. With `create`, a node that the
-    /// peer list lists and that has no replica makes an empty one. A node that stops first never answers.
+    /// Assigns a group's peer list on this node, and returns once the list is durable. If `create`
+    /// is true and this node is in the list but has no replica, it creates an empty one. The future
+    /// never completes if the node stops first.
     ///
     /// # Errors
     /// When the host refuses the peer list.
@@ -203,7 +212,8 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.route(group, &[]).transfer(to).await
     }
 
-    /// Has other nodes lead all groups that this one leads, as [`Handle::hand_over`] does for one.
+    /// Transfers the leadership of every group that this node leads to another node, as
+    /// [`Handle::hand_over`] does for one group.
     pub async fn hand_over(&self) {
         let leads = |group: &GroupId| {
             self.0.local.with_replica(*group, |it| it.status().role) == Some(Role::Leader)
@@ -217,13 +227,13 @@ impl<S: ReplicatedState + 'static> Node<S> {
                 let _ = ended.await;
             }
         };
-        // However it ends, the caller goes on to stop the node.
+        // The result does not matter, because the caller stops the node in any case.
         let _ = system::paced_timeout(HAND_OVER_MAX, all).await;
     }
 
     /// Stops the node; [`crate::Running`] then ends.
     pub async fn stop(&self) {
-        // A closed channel means that it has stopped.
+        // A closed channel means that the node has already stopped.
         let _ = self.0.inputs.send(Input::Stop(None)).await;
     }
 
@@ -232,8 +242,9 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.inputs.closed().await;
     }
 
-    /// Makes this node and its peers check each other for forgotten data. Call it before the node's tasks have run,
-    /// with the end of its log, and spawn the result.
+    /// Starts data-loss detection, in which this node and its peers check each other for lost data.
+    /// `end` is the end of this node's log. Call this before the node's tasks first run, and spawn
+    /// the returned future.
     #[doc(hidden)]
     #[must_use]
     pub fn start_witness(&self, runs: Runs, end: u64) -> LocalBoxFuture<()> {
@@ -247,39 +258,42 @@ impl<S: ReplicatedState + 'static> Node<S> {
         })
     }
 
-    /// Returns once no reachable peer knows of data that this node has forgotten. It must serve nothing before.
+    /// Waits until it is established that no reachable peer knows of data that this node has lost.
+    /// The node must not serve anything until then.
     #[doc(hidden)]
     pub async fn cleared(&self) {
         self.0.network.witness.cleared().await;
     }
 
-    /// Returns the first peer that shows that this node has forgotten data.
+    /// Waits until a peer shows that this node has lost data, and returns that peer.
     #[doc(hidden)]
     pub async fn contradicted(&self) -> NodeId {
         self.0.network.witness.contradicted().await
     }
 
-    /// An epoch with which this node accepts a repaired log of a peer.
+    /// Returns an epoch under which this node will accept a peer's repaired log.
     #[doc(hidden)]
     #[must_use]
     pub fn next_epoch(&self, of: NodeId, unix_ms: u64) -> u64 {
         self.0.network.witness.next_epoch(of, unix_ms)
     }
 
-    /// Says where a node listens, and connects to it. The store remembers the address. An address in this
-    /// node's configuration stays as it is.
+    /// Records the address at which a node listens, and connects to it. The address is saved in the
+    /// store. An address from this node's configuration is not overridden.
     pub fn set_address(&self, node: NodeId, address: String) {
         self.0.network.learn(node, address);
     }
 
-    /// Lets this node and its peers change their addresses, configured ones included. The node announces
-    /// `address`, and asks `seeds` and its peers for the nodes that it cannot reach.
+    /// Allows this node and its peers to change their addresses, including configured addresses.
+    /// The node announces `address` as its own, and asks `seeds` and its peers about the nodes that
+    /// it cannot reach.
     #[doc(hidden)]
     pub fn allow_moves(&self, address: String, seeds: Vec<String>) {
         self.0.network.allow_moves(address, seeds);
     }
 
-    /// Sets how to get the peer address of a node from a seed that names another of its ports.
+    /// Sets the function that finds a node's peer address when a seed names one of the node's other
+    /// ports.
     #[doc(hidden)]
     pub fn set_port_lookup(&self, lookup: fn(String) -> LocalBoxFuture<Option<String>>) {
         self.0.network.port_lookup.set(Some(lookup));
@@ -290,25 +304,27 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.network.forget(node);
     }
 
-    /// The other nodes whose addresses are known, in ascending order.
+    /// Returns the other nodes whose addresses are known, in ascending order.
     #[must_use]
     pub fn peers(&self) -> Vec<NodeId> {
         self.0.network.peers()
     }
 
-    /// Where this node reaches a peer, or where it tells peers to reach itself.
+    /// Returns the address at which this node reaches a peer. For this node's own id, returns the
+    /// address that it advertises.
     #[must_use]
     pub fn address(&self, node: NodeId) -> Option<String> {
         self.0.network.address(node)
     }
 
-    /// Whether a connection to that node is open. A node always reaches itself.
+    /// Returns whether a connection to `node` is open. A node always counts itself as reachable.
     #[must_use]
     pub fn is_reachable(&self, node: NodeId) -> bool {
         node == self.id() || self.0.network.is_up(node)
     }
 
-    /// The connected peers and clients, each with the highest feature level that it supports.
+    /// Returns the connected peers and clients, each with the highest feature level that it
+    /// supports.
     #[doc(hidden)]
     #[must_use]
     pub fn supported_levels(&self) -> Vec<(NodeId, ringleader_wire::cluster::FeatureLevel)> {
@@ -318,8 +334,8 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Waits until some peer is reachable, and returns it. A client then knows the cluster's identity.
     ///
     /// # Errors
-    /// After `timeout`, with the reason why the last attempt to connect failed. Slow name lookups and handshakes do not
-    /// count against that time.
+    /// Fails after `timeout`, with the reason that the last attempt to connect failed. Time spent
+    /// in slow name lookups and handshakes does not count toward the timeout.
     pub async fn connected(&self, timeout: Duration) -> Result<NodeId, String> {
         let connecting = async {
             loop {
@@ -334,7 +350,8 @@ impl<S: ReplicatedState + 'static> Node<S> {
         })
     }
 
-    /// Answers the calls of a service. Each call runs as a task of its own, and gets the caller's id.
+    /// Registers the handler for calls to a service. Each call runs as a separate task, and
+    /// receives the caller's id.
     pub fn serve(
         &self,
         service: u8,
@@ -352,19 +369,21 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.services.call(to, service, request).await
     }
 
-    /// Receives the one-way messages of a service. `receive` runs on the driver's task, so it must be brief;
-    /// it may use this node.
+    /// Registers the handler for a service's one-way messages. `receive` runs on the driver's task,
+    /// so it must return quickly. It may use this node.
     pub fn listen(&self, service: u8, receive: impl Fn(NodeId, Bytes) + 'static) {
         self.0.services.listen(service, Rc::new(receive));
     }
 
-    /// Sends a one-way message to a node, which may be this one. It may be lost; after `false` it is.
+    /// Sends a one-way message to a node, which may be this one. Returns `false` if the message was
+    /// definitely dropped. It may be lost even if the result is `true`.
     #[allow(clippy::must_use_candidate, reason = "most senders tolerate loss")]
     pub fn send(&self, to: NodeId, service: u8, message: Bytes) -> bool {
         self.0.services.send(to, service, message)
     }
 
-    /// A stream of the node's write-ahead log that belongs to no replica.
+    /// Returns a journal, which is a stream of the node's write-ahead log that belongs to no
+    /// replica.
     ///
     /// # Panics
     /// On a client, and for a stream outside [`crate::limits::JOURNAL_STREAMS`].
@@ -373,13 +392,13 @@ impl<S: ReplicatedState + 'static> Node<S> {
         Journal::new(Rc::clone(self.0.journals.as_ref().expect("a client has no log")), stream)
     }
 
-    /// Has the store's queued jobs run, and returns when the next one has completed, or after
-    /// [`STORE_PROGRESS_MAX`]. The caller then repeats what was pending.
+    /// Starts the store's queued jobs, and returns when the next job has completed, or after
+    /// [`STORE_PROGRESS_MAX`]. The caller should then retry the operation that was pending.
     pub async fn store_progress(&self) {
         let _ = timeout(STORE_PROGRESS_MAX, self.0.local.store_progress()).await;
     }
 
-    /// What is wrong with this node's disk and links.
+    /// Returns the current problems with this node's disk and links.
     #[doc(hidden)]
     #[must_use]
     pub fn impairments(&self) -> crate::Impairments {
@@ -388,28 +407,29 @@ impl<S: ReplicatedState + 'static> Node<S> {
         found
     }
 
-    /// Where the requests that have ended on this node have waited.
+    /// Returns statistics on where this node's completed requests spent their time.
     #[doc(hidden)]
     #[must_use]
     pub fn waits(&self) -> Waits {
         self.0.local.stopwatch.waits()
     }
 
-    /// How many bytes the log has written since this node started. A client has no log.
+    /// Returns how many bytes the log has written since this node started, or `None` for a client.
     #[doc(hidden)]
     #[must_use]
     pub fn log_traffic(&self) -> Option<Traffic> {
         self.0.log_traffic.as_deref().map(TrafficCounters::read)
     }
 
-    /// Whether a node answers, directly or through another node. A paused process stays reachable, and does not answer.
+    /// Returns whether a node is responding, either directly or through a relay. This is stricter
+    /// than `is_reachable`: a paused process keeps its connections open, but does not respond.
     #[doc(hidden)]
     #[must_use]
     pub fn answers(&self, node: NodeId) -> bool {
         node == self.id() || self.0.network.has_way(node)
     }
 
-    /// Whether a peer has announced that its disk is slow.
+    /// Returns whether a peer has announced that its disk is slow.
     #[doc(hidden)]
     #[must_use]
     pub fn has_slow_disk(&self, peer: NodeId) -> bool {
@@ -419,7 +439,8 @@ impl<S: ReplicatedState + 'static> Node<S> {
             .is_some_and(|it| it.disk == ringleader_core::host::fitness::Grade::Failed)
     }
 
-    /// Has the store's queued jobs run. Call it after changing a view or a record outside the host.
+    /// Starts the store's queued jobs. Call this after changing a view or a record outside the
+    /// host.
     pub fn wake_store(&self) {
         self.0.local.wake_driver();
     }

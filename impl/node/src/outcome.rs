@@ -10,25 +10,25 @@ use ringleader_wire::Command;
 pub enum Outcome {
     /// The state machine's answer, in its encoding.
     Done(Command),
-    /// It has had and will have no effect.
+    /// The request has had no effect, and never will.
     Refused(RefusedBecause),
-    /// It may have an effect, now or later, or none.
+    /// The request may or may not have taken effect, and may still take effect later.
     Unknown,
 }
 
-/// How a change of the group ended.
+/// How a membership change or leadership transfer ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChangeOutcome {
-    /// It is committed.
+    /// The change is committed.
     Done,
-    /// It has had and will have no effect: this node does not lead.
+    /// This node is not the leader. The change has had no effect, and never will.
     NotLeader {
-        /// Who does, as far as this node knows.
+        /// The leader, if this node knows it.
         leader: Option<ReplicaId>,
     },
-    /// It has had and will have no effect.
+    /// The change was refused. It has had no effect, and never will.
     Refused(Refusal),
-    /// This node leads no more, and does not know.
+    /// This node is no longer the leader, and does not know whether the change will take effect.
     Unknown,
 }
 
@@ -43,14 +43,15 @@ impl From<ReplicaOutcome> for ChangeOutcome {
     }
 }
 
-/// Why a request has had and will have no effect.
+/// The reason that a request was refused. A refused request has had no effect, and never will.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RefusedBecause {
-    /// This node's replica refused it.
+    /// This node's replica refused the request.
     #[error(transparent)]
     Replica(#[from] Refusal),
-    /// The leader's node refused it: too many requests, or its replica has stopped.
+    /// The leader's node refused the request, because it has too many requests or its replica has
+    /// stopped.
     #[error("the leader refused the request")]
     LeaderBusy,
     /// Too many requests of this node's clients are open.
@@ -59,13 +60,13 @@ pub enum RefusedBecause {
         crate::limits::CLIENT_REQUESTS_MAX
     )]
     Overloaded,
-    /// This node's disk does not take what waits for it.
+    /// This node's disk has stalled, and is not completing its queued writes.
     #[error("the disk of this node has stalled")]
     Stalled,
     /// No leader could be reached.
     #[error("no leader was reached within {} ms", crate::limits::LEADERLESS_MAX.as_millis())]
     NoLeader,
-    /// A read was not answered.
+    /// A read was not answered in time.
     #[error("the read was not answered within {} ms", crate::limits::REQUEST_TIMEOUT.as_millis())]
     TimedOut,
     /// The node is stopping.
@@ -77,7 +78,7 @@ pub enum RefusedBecause {
     /// The leader's node takes no writes until its store has caught up.
     #[error("the leader's store is behind; retry later")]
     Behind,
-    /// The command adds data, and this member of its group has no room for more.
+    /// The command adds data, and the disk of this member of the group is full.
     #[error(
         "the disk of node {0} is full: writes are refused until it has more free space; reads and \
          deletes still work"
@@ -85,7 +86,7 @@ pub enum RefusedBecause {
     DiskFull(NodeId),
 }
 
-/// Why a call has no answer.
+/// The reason that a call returned no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {

@@ -18,7 +18,8 @@ use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-/// A way to ask one group through a node. Clones are the same; they stay on the node's thread.
+/// Sends requests to one group through a node. Clones are interchangeable, and must stay on the
+/// node's thread.
 #[derive(Clone)]
 pub struct Handle {
     pub(super) route: Route,
@@ -27,7 +28,8 @@ pub struct Handle {
     seen: Rc<Cell<(ReplicaId, Status)>>,
 }
 
-/// The way to a group: the driver's inputs, and where the driver looks for the leader.
+/// The information needed to reach a group: the driver's input channel, and hints about which nodes
+/// to ask for the leader.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) inputs: mpsc::Sender<Input>,
@@ -41,20 +43,21 @@ impl Handle {
         Self { route, statuses, seen: Rc::new(Cell::new(seen)) }
     }
 
-    /// The group.
+    /// Returns the id of the group.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.route.group
     }
 
-    /// Which replica of its group this node holds, or held last.
+    /// Returns the id of this node's replica of the group. If the replica has been removed, returns
+    /// the last id that was seen.
     #[must_use]
     pub fn id(&self) -> ReplicaId {
         self.look().0
     }
 
-    /// Where the local replica stands. Without one, this is the last status that was seen, as that of a
-    /// follower that knows no leader.
+    /// Returns the status of the local replica. If there is no local replica, returns the last
+    /// status that was seen, changed to that of a follower with no known leader.
     #[must_use]
     pub fn status(&self) -> Status {
         self.look().1
@@ -70,42 +73,44 @@ impl Handle {
         found
     }
 
-    /// Has a command applied, here or at the leader, and says what that returned.
+    /// Applies a command through the group's leader, which may be on another node, and returns the
+    /// outcome.
     pub async fn write(&self, command: Command) -> Outcome {
         self.route.ask(Asked::Write, command).await
     }
 
-    /// Answers a query with the effect of every write that was answered before.
+    /// Runs a linearizable query, which reflects every write that was acknowledged before it.
     pub async fn read(&self, query: Command) -> Outcome {
         self.route.ask(Asked::Read, query).await
     }
 
-    /// Answers a query from what this node's replica has applied: some prefix of the writes that were
-    /// answered before, and maybe an old one, with or without a leader. If the local replica
-    /// keeps no state or is no member, another node answers.
+    /// Runs an eventually consistent query on this node's replica, which works even without a
+    /// leader. The result reflects some prefix of the acknowledged writes, and may be stale. If the
+    /// local replica keeps no state or is not a member, another node answers.
     pub async fn read_eventual(&self, query: Command) -> Outcome {
         self.route.ask(Asked::ReadEventual, query).await
     }
 
-    /// Changes who takes part in the group. A new member first catches up, which may take long.
-    /// Dropping the future does not cancel the change.
+    /// Changes the group's membership. A new member must catch up first, which may take a long
+    /// time. Dropping the future does not cancel the change.
     pub async fn change(&self, change: Change) -> ChangeOutcome {
         self.route.change(change).await
     }
 
-    /// Has another replica lead, if this one does: clients of a node that is to stop need not wait
-    /// for an election. Returns when this node does not lead any more, when no peer can take over,
-    /// or after [`crate::limits::HAND_OVER_MAX`].
+    /// Transfers leadership to another replica if this one is the leader, so that clients need not
+    /// wait for an election when the node stops. Returns once this node is not the leader, if no
+    /// peer can take over, or after [`crate::limits::HAND_OVER_MAX`].
     pub async fn hand_over(&self) {
-        // However it ends, the caller goes on to stop the node.
+        // The result does not matter, because the caller stops the node in any case.
         let _ =
             paced_timeout(HAND_OVER_MAX, async { self.route.begin_hand_over().await.await }).await;
     }
 
-    /// Stops the replica of a home group. When all of them are stopped, the node stops and
-    /// [`crate::Running`] ends. For any other group this stops the node at once.
+    /// Stops the local replica of a home group. Once the replicas of all home groups have stopped,
+    /// the node stops and [`crate::Running`] ends. On any other group, this call stops the node
+    /// immediately.
     pub async fn stop(&self) {
-        // A closed channel means that it has stopped.
+        // A closed channel means that the node has already stopped.
         let _ = self.route.inputs.send(Input::Stop(Some(self.route.group))).await;
     }
 }
@@ -150,7 +155,8 @@ impl Route {
         self.ask_leader(Input::Transfer { group: self.group, to, reply }, answer).await
     }
 
-    /// Starts a transfer to the best peer. The result closes when that has ended, in whatever way.
+    /// Starts a leadership transfer to the best peer. The returned channel closes when the transfer
+    /// has ended, whether or not it succeeded.
     pub(crate) async fn begin_hand_over(&self) -> oneshot::Receiver<()> {
         let (done, ended) = oneshot::channel();
         let _ = self.inputs.send(Input::HandOver { group: self.group, done }).await;
@@ -162,7 +168,7 @@ impl Route {
         input: Input,
         answer: oneshot::Receiver<ChangeOutcome>,
     ) -> ChangeOutcome {
-        // The node is stopping: it had not taken the request, or leads no more.
+        // If the send fails, the node is stopping and has not accepted the request.
         if self.inputs.send(input).await.is_err() {
             return ChangeOutcome::NotLeader { leader: None };
         }

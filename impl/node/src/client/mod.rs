@@ -1,5 +1,5 @@
-//! What a server holds of one group: a [`Handle`] for requests, a [`Reader`] for reads that need no request,
-//! and a [`Pipe`] for many writes at once.
+//! A server's access to one group: a [`Handle`] to send requests, a [`Reader`] to read the local
+//! replica directly, and a [`Pipe`] to send many writes at once.
 
 mod handle;
 mod pipe;
@@ -12,11 +12,11 @@ pub use reader::Reader;
 
 use ringleader_replica::ReplicatedState;
 
-/// A group, as a node that was started reaches it.
+/// The handle and the reader for one group on a running node.
 pub struct Hosted<S: ReplicatedState> {
-    /// Asks the local replica, or the leader of its group.
+    /// Sends requests to the local replica or to the group's leader.
     pub handle: Handle,
-    /// Looks at what the local replica holds.
+    /// Reads the local replica's state directly.
     pub reader: Reader<S>,
 }
 

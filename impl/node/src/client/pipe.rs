@@ -1,4 +1,5 @@
-//! Many writes at once for one connection: no task, no channel and no waking for each.
+//! Pipelines the writes of one connection, without a separate task, channel or wake-up for each
+//! write.
 
 use super::handle::{Handle, Route};
 use crate::input::{Asked, Ended, Input, PipedReply, Reply};
@@ -9,8 +10,8 @@ use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use std::rc::Rc;
 use tokio::sync::mpsc;
 
-/// A way to have replicas of a node write many things at once. Answers come in the order in which writes end,
-/// as many as there are at a time.
+/// Sends many concurrent writes to the replicas of one node. Outcomes are collected in batches, in
+/// the order in which the writes complete.
 #[derive(Debug)]
 pub struct Pipe {
     routes: Vec<Route>,
@@ -18,31 +19,32 @@ pub struct Pipe {
 }
 
 impl Pipe {
-    /// A pipe into these replicas.
+    /// Creates a pipe that writes to the given replicas.
     #[must_use]
     pub fn into(replicas: &[Handle]) -> Self {
         let routes = replicas.iter().map(|replica| replica.route.clone()).collect();
         Self { routes, ended: Rc::default() }
     }
 
-    /// Has a command applied, as [`Handle::write`] of the `to`-th replica does; its outcome comes under
-    /// `number`.
+    /// Submits a command, like [`Handle::write`] on the replica at index `to`. The outcome is
+    /// reported later, tagged with `number`.
     ///
     /// # Panics
-    /// When the pipe does not lead to so many.
+    /// Panics if `to` is not the index of one of the pipe's replicas.
     pub async fn write(&self, to: usize, number: u64, command: Command) {
         self.send(&self.routes[to], number, command).await;
     }
 
-    /// As [`Pipe::write`], through any handle of the same node.
+    /// Like [`Pipe::write`], but writes through any handle of the same node.
     pub async fn write_to(&self, to: &Handle, number: u64, command: Command) {
         self.send(&to.route, number, command).await;
     }
 
-    /// As [`Pipe::write_to`], without waiting.
+    /// Like [`Pipe::write_to`], but does not wait for room in the node's input queue.
     ///
     /// # Errors
-    /// Hands the command back if the node cannot take it now. Nothing comes under `number` then.
+    /// Returns the command if the node cannot accept it now. In that case, no outcome is reported
+    /// for `number`.
     #[doc(hidden)]
     pub fn try_write_to(&self, to: &Handle, number: u64, command: Command) -> Result<(), Command> {
         self.try_send(&to.route, number, command)
@@ -67,20 +69,21 @@ impl Pipe {
         let request = route.request(Asked::Write, command);
         let sent = route.inputs.send(Input::Request { request, reply }).await;
         if let Err(mpsc::error::SendError(Input::Request { reply, .. })) = sent {
-            // The driver has not seen it.
+            // The driver never received the write, so it has definitely had no effect.
             reply.send(Outcome::Refused(RefusedBecause::Stopping));
         }
     }
 
-    /// Waits until some writes have ended.
+    /// Waits until at least one write has completed.
     pub async fn some_ended(&self) {
-        // A permit is left behind when no task waits, so none is missed.
+        // `Notify` stores a permit if no task is waiting, so no notification is missed.
         while self.ended.outcomes.borrow().is_empty() {
             self.ended.some.notified().await;
         }
     }
 
-    /// Moves what has ended to `outcomes`, which is empty; its room is used again.
+    /// Moves the outcomes of the completed writes into `outcomes`, which must be empty. The pipe
+    /// reuses the allocation of the vector that was passed in.
     pub fn take_ended(&self, outcomes: &mut Vec<(u64, Outcome)>) {
         debug_assert!(outcomes.is_empty());
         std::mem::swap(&mut *self.ended.outcomes.borrow_mut(), outcomes);

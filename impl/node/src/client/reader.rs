@@ -1,5 +1,5 @@
-//! Reads that this node's replica answers alone, where they arrive: no request, no encoding, no other
-//! task. Whether it may is the replica's to say, by the same rule as for a read that queues.
+//! Direct reads from this node's replica, which need no request, no encoding and no other task. The
+//! replica decides whether it may answer, by the same rule as for a queued read.
 
 use crate::clock::Clock;
 use crate::local::Local;
@@ -11,8 +11,8 @@ use ringleader_wire::recording::Recording;
 use std::fmt;
 use std::rc::Rc;
 
-/// A look at the state machine of this node's replica. Clones look at the same one; they stay on its
-/// thread.
+/// Read-only access to the state machine of this node's replica. Clones refer to the same replica,
+/// and must stay on its thread.
 pub struct Reader<S: ReplicatedState> {
     pub(crate) local: Rc<Local<S>>,
     pub(crate) group: GroupId,
@@ -20,8 +20,9 @@ pub struct Reader<S: ReplicatedState> {
 }
 
 impl<S: ReplicatedState> Reader<S> {
-    /// What `look` finds with the effect of every write that was answered before. Nothing if the
-    /// replica cannot say that alone and now: then [`crate::Handle::read`] has it asked.
+    /// Calls `look` on a state that reflects every write acknowledged so far. Returns `None` if the
+    /// replica cannot guarantee that immediately and without its peers. The caller should then use
+    /// [`crate::Handle::read`].
     pub fn read<T>(&self, look: impl FnOnce(&S) -> T) -> Option<T> {
         if system::loses(Hint::DirectRead) {
             return None;
@@ -29,8 +30,8 @@ impl<S: ReplicatedState> Reader<S> {
         self.local.with_replica(self.group, |it| it.readable(self.clock.now()).map(look))?
     }
 
-    /// What `look` finds in what the replica has applied, however old. Nothing if it has stopped,
-    /// keeps no state, or is no member of its group.
+    /// Calls `look` on the replica's applied state, however stale it is. Returns `None` if the
+    /// replica has stopped, keeps no state, or is not a member of its group.
     pub fn read_eventual<T>(&self, look: impl FnOnce(&S) -> T) -> Option<T> {
         self.local.with_replica(self.group, |it| {
             self.local.readable_eventually(self.group, it).map(look)
@@ -46,13 +47,15 @@ impl<S: ReplicatedState> Reader<S> {
         })?
     }
 
-    /// The replica that is catching up to become a member, if this one leads.
+    /// Returns the replica that is catching up to become a member, if the local replica is the
+    /// leader.
     #[must_use]
     pub fn learner(&self) -> Option<ReplicaId> {
         self.local.with_replica(self.group, |it| it.group().learner())?
     }
 
-    /// The latest inputs of the replica's machine. Nothing if the node has stopped.
+    /// Returns the flight recording of the replica's latest inputs, or `None` if the node has
+    /// stopped.
     #[must_use]
     pub fn flight(&self) -> Option<Recording> {
         self.local.with_replica(self.group, Replica::recording)

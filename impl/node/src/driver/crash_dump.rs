@@ -9,10 +9,11 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// The name under which a crash dump is encrypted, so that its file may be renamed.
+/// The label under which a crash dump is encrypted. It is used instead of the file name, so that
+/// the file can be renamed.
 pub const CRASH_DUMP_LABEL: &str = "crash dump";
 
-/// Writes it on a thread of its own: other replicas of the node go on.
+/// Writes a crash dump on a separate thread, so that the node's other replicas keep running.
 pub(super) fn keep(path: &Path, recording: Recording, key: Option<Key>) {
     let path = path.to_owned();
     tokio::task::spawn_blocking(move || match write(&path, &recording, key.as_ref()) {
@@ -23,7 +24,7 @@ pub(super) fn keep(path: &Path, recording: Recording, key: Option<Key>) {
     });
 }
 
-/// It has its name once it is whole.
+/// Writes a crash dump under a temporary name, and renames it to `path` once it is complete.
 fn write(path: &Path, recording: &Recording, key: Option<&Key>) -> io::Result<()> {
     let bytes = recording::encode(recording).map_err(io::Error::other)?;
     let bytes = key.map(|key| key.seal(CRASH_DUMP_LABEL, &bytes)).unwrap_or(bytes);
@@ -35,8 +36,8 @@ fn write(path: &Path, recording: &Recording, key: Option<&Key>) -> io::Result<()
     fs::rename(&unfinished, path)
 }
 
-/// Replays the recording of a replica that stops. The harness looks for both messages in the log, the
-/// first under this target.
+/// Replays the recording of a replica that is stopping, and panics if the result differs. The
+/// harness searches the log for both messages, and expects the success message under this target.
 pub(super) fn replay<S: ReplicatedState>(replica: &Replica<S>) {
     match replica.replay_flight() {
         Ok(inputs) => {

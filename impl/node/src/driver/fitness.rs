@@ -1,7 +1,9 @@
-//! Grades this node's disk and links at each tick, and transfers its leaders if a grade has failed.
+//! Rates the health of this node's disk and links at each tick, and transfers leadership away from
+//! the node if either is rated as failed.
 //!
-//! The rules are in [`ringleader_core::host::fitness`]. A transfer waits until the leader's own disk has stored its
-//! writes, so a disk that hangs altogether needs [`super::hung_disk`] as well.
+//! The rules are in [`ringleader_core::host::fitness`]. A transfer waits until the leader's own
+//! disk has stored its writes, so it cannot complete if the disk hangs entirely.
+//! [`super::hung_disk`] handles that case.
 
 use super::Driver;
 use crate::NodeError;
@@ -19,7 +21,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// What is wrong with a node's disk and links.
+/// The current problems with a node's disk and links.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -28,20 +30,20 @@ pub struct Impairments {
     pub disk_wait: Duration,
     /// Whether the disk has been slow for a while, and still is.
     pub is_disk_slow: bool,
-    /// The peers that this node has needed a detour for, for a while.
+    /// The peers that this node has, for some time, been able to reach only through a relay.
     pub broken_links: Vec<NodeId>,
-    /// Whether the node should get no leader that another node could take.
+    /// Whether the node should avoid leading any group that another node could lead.
     pub is_unfit: bool,
 }
 
-/// What the driver keeps between two ticks.
+/// The health-check state that the driver keeps between ticks.
 #[derive(Default)]
 pub(super) struct Watch {
     pub(super) next_tick: Option<Instant>,
     ticks: u32,
     disk: Gauge,
     links: Gauge,
-    /// When the latest attempt to give up each group began.
+    /// The start time of the latest attempt to transfer each group's leadership away.
     yielding: BTreeMap<GroupId, Instant>,
 }
 
@@ -50,15 +52,16 @@ impl Watch {
         Fitness { disk: self.disk.grade(), links: self.links.grade() }
     }
 
-    /// Whether the leader of a group takes no writes, so that its transfer can end.
+    /// Returns whether the group's leader is holding back writes so that its leadership transfer
+    /// can complete.
     pub(super) fn holds_writes(&self, group: GroupId, now: Instant) -> bool {
         self.yielding.get(&group).is_some_and(|&since| now < since + YIELD_MAX)
     }
 }
 
 impl<S: ReplicatedState> Driver<S> {
-    /// Does the work of a tick, if one is due. Missed ticks are not made up for, so that a pause of this process does not
-    /// count against its peers.
+    /// Runs the periodic checks if a tick is due. Missed ticks are skipped, so that a pause of this
+    /// process is not mistaken for a failure of its peers.
     pub(super) fn tick(&mut self) -> Result<(), NodeError> {
         if self.watch.next_tick.is_some_and(|at| self.instant < at) {
             return Ok(());
@@ -113,7 +116,8 @@ impl<S: ReplicatedState> Driver<S> {
         let (now, local) = (self.instant, &self.local);
         let disk = self.disk.as_ref().expect("a client has no grades");
         let (log_wait, store_wait) = (local.open_commit.age(now), disk.workers.wait(now));
-        // Only a store that hangs counts. One that is slow from the load of its leaders would be slow on the next node too.
+        // The store counts as slow only if it hangs. If it is merely slow because of the load on
+        // this node's leaders, it would be just as slow on the next node.
         let sample = match log_wait.max(local.open_commit.last_duration()) {
             wait if wait >= DISK_SLOW || store_wait >= STORE_HUNG => Sample::Slow,
             wait if wait >= DISK_QUICK => Sample::Middling,
@@ -122,7 +126,8 @@ impl<S: ReplicatedState> Driver<S> {
         self.watch.disk.tick(sample, GRADING);
         let fitness = self.watch.fitness();
 
-        // The last commit stands for an idle disk, so a slow one is confirmed or refuted by another.
+        // An idle disk is rated by its last commit. If that commit was slow, write a probe record
+        // to get a fresh measurement.
         let is_undecided = sample == Sample::Slow && fitness.disk == Grade::Suspect;
         let is_due = is_undecided || self.watch.ticks.is_multiple_of(DISK_PROBE_TICKS);
         if sample != Sample::Quick && is_due && disk.log.queue().is_empty() {
@@ -172,7 +177,8 @@ impl<S: ReplicatedState> Driver<S> {
             }
         };
         let mut others: Vec<_> = raft.voters().without(raft.id()).iter().map(voter).collect();
-        // This spreads the groups over their other members.
+        // Start at a member that depends on the group id, so that the groups do not all move to the
+        // same node.
         let first = usize::from(group.0.to_le_bytes()[0]).checked_rem(others.len())?;
         others.rotate_left(first);
         successor(own, &others)

@@ -1,7 +1,8 @@
 //! The file of this process's [full flight recording](ringleader_wire::full_recording).
 //!
-//! Each turn is written before its actions are carried out, so a killed process has recorded everything that it did.
-//! The file is never synced: it outlasts its process, but not a power failure.
+//! Each turn is written before its actions are carried out, so the file contains everything that
+//! the process did, even if it is killed. The file is never synced, so it survives a process crash
+//! but not a power failure.
 
 use ringleader_core::host::NodeId;
 use ringleader_wire::full_recording::{self, EXTENSION, Header, Turn};
@@ -12,7 +13,8 @@ use std::path::Path;
 pub(crate) struct FlightFile(File);
 
 impl FlightFile {
-    /// Creates `node-N-P.recording`, where `P` is above that of the node's other files in the directory.
+    /// Creates `node-N-P.recording`, where `N` is the node's id and `P` is a process number higher
+    /// than in any of the node's existing files in the directory.
     pub(crate) fn create(
         directory: &Path,
         (node, store): (NodeId, Option<u64>),
@@ -27,7 +29,7 @@ impl FlightFile {
         }
         let header = Header::new(node, last.saturating_add(1), store);
         let start = full_recording::encode_start(&header, recovered).map_err(io::Error::other)?;
-        // It gets its name once it can be read.
+        // Give the file its final name only once its header is complete.
         let path = directory.join(format!("{prefix}{}{suffix}", header.process));
         let unfinished = path.with_extension("unfinished");
         let mut file = File::create(&unfinished)?;

@@ -1,10 +1,11 @@
-//! Takes a request of this node's clients to the leader of its group.
+//! Routes a request from one of this node's clients to the leader of its group.
 //!
-//! A local replica that knows the leader decides where a request goes. Otherwise the driver searches: it asks
-//! the leader that it remembers, then one hinted node after another, and follows their redirections.
+//! If the local replica knows the leader, the request goes there. Otherwise the driver searches for
+//! the leader: it tries the cached leader first, then each hinted node in turn, and follows their
+//! redirects.
 //!
-//! **A write is never repeated once a leader may have seen it.** It is sent again only if it was not sent,
-//! or if the node that got it has said that it had no effect.
+//! **A write is never repeated once a leader may have seen it.** A write is retried only if it was
+//! never sent, or if the node that received it has replied that it had no effect.
 
 use super::requests::{Number, Obstacle, Stage};
 use super::{Driver, timing};
@@ -26,14 +27,15 @@ use ringleader_wire::peer::{Access, PeerFrame, Response, Ticket};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// What the driver keeps between two tries of a request.
+/// The routing state that the driver keeps between attempts to deliver requests.
 #[derive(Debug, Default)]
 pub(super) struct Routing {
-    /// Who led a group when a search last ended.
+    /// The leader that the last search found for each group.
     leaders: BTreeMap<GroupId, NodeId>,
-    /// How often a request has timed out. Eventual reads then move on to the next replica.
+    /// The number of requests that have timed out. Each timeout moves eventual reads on to the next
+    /// replica.
     timeouts: usize,
-    /// When postponed requests are tried again.
+    /// The time of the next retry of postponed requests.
     pub(super) retry_at: Option<Instant>,
 }
 
@@ -46,12 +48,12 @@ impl Routing {
     }
 }
 
-/// Where the local replica wants a request to go.
+/// The destination of a request, according to the local replica.
 enum Way {
     Here,
     To(NodeId),
     Wait(Obstacle),
-    /// It does not know, or there is no local replica.
+    /// The local replica does not know the leader, or there is no local replica.
     Search,
 }
 
@@ -72,7 +74,7 @@ fn way<S: ReplicatedState>(
         Some(_) => Way::Here,
         None if replica.is_halted() && request.hints.is_none() => Way::Here,
         None if replica.is_halted() || !local.is_member(group, replica) => Way::Search,
-        // A request wakes it.
+        // Pass the request to the sleeping replica, which wakes it up.
         None if host.is_asleep(group) && asked != Asked::ReadEventual => Way::Here,
         // A log replica has no state, but its peers can answer without a leader.
         None if asked == Asked::ReadEventual && request.hints.is_some() => Way::Search,
@@ -140,7 +142,7 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
-    /// Sends a request to the leader that is remembered, or to the next node that may hold a replica.
+    /// Sends a request to the cached leader, or to the next node that may hold a replica.
     fn search(&mut self, number: Number) {
         let Some(client) = self.requests.client(number) else { return };
         let Request { group, asked, ref hints, .. } = client.request;
@@ -179,7 +181,8 @@ impl<S: ReplicatedState> Driver<S> {
         self.requests.postpone(number, obstacle);
     }
 
-    /// Hands a request to the link to a peer. After `false` it has certainly not left.
+    /// Queues a request on the link to a peer. Returns `false` only if the request was definitely
+    /// not sent.
     fn forward(&mut self, number: Number, to: NodeId) -> bool {
         let Some(client) = self.requests.client(number) else { return false };
         let Request { group, asked, ref command, .. } = client.request;
@@ -196,7 +199,8 @@ impl<S: ReplicatedState> Driver<S> {
                 &PeerFrame::Request(Ticket::new(incarnation, number), group, access, command),
             )
         } else {
-            // A strong read is an eventual one as well.
+            // The legacy protocol has no eventual reads, so send a strong read, which satisfies an
+            // eventual read too.
             let request =
                 if asked.is_write() { ForwardRequest::Write } else { ForwardRequest::Read }(
                     command,
@@ -239,14 +243,16 @@ impl<S: ReplicatedState> Driver<S> {
         }
     }
 
-    /// A peer has answered a request, or says why it does not take it.
+    /// Handles a peer's response to a forwarded request, which is either a result or a reason for
+    /// not accepting the request.
     pub(super) fn on_response(
         &mut self,
         from: NodeId,
         Ticket { incarnation, number, .. }: Ticket,
         response: Response,
     ) {
-        // An answer counts only if it is for this process, and from where the request was sent last.
+        // Accept the response only if it is addressed to this incarnation, and comes from the node
+        // that the request was last sent to.
         let client = self.requests.client(number).filter(|it| it.stage == Stage::Sent(from));
         let Some(client) = client.filter(|_| incarnation == self.network.incarnation()) else {
             return;
@@ -279,7 +285,8 @@ impl<S: ReplicatedState> Driver<S> {
             }
         };
         if hops == 0 {
-            // The local replica has named that node, and will soon know better.
+            // The local replica named that node as the leader. Wait for the replica to learn of the
+            // new leader.
             self.requests.postpone(number, Obstacle::NoLeader);
             return;
         }
@@ -288,7 +295,8 @@ impl<S: ReplicatedState> Driver<S> {
         } else if self.routing.leaders.get(&group) == Some(&from) {
             self.routing.leaders.remove(&group);
         }
-        // After its first round a search slows down, unless an answer names the leader.
+        // After its first `HOPS_MAX` hops, a search pauses between attempts. If the response names
+        // the leader, it pauses only at every other hop.
         if hops >= HOPS_MAX && (leader.is_none() || hops % 2 == 0) {
             self.requests.postpone(number, obstacle);
             return;
@@ -298,7 +306,8 @@ impl<S: ReplicatedState> Driver<S> {
         self.search(number);
     }
 
-    /// The local replica has ended a request: of a client, of a peer, or a change.
+    /// Handles the local replica's reply to a client's request, a peer's request or a membership
+    /// change.
     pub(super) fn on_reply(&mut self, number: Number, outcome: ReplicaOutcome) {
         let Some(client) = self.requests.client(number) else {
             match self.requests.take_peer(number) {
@@ -322,8 +331,8 @@ impl<S: ReplicatedState> Driver<S> {
         self.requests.end(number, outcome);
     }
 
-    /// Tries postponed requests: those of the groups in `changed`, which is sorted, and now and then all.
-    /// Returns whether it has tried any.
+    /// Retries the postponed requests of the groups in `changed`, which must be sorted, or all
+    /// postponed requests if the retry timer is due. Returns whether any request was retried.
     pub(super) fn retry_unsent(&mut self, changed: &[GroupId]) -> Result<bool, NodeError> {
         let all = self.routing.retry_at.take_if(|at| *at <= self.instant).is_some();
         let mut due = Vec::new();
@@ -337,8 +346,9 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(!due.is_empty())
     }
 
-    /// Takes back the strong reads that wait at a node with a failed disk, unless that node is known to lead still.
-    /// A deposed leader answers nothing before its disk has stored the new term.
+    /// Withdraws the strong reads that are waiting at a node with a failed disk, so that they are
+    /// routed again, unless that node is known to be still the leader. A deposed leader answers
+    /// nothing until its disk has stored the new term.
     pub(super) fn recall_reads(&mut self, before: Instant) {
         for (number, group, stage) in self.requests.old_reads(before) {
             let holder = match stage {
@@ -357,7 +367,7 @@ impl<S: ReplicatedState> Driver<S> {
         }
     }
 
-    /// Ends requests that have timed out, and schedules the next try of the postponed ones.
+    /// Fails the requests that have timed out, and schedules the next retry of postponed requests.
     pub(super) fn expire_requests(&mut self) {
         let Routing { leaders, timeouts, retry_at } = &mut self.routing;
         self.requests.expire(self.instant, |group| {

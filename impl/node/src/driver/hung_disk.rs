@@ -1,11 +1,13 @@
 //! Makes a leader whose disk hangs give way to its followers.
 //!
-//! Heartbeats need no disk, so such a leader would keep its followers from campaigning, while it can answer no write.
-//! It cannot transfer its leadership either, because a transfer waits for those answers. So the driver drops the
-//! leader's messages, as a network may, and the followers elect one of themselves.
+//! Heartbeats need no disk, so such a leader would keep its followers from campaigning although it
+//! cannot complete any write. It cannot transfer its leadership either, because a transfer waits
+//! for those writes. The driver therefore drops the leader's messages, just as a network might, and
+//! the followers elect a new leader.
 //!
-//! The leader falls silent only in a group in which a follower has stored what its own disk still waits for, and most
-//! members have working disks. If all disks hang, the leader stays and goes on serving reads.
+//! The messages are dropped only in a group in which a follower has stored an entry that the
+//! leader's disk has not, and a majority of the members have working disks. If all disks hang, the
+//! leader stays in place and continues to serve reads.
 
 use super::Driver;
 use crate::limits::{DISK_SUSPECT, OVERTAKEN_MAX};
@@ -19,15 +21,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What is known about the commit of the log that is in progress.
+/// The state of the log commit that is in progress.
 #[derive(Debug, Default)]
 pub(crate) struct OpenCommit {
-    /// Since when records have waited without any commit ending.
+    /// The time since which records have been waiting without any commit completing.
     since: Cell<Option<Instant>>,
-    /// Since when each group's followers have been seen ahead of this node, during that wait.
+    /// For each group, the time at which its followers were first seen ahead of this node during
+    /// the current wait.
     overtaken: RefCell<BTreeMap<GroupId, Instant>>,
     has_warned: Cell<bool>,
-    /// How long the last commit has taken.
+    /// The duration of the last completed commit.
     last: Cell<Duration>,
 }
 
@@ -45,7 +48,7 @@ impl OpenCommit {
         self.has_warned.set(false);
     }
 
-    /// Returns how long the last commit that has ended took.
+    /// Returns the duration of the last completed commit.
     pub(super) fn last_duration(&self) -> Duration {
         self.last.get()
     }
@@ -84,7 +87,8 @@ impl<S: ReplicatedState> Driver<S> {
             if is_ahead && self.network.is_up(node) {
                 (ahead, voting) = (ahead.with(slot), voting.with(slot));
             } else if self.network.fitness(node).is_some_and(|it| it.disk == Grade::Sound) {
-                // A member can vote although it is behind, as when it needs a snapshot from this disk.
+                // A member with a healthy disk can vote even if it is behind, for example because
+                // it needs a snapshot from this node's hung disk.
                 voting = voting.with(slot);
             }
         }

@@ -1,5 +1,6 @@
-//! Requests that change a group instead of its data: peer lists, membership changes and leadership transfers.
-//! They act on the local replica only; a follower answers with the leader.
+//! Handles requests that change a group rather than its data: peer lists, membership changes and
+//! leadership transfers. These requests go only to the local replica and are never forwarded. A
+//! follower replies with the id of the leader.
 
 use super::Driver;
 use super::requests::Number;
@@ -15,12 +16,14 @@ use ringleader_wire::peer::PeerFrame;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
-/// The open requests of these kinds. The caller may be gone, so no reply is checked.
+/// The open requests to change a group. Errors in sending a reply are ignored, because the caller
+/// may have stopped waiting.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     assignments: BTreeMap<Number, oneshot::Sender<Result<(), AssignRefusal>>>,
     replies: BTreeMap<Number, oneshot::Sender<ChangeOutcome>>,
-    /// To which node each group is handed over. Dropping the sender ends the wait.
+    /// The target node of each group's leadership transfer. Dropping the sender ends the caller's
+    /// wait.
     hand_overs: BTreeMap<GroupId, (NodeId, oneshot::Sender<()>)>,
 }
 
@@ -92,7 +95,8 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
-    /// Has the peer lead that holds most of the log, of those that can be reached. Sound peers come first.
+    /// Starts a leadership transfer to the reachable peer that has the most of the log. Healthy
+    /// peers are preferred over all others.
     pub(super) fn begin_hand_over(
         &mut self,
         group: GroupId,
@@ -112,12 +116,14 @@ impl<S: ReplicatedState> Driver<S> {
         if group <= GroupId::CONTROL {
             tracing::info!(group = group.0, to = node.0, "handing over");
         }
-        // The caller waits for the end of the transfer, not for its beginning.
+        // Discard this reply, which reports only that the transfer has begun. The caller waits on
+        // `done` for its end.
         self.begin_transfer(group, to, oneshot::channel().0)
     }
 
-    /// Tells a candidate that it was removed, if it was. Raft does not: a replica that has missed the entry
-    /// would campaign, and answer eventual reads, for ever.
+    /// Notifies a candidate if it has been removed from the group. Raft itself does not do this, so
+    /// a replica that missed the entry that removed it would keep campaigning and answering
+    /// eventual reads forever.
     pub(super) fn tell_if_removed(&self, node: NodeId, group: GroupId, slot: ReplicaId) {
         let removal = |replica: &Replica<S>| {
             let (raft, index) = (replica.group(), replica.group().members_index());
@@ -130,7 +136,8 @@ impl<S: ReplicatedState> Driver<S> {
         }
     }
 
-    /// A local replica has started, was removed, or has another role, leader or configuration.
+    /// Handles the report that a local replica has started, has been removed, or has a new role,
+    /// leader or configuration.
     pub(super) fn on_changed(&mut self, group: GroupId) {
         let status = self.local.with_replica(group, Replica::status);
         if status.is_none_or(|it| it.role != Role::Leader) {
@@ -141,7 +148,7 @@ impl<S: ReplicatedState> Driver<S> {
             Some((term, leader, role)) if group <= GroupId::CONTROL => {
                 tracing::info!(term, leader, ?role, group = group.0, "role");
             }
-            // A node may hold thousands of partitions.
+            // Log at debug level, because a node may hold thousands of partitions.
             Some((term, leader, role)) => {
                 tracing::debug!(term, leader, ?role, group = group.0, "role");
             }

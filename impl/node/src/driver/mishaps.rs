@@ -1,4 +1,4 @@
-//! Gives a request the [`Mishap`] that a simulator has chosen for it.
+//! Injects the failure (a [`Mishap`]) that a simulator has chosen for a request.
 
 use super::Driver;
 use crate::error::NodeError;
@@ -9,7 +9,7 @@ use ringleader_replica::ReplicatedState;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-/// Returns what goes wrong with a request. Nothing does outside a simulator.
+/// Returns the failure to inject into a request, if any. Always returns `None` outside a simulator.
 pub(super) fn choose(request: &Request) -> Option<Mishap> {
     let (system, group) = (system::simulated()?, request.group);
     if system.is_overloaded() {
@@ -19,7 +19,7 @@ pub(super) fn choose(request: &Request) -> Option<Mishap> {
 }
 
 impl<S: ReplicatedState> Driver<S> {
-    /// Takes a request of this node's clients, with a mishap.
+    /// Handles a request from one of this node's clients, and injects the given failure.
     pub(super) fn open_with(
         &mut self,
         mishap: Mishap,
@@ -37,12 +37,14 @@ impl<S: ReplicatedState> Driver<S> {
                 reply.send(unknown);
                 self.open(request, oneshot::channel().0.into())?;
             }
-            // Writes to the local leader keep their order.
+            // Writes to the local leader must stay in order, so the next arm delays their answers
+            // instead.
             Mishap::SlowRequest(delay) if request.asked != Asked::WriteHere => {
                 let inputs = self.services.inputs.clone();
                 self.services.spawner.spawn(async move {
                     sleep(delay).await;
-                    // A request that is dropped ends as those of a stopping node do.
+                    // If the send fails, the request is dropped and ends like any other request to
+                    // a stopping node.
                     let _ = inputs.send(Input::Request { request, reply }).await;
                 });
             }

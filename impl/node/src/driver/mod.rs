@@ -1,14 +1,16 @@
 //! The driver: the one task that connects a node's host to the log, the disk threads, the links and the
 //! clients. A client of a cluster runs the same driver without a host.
 //!
-//! Each turn of its loop lets the host fire timers, apply entries and answer reads for a bounded time, hands
-//! on what that has produced, and then waits. It wakes for a completed log write or disk task, for inputs,
-//! for a timer, or at once if work is left. Log completions are handled first, because they release the
-//! acknowledgements that everything else waits for. Nothing in a turn depends on the number of idle groups.
+//! In each turn of the loop, the host fires timers, applies entries and answers reads for a bounded
+//! time. The driver then carries out the resulting actions, and waits for a completed log write or
+//! disk task, an input, or a timer. It does not wait if work is left. Log completions are handled
+//! first, because they release the acknowledgments that everything else waits for. The cost of a
+//! turn does not depend on the number of idle groups.
 //!
-//! Backpressure: while too much waits for the log, the driver takes no input, so the input channel fills and
-//! its senders stop reading their sockets. If the disk then stalls, inputs are refused instead. No single
-//! group can cause that wait: its replica refuses what it has no room for.
+//! Backpressure: while the log's backlog is too long, the driver takes no input, so the input
+//! channel fills and its senders stop reading their sockets. If the disk then stalls, the driver
+//! refuses inputs instead of leaving them queued. A single group cannot cause such a backlog,
+//! because its replica refuses requests for which it has no room.
 
 mod crash_dump;
 mod fitness;
@@ -69,10 +71,11 @@ pub(crate) struct Driver<S: ReplicatedState> {
     local: Rc<Local<S>>,
     network: Rc<Network>,
     services: Rc<Services>,
-    /// A client has none.
+    /// The node's disk, or `None` in a client.
     disk: Option<Disk>,
     clocks: Clocks,
-    /// The last reading of the clock of timers. The clock of leases is read anew for each event.
+    /// The latest reading of the timer clock. The lease clock is not cached, but read again for
+    /// each event.
     instant: Instant,
     requests: Requests,
     routing: Routing,
@@ -83,20 +86,22 @@ pub(crate) struct Driver<S: ReplicatedState> {
     answered: Vec<GroupId>,
     /// The groups that the host has reported as changed in this turn.
     reported: Vec<GroupId>,
-    /// Empty between turns, and kept for its allocation.
+    /// A buffer for the host's actions. It is empty between turns, and is kept to reuse its
+    /// allocation.
     actions: Vec<HostAction>,
 }
 
-/// Everything of a node that writes or reads its disk.
+/// The parts of a node that read or write its disk.
 pub(crate) struct Disk {
     log: LogWriter,
     journals: Rc<Journals>,
     workers: Workers,
-    /// Where to write what led to a broken invariant, and the key that encrypts it.
+    /// The directory for the crash dumps that are written when an invariant breaks, and the key
+    /// that encrypts them.
     crash_dumps: Option<(PathBuf, Option<Key>)>,
     replay: Replay,
     flight: Option<FlightFile>,
-    /// While the backlog is long: from when on the disk counts as stalled.
+    /// The time at which the disk will count as stalled. Set only while the log's backlog is long.
     stalls_at: Option<Instant>,
 }
 
@@ -104,7 +109,7 @@ pub(crate) struct Disk {
 #[derive(Clone, Debug)]
 pub(crate) struct Clocks {
     pub(crate) leases: Clock,
-    /// Timers count from here. They stand still while the machine is suspended.
+    /// The origin of the timer clock, which stands still while the machine is suspended.
     pub(crate) started: Instant,
 }
 
@@ -139,7 +144,7 @@ impl Disk {
         Self { flight, ..self }
     }
 
-    /// Looks at the backlog, and returns whether the disk has stalled.
+    /// Updates the stall deadline from the log's backlog, and returns whether the disk has stalled.
     fn watch(&mut self, now: Instant) -> bool {
         self.stalls_at =
             self.log.queue().is_long().then(|| self.stalls_at.unwrap_or(now + LOG_STALL));
@@ -151,7 +156,8 @@ impl Disk {
     }
 }
 
-/// Waits for a commit of the log, or for a task, whose result it returns.
+/// Waits until a log commit or a disk task completes. Returns the task's result, or `None` for a
+/// commit.
 async fn completion(disk: Option<&mut Disk>) -> Option<Done> {
     let Some(disk) = disk else { return pending().await };
     tokio::select! {
@@ -199,7 +205,7 @@ impl<S: ReplicatedState> Driver<S> {
                 host.groups().filter_map(|group| host.replica(group)).for_each(crash_dump::replay);
             });
         }
-        // After a failure of the storage nothing more may be written to it.
+        // Return early after a storage failure, because nothing more may be written to the disk.
         ended?;
         while let Some(disk) = &mut self.disk
             && let Some(done) = disk.workers.next_of_the_last().await
@@ -218,7 +224,8 @@ impl<S: ReplicatedState> Driver<S> {
     ) -> Result<(), NodeError> {
         let mut batch = Vec::with_capacity(INPUT_BATCH_MAX);
         let mut sleep = Box::pin(sleep_until(Instant::now()));
-        // These outlive a turn, so that a turn does not register them again.
+        // These futures are kept across turns, so that each turn need not register its wakers
+        // again.
         let (local, network) = (Rc::clone(&self.local), Rc::clone(&self.network));
         let signal = async || {
             tokio::select! {
@@ -233,12 +240,13 @@ impl<S: ReplicatedState> Driver<S> {
             self.tick()?;
             self.finish_turn()?;
             if has_work {
-                // Inputs may always be ready. The links must get their turn all the same.
+                // Yield so that the link tasks get to run even if inputs are always ready.
                 tokio::task::yield_now().await;
             }
             let is_stalled = self.disk.as_mut().is_some_and(|disk| disk.watch(self.instant));
             let takes_input = is_stalled || !self.is_backlogged();
-            // The sleep is moved only when it would end too late; if too early, it starts again.
+            // Reset the timer only if it would fire too late. If it fires too early, the next turn
+            // sets it again.
             let deadline = self.next_deadline(is_stalled);
             let is_due = has_work || deadline.is_some_and(|at| at <= self.instant);
             if !is_due && (deadline.is_some_and(|at| at < sleep.deadline()) || sleep.is_elapsed()) {
@@ -272,13 +280,14 @@ impl<S: ReplicatedState> Driver<S> {
                     self.on_input(input)?;
                 }
             }
-            // Records and packets leave before entries are applied.
+            // Send out log records and packets before the next turn applies entries.
             self.carry_out()?;
             self.follow_logs();
         }
     }
 
-    /// Passes something to the host, if there is one.
+    /// Calls `step` with the host and the current time. Returns the default value if there is no
+    /// host.
     fn step<T: Default>(
         &self,
         step: impl FnOnce(&mut Host<S>, Now) -> Result<T, StateError>,
@@ -295,7 +304,8 @@ impl<S: ReplicatedState> Driver<S> {
         self.disk.as_ref().is_some_and(|disk| disk.log.queue().is_long())
     }
 
-    /// Fires timers, applies entries and answers reads for one slice of time. Returns whether more waits.
+    /// Fires timers, applies entries and answers reads for one time slice. Returns whether work is
+    /// left.
     fn work(&mut self) -> Result<bool, NodeError> {
         if let Some(peers) = self.network.take_changed_peers() {
             self.local.change_host(|host| host.set_peers(peers));
@@ -319,7 +329,8 @@ impl<S: ReplicatedState> Driver<S> {
             disk.stalls_at = None;
             self.local.open_commit.end(self.instant);
         }
-        // Journals first: the host may release the log up to any of these records.
+        // Update the journals first, because the host may allow the log to be trimmed up to any of
+        // these records.
         let local = Rc::clone(&self.local);
         let is_journal =
             |stream| JOURNAL_STREAMS.contains(&stream) && !local.is_home(GroupId(stream));
@@ -373,7 +384,8 @@ impl<S: ReplicatedState> Driver<S> {
             }
             Input::LinkDown(peer) => {
                 self.network.paths.set_fitness(peer, None);
-                // Requests that have taken a detour are not affected.
+                // Requests that were sent through a relay are not affected by the loss of the
+                // direct link.
                 if !self.network.paths.has_detour(peer) {
                     self.lose_way(peer);
                 }
@@ -404,7 +416,7 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
-    /// Takes a request of this node's clients.
+    /// Registers and routes a request from one of this node's clients.
     fn open(&mut self, request: Request, reply: Reply) -> Result<(), NodeError> {
         self.requests.open(request, reply, self.instant).map_or(Ok(()), |it| self.route(it))
     }
@@ -427,7 +439,7 @@ impl<S: ReplicatedState> Driver<S> {
                     self.on_packet(from, packet)?;
                 }
             }
-            // A request or an answer of a process that has ended is dropped.
+            // Requests and answers that belong to an earlier incarnation of a process are dropped.
             Arrived::Legacy(group, Frame::Forward(forward))
                 if forward.incarnation == incarnation =>
             {
@@ -488,7 +500,7 @@ impl<S: ReplicatedState> Driver<S> {
         self.step(|host, now| host.receive(now, from, packet))
     }
 
-    /// Carries out what the host asks for.
+    /// Carries out the actions that the host has requested.
     fn carry_out(&mut self) -> Result<(), NodeError> {
         let mut actions = std::mem::take(&mut self.actions);
         self.step(|host, now| host.take_actions(now, &mut actions))?;
@@ -526,7 +538,8 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
-    /// Appends to the full flight recording, if there is one. A failure ends the recording, and not the node.
+    /// Appends to the full flight recording, if there is one. A write error ends the recording, but
+    /// does not stop the node.
     fn write_recording(&mut self) {
         let Some(Disk { flight: flight @ Some(_), .. }) = &mut self.disk else { return };
         let turn = self.local.change_host(Host::take_recorded).unwrap_or_default();
@@ -554,7 +567,7 @@ impl<S: ReplicatedState> Driver<S> {
         }
     }
 
-    /// Hands on what the turn has led to, and tries postponed requests.
+    /// Carries out the actions that this turn has produced, and retries postponed requests.
     fn finish_turn(&mut self) -> Result<(), NodeError> {
         self.carry_out()?;
         let mut changed = std::mem::take(&mut self.reported);
@@ -589,7 +602,8 @@ impl<S: ReplicatedState> Driver<S> {
     }
 }
 
-/// However the driver ends, the node's files close and every wait for it ends.
+/// Closes the node's files and releases everything that waits for the driver, regardless of how the
+/// driver ended.
 impl<S: ReplicatedState> Drop for Driver<S> {
     fn drop(&mut self) {
         if let Some(disk) = self.disk.take() {
@@ -601,14 +615,15 @@ impl<S: ReplicatedState> Drop for Driver<S> {
     }
 }
 
-/// Refuses or drops an input that may add much to the backlog of a stalled disk; returns any other.
+/// Filters an input while the disk is stalled. Refuses or drops whatever could add much to the
+/// log's backlog, and returns the rest.
 fn turn_away(mut input: Input) -> Option<Input> {
     if let Input::Request { reply, .. } = input {
         reply.send(Outcome::Refused(RefusedBecause::Stalled));
         return None;
     }
     if let Input::Frames { frames, .. } = &mut input {
-        // Calls are still answered, so that the health report can name the disk.
+        // Calls are still answered, so that the health report can show that the disk has stalled.
         frames.retain(|it| matches!(it, Arrived::Peer(_)));
     }
     Some(input)

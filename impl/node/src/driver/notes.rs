@@ -1,4 +1,5 @@
-//! Handles the notes of other nodes, and relays frames between two nodes that cannot reach each other.
+//! Handles `Note`s, the control messages between nodes, and relays frames between two nodes that
+//! cannot reach each other.
 
 use super::Driver;
 use crate::NodeError;
@@ -15,7 +16,7 @@ use ringleader_wire::peer::PeerFrame;
 use std::time::Duration;
 
 impl<S: ReplicatedState> Driver<S> {
-    /// Handles a message of [`SPACE_SERVICE`] that has come directly.
+    /// Handles a [`SPACE_SERVICE`] message that arrived directly rather than through a relay.
     pub(super) fn on_note(
         &mut self,
         from: NodeId,
@@ -24,7 +25,8 @@ impl<S: ReplicatedState> Driver<S> {
     ) -> Result<(), NodeError> {
         match Note::decode(bytes) {
             Some(Note::Fitness(fitness)) => self.network.paths.set_fitness(from, Some(fitness)),
-            // The relay names the sender, so that a client cannot speak for a node.
+            // The relay fills in the sender's id itself, so that a client cannot impersonate a
+            // node.
             Some(Note::Relay(to, frame)) => {
                 self.network.push_note(to, &Note::Relayed(from, incarnation, frame));
             }
@@ -60,14 +62,16 @@ impl<S: ReplicatedState> Driver<S> {
             }
             Some(Note::Pong) => self.network.paths.open_detour(from, through),
             Some(Note::Fitness(fitness)) => self.network.paths.set_fitness(from, Some(fitness)),
-            // A frame is relayed once, so that none circles. An echo measures only the link itself.
+            // A frame is relayed at most once, which rules out loops. Echoes are never relayed,
+            // because they measure the direct link.
             Some(Note::Relay(..) | Note::Relayed(..) | Note::Echo(_) | Note::Echoed(_)) => {}
             None => self.on_space_notice(from, &payload.0),
         }
         Ok(())
     }
 
-    /// Sends the echoes that are due, and lets the host's timers and this process's time limits follow slow links.
+    /// Sends the round-trip probes that are due, and adapts the host's timers and this process's
+    /// time limits to the round-trip times of slow links.
     pub(super) fn measure_links(&mut self) {
         let mut connected = self.network.peers();
         connected.retain(|&peer| self.network.is_up(peer));
@@ -80,8 +84,9 @@ impl<S: ReplicatedState> Driver<S> {
         self.local.change_host(|host| host.set_round_trips(slow));
     }
 
-    /// Ends or repeats the requests whose answers may have been in a peer's old connection, which would otherwise wait
-    /// for their timeout. Any peer may relay the answers of a node that has a detour.
+    /// Ends or retries the requests whose answers may have been lost with a peer's previous
+    /// connection, instead of letting them time out. This includes requests to every node that is
+    /// reached through a relay, because any peer may have been relaying its answers.
     pub(super) fn lose_answers(&mut self, peer: NodeId) {
         for node in self.network.peers() {
             if node == peer || self.network.paths.has_detour(node) {
@@ -90,7 +95,7 @@ impl<S: ReplicatedState> Driver<S> {
         }
     }
 
-    /// Ends what waits for a node to which there is no way any more.
+    /// Ends or retries everything that is waiting for a node that has become unreachable.
     pub(super) fn lose_way(&mut self, peer: NodeId) {
         self.requests.link_broke(peer);
         self.services.link_broke(peer);

@@ -1,4 +1,4 @@
-//! Every request that is open on this node: who waits for it, and where it is.
+//! Tracks every open request on this node: its caller, and the stage that it has reached.
 
 use crate::input::{Asked, Reply, Request};
 use crate::limits::{
@@ -16,28 +16,28 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Names a request among those of one process.
+/// The id of a request, which is unique within one process.
 pub(super) type Number = u64;
 
-/// Where a request of this node's own clients is.
+/// The stage that a request from one of this node's own clients has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// No leader has it: it may be sent, or refused for good.
+    /// No leader has the request, so it can safely be sent or definitely refused.
     Unsent,
-    /// This node's replica has it.
+    /// The request was passed to this node's replica.
     Here,
-    /// It was handed to the link to this peer, which may have received it.
+    /// The request was queued on the link to this peer, which may have received it.
     Sent(NodeId),
 }
 
-/// Why no leader has taken a request so far.
+/// The reason that no leader has accepted a request so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Obstacle {
     /// No node that was asked has a replica of the group.
     NoReplica,
     /// Some node cannot be reached, and no other that was asked has a replica.
     Unreachable,
-    /// Some node has a replica, and none leads.
+    /// At least one node has a replica, but no leader was found.
     NoLeader,
     /// The leader's store is behind.
     Behind,
@@ -48,10 +48,11 @@ pub(super) enum Obstacle {
 pub(super) struct ClientRequest {
     pub(super) request: Request,
     pub(super) stage: Stage,
-    /// How many nodes its search for the leader has asked.
+    /// The number of nodes that have been tried in the search for the leader.
     pub(super) hops: usize,
     obstacle: Obstacle,
-    /// Whether the request has hints, and a node that it was sent to has no replica.
+    /// Whether the request has hints and was sent to a node that has no replica, which suggests
+    /// that the hints are out of date.
     has_stale_hints: bool,
     since: Instant,
     pub(super) timeline: Timeline,
@@ -59,8 +60,9 @@ pub(super) struct ClientRequest {
 }
 
 impl ClientRequest {
-    /// Notes what a try has found. A node that has a replica says more about the group than a node that cannot be
-    /// reached, and either says more than a node without a replica.
+    /// Records the obstacle that an attempt ran into, unless a more informative obstacle is already
+    /// recorded. A reply from a node that has a replica ranks highest, then an unreachable node,
+    /// and then a node without a replica.
     pub(super) fn meets(&mut self, obstacle: Obstacle) {
         match (obstacle, self.obstacle) {
             (Obstacle::NoReplica, _)
@@ -76,18 +78,19 @@ impl ClientRequest {
         self.has_stale_hints = self.request.hints.is_some();
     }
 
-    /// Returns the age at which the request gives up, if no leader has taken it.
+    /// Returns the age at which the request is refused if no leader has accepted it.
     fn timeout(&self) -> Duration {
         match self.obstacle {
             Obstacle::NoReplica => NO_REPLICA_MAX,
-            // The group has probably left all the hinted nodes, and the caller can get better hints.
+            // The group has probably moved off all the hinted nodes. Fail early, so that the caller
+            // can get better hints.
             Obstacle::Unreachable if self.has_stale_hints => NO_REPLICA_MAX,
             Obstacle::Unreachable | Obstacle::NoLeader => LEADERLESS_MAX,
             Obstacle::Behind => BEHIND_MAX,
         }
     }
 
-    /// Its outcome if nothing more is heard of it.
+    /// Returns the outcome to report if no answer to the request arrives.
     fn without_answer(&self) -> Outcome {
         match self.stage {
             Stage::Unsent => Outcome::Refused(match self.obstacle {
@@ -101,13 +104,14 @@ impl ClientRequest {
     }
 }
 
-/// A request that a peer handed to us.
+/// A request that a peer has forwarded to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PeerRequest {
     pub(super) from: NodeId,
     pub(super) request_id: Ticket,
     pub(super) group: GroupId,
-    /// It came in a frame that every release knows, and so must its answer.
+    /// Whether the request arrived in a legacy frame, which every release understands. The answer
+    /// must then use a legacy frame too.
     pub(super) is_legacy: bool,
 }
 
@@ -116,9 +120,9 @@ pub(super) struct PeerRequest {
 pub(super) struct Requests {
     last: Number,
     clients: BTreeMap<Number, Box<ClientRequest>>,
-    /// How many of them each group has, if any.
+    /// The number of open client requests for each group that has any.
     counts: BTreeMap<GroupId, usize>,
-    /// Each with its timeline, and with whether it is a write.
+    /// The requests forwarded by peers, each with its timeline and a flag that is true for a write.
     peers: BTreeMap<Number, (PeerRequest, Timeline, bool)>,
     /// Requests to be sent as soon as a leader is known. Some may have ended.
     unsent: Vec<Number>,
@@ -157,7 +161,8 @@ impl Requests {
         Some(number)
     }
 
-    /// Opens a peer's request. The replica bounds how many there are.
+    /// Opens a peer's request. No limit is checked here, because the replica bounds the number of
+    /// requests.
     pub(super) fn open_for(
         &mut self,
         peer: PeerRequest,
@@ -169,7 +174,7 @@ impl Requests {
         number
     }
 
-    /// A number that no request of this process has had.
+    /// Returns a request number that this process has not used before.
     pub(super) fn next(&mut self) -> Number {
         self.last += 1;
         self.last
@@ -186,7 +191,8 @@ impl Requests {
         Some(peer)
     }
 
-    /// Ends a client's request. One that has ended already, by a timeout, stays so.
+    /// Ends a client's request with the given outcome. Does nothing if the request has already
+    /// ended, for example by timing out.
     pub(super) fn end(&mut self, number: Number, outcome: Outcome) {
         let Some(mut client) = self.clients.remove(&number) else { return };
         self.stopwatch.end(
@@ -204,7 +210,7 @@ impl Requests {
         client.reply.send(outcome);
     }
 
-    /// No leader has this request: it will be tried again.
+    /// Queues a request that no leader has accepted for a later retry.
     pub(super) fn postpone(&mut self, number: Number, obstacle: Obstacle) {
         if let Some(client) = self.clients.get_mut(&number) {
             client.stage = Stage::Unsent;
@@ -215,8 +221,8 @@ impl Requests {
         }
     }
 
-    /// Takes the postponed requests of the groups that `is_due` selects, after refusing those that have
-    /// waited long enough.
+    /// Refuses the postponed requests that have waited too long. Then removes and returns the
+    /// remaining ones whose group `is_due` selects.
     pub(super) fn take_unsent(
         &mut self,
         now: Instant,
@@ -240,8 +246,8 @@ impl Requests {
         !self.unsent.is_empty()
     }
 
-    /// The link to a peer broke: what it was handed may have arrived. A write is unknown, a read
-    /// is tried again.
+    /// Handles a broken link to a peer. Requests that were sent on the link may have arrived, so
+    /// writes end with an unknown outcome, and reads are retried.
     pub(super) fn link_broke(&mut self, peer: NodeId) {
         let sent = self.clients.iter().filter(|(_, client)| client.stage == Stage::Sent(peer));
         let sent: Vec<_> =
@@ -255,19 +261,20 @@ impl Requests {
         }
     }
 
-    /// Returns the strong reads that were opened before a time, with their groups and stages.
+    /// Returns the strong reads that were opened earlier than `before`, with their groups and
+    /// stages.
     pub(super) fn old_reads(&self, before: Instant) -> Vec<(Number, GroupId, Stage)> {
         let old = self.clients.iter().take_while(|it| it.1.since < before);
         let reads = old.filter(|it| it.1.request.asked == Asked::Read);
         reads.map(|(&number, it)| (number, it.request.group, it.stage)).collect()
     }
 
-    /// When the oldest request times out.
+    /// Returns the time at which the oldest request times out.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.by_age.front().map(|&(since, _)| since + REQUEST_TIMEOUT)
     }
 
-    /// Ends requests that have timed out, and tells `silent` their groups.
+    /// Ends the requests that have timed out, and calls `silent` with the group of each.
     pub(super) fn expire(&mut self, now: Instant, mut silent: impl FnMut(GroupId)) {
         while let Some(&(since, number)) = self.by_age.front() {
             if let Some(client) = self.clients.get(&number) {
@@ -288,7 +295,7 @@ impl Requests {
         }
     }
 
-    /// The node stops: ends every request of a client.
+    /// Ends all client requests, because the node is stopping.
     pub(super) fn end_all(&mut self) {
         while let Some((&number, client)) = self.clients.first_key_value() {
             if client.stage == Stage::Unsent {
@@ -318,7 +325,7 @@ mod tests {
         }
     }
 
-    /// A node with one write and one read in a stage.
+    /// A test fixture with one open write and one open read, both in the same stage.
     struct Case {
         requests: Requests,
         start: Instant,

@@ -1,5 +1,6 @@
-//! Serves the requests that peers and clients forward to this node. A request is never forwarded twice: a
-//! node that cannot take it says so, and the node that asked tries elsewhere.
+//! Serves the requests that peers and clients forward to this node. A forwarded request is never
+//! forwarded again: a node that cannot serve it replies accordingly, and the sender tries another
+//! node.
 
 use super::requests::PeerRequest;
 use super::{Driver, timing};
@@ -59,7 +60,8 @@ impl<S: ReplicatedState> Driver<S> {
             Some(_) if access == Access::Write && self.watch.holds_writes(group, self.instant) => {
                 Response::NotLeader(None)
             }
-            // Its replicas hear no peer meanwhile, so another one soon leads.
+            // While the disk is stalled, this node's replicas receive no messages from their peers,
+            // so another replica will soon be the leader.
             Some(_) if self.disk.as_ref().is_some_and(|it| it.has_stalled(self.instant)) => {
                 Response::NotLeader(None)
             }
@@ -96,7 +98,7 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
-    /// The local replica has ended a peer's request.
+    /// Sends the local replica's outcome for a forwarded request back to the peer.
     pub(super) fn answer_peer(&mut self, peer: PeerRequest, outcome: ReplicaOutcome) {
         let response = match outcome {
             ReplicaOutcome::Done(answer) if answer.len() <= ANSWER_LENGTH_MAX => {
@@ -122,7 +124,8 @@ impl<S: ReplicatedState> Driver<S> {
         self.respond(peer, response);
     }
 
-    /// An answer that is dropped leaves the request unknown, on the node that asked.
+    /// Sends a response to a peer. If the response is dropped, the peer treats the request's
+    /// outcome as unknown.
     fn respond(&self, peer: PeerRequest, response: Response) {
         if !peer.is_legacy {
             return self
@@ -143,8 +146,9 @@ impl<S: ReplicatedState> Driver<S> {
         link.push_legacy(peer.group, &Frame::Answered(Answered { incarnation, id, outcome }));
     }
 
-    /// A client that has written through a peer often reads there next, without asking us. So that peer hears
-    /// with the answer that the write is committed. Returns whether any group has answered a peer.
+    /// Announces the commit index of each group that has answered a peer in this turn, and returns
+    /// whether there was such a group. A client that writes through a peer often reads from that
+    /// peer's replica next, so the peer should learn of the commit together with the answer.
     pub(super) fn announce_commits(&mut self) -> Result<bool, NodeError> {
         for &group in &self.answered {
             self.step(|host, now| host.announce_commit(now, group))?;

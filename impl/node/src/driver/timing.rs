@@ -1,4 +1,5 @@
-//! Tells the [stopwatch](crate::stopwatch) the time, and what the local replicas do with requests.
+//! Feeds the [stopwatch](crate::stopwatch) with the current time and with the progress of requests
+//! in the local replicas.
 
 use super::{Clocks, Driver};
 use crate::input::Asked;
@@ -9,7 +10,7 @@ use ringleader_core::host::GroupId;
 use ringleader_replica::{Replica, ReplicatedState};
 use tokio::time::Instant;
 
-/// Notes that the local replica of a group gets a request.
+/// Records in a request's timeline that it is being passed to the group's local replica.
 pub(super) fn hand_to_replica<S: ReplicatedState>(
     local: &Local<S>,
     clocks: &Clocks,
@@ -28,13 +29,13 @@ pub(super) fn hand_to_replica<S: ReplicatedState>(
 }
 
 impl<S: ReplicatedState> Driver<S> {
-    /// Reads the clock of timers, for the driver and for its stopwatch.
+    /// Reads the timer clock, and passes the reading to the stopwatch.
     pub(super) fn read_clock(&mut self) {
         self.instant = Instant::now();
         self.local.stopwatch.advance(self.instant);
     }
 
-    /// Tells the stopwatch how far the logs with open writes have come.
+    /// Passes the log progress of each group that has open writes to the stopwatch.
     pub(super) fn follow_logs(&self) {
         self.local.stopwatch.follow_logs(|group| {
             self.local.with_replica(group, |replica| {

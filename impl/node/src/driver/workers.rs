@@ -1,5 +1,6 @@
-//! The threads that run the host's disk tasks. Reads, flushes and compactions each have their own, so that a
-//! read never waits behind a flush, nor a flush behind a compaction. A thread starts when it is first needed.
+//! The threads that run the host's disk tasks. Reads, flushes and compactions have separate thread
+//! pools, so that a read never waits behind a flush, nor a flush behind a compaction. A thread
+//! starts when it is first needed.
 //!
 //! The queues have no bound of their own: the store and the host limit how many tasks are open.
 
@@ -24,14 +25,15 @@ const COMPACTION: usize = 3;
 /// The pool that ran a task, and its result or its panic.
 type Finished = (usize, thread::Result<Done>);
 
-/// The threads, and the results that the driver has not taken. Dropping it waits for every open task.
+/// The thread pools, and the results that the driver has not collected yet. Dropping this value
+/// waits for every open task.
 pub(super) struct Workers {
     pools: [Pool; 4],
     log: WalReader,
     store: Option<Store>,
     finish: mpsc::UnboundedSender<Finished>,
     finished: mpsc::UnboundedReceiver<Finished>,
-    /// A simulation has tasks in place of the threads.
+    /// The async tasks that replace the threads in a simulation.
     simulated: JoinSet<()>,
 }
 
@@ -39,11 +41,11 @@ struct Pool {
     name: &'static str,
     threads_max: usize,
     threads: Vec<JoinHandle<()>>,
-    /// `None` once the threads are to end.
+    /// The sender of the pool's queue. It is set to `None` to make the threads exit.
     tasks: Option<queue::Sender<Task>>,
     queued: Arc<Mutex<queue::Receiver<Task>>>,
     open: usize,
-    /// Since when tasks have been open without any of them ending.
+    /// The time since which tasks have been open without any of them completing.
     since: Instant,
     /// One permit for each thread that a simulated pool would have.
     turns: Arc<Semaphore>,
@@ -116,8 +118,8 @@ impl Workers {
         Ok(())
     }
 
-    /// For a node that stops: the next result, or `None` once no task is open. A compaction may take minutes,
-    /// so it is interrupted, and its result is dropped.
+    /// Returns the next result while the node is stopping, or `None` once no task is open. A
+    /// running compaction could take minutes, so it is interrupted and its result is discarded.
     pub(super) async fn next_of_the_last(&mut self) -> Option<Done> {
         self.store.iter().for_each(Store::interrupt_compaction);
         while self.pools.iter().any(|pool| pool.open > 0) {
@@ -130,13 +132,14 @@ impl Workers {
         None
     }
 
-    /// Waits for the next result. Nothing is lost if this is cancelled.
+    /// Waits for the next result. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Done {
         let finished = self.finished.recv().await.expect("this holds a sender");
         self.close(finished)
     }
 
-    /// How long requests have waited for the store without any result: for a read, or for a flush while it is full.
+    /// Returns how long the store has been blocking requests without completing a task. Requests
+    /// wait for reads, and also for a flush if the store is full.
     pub(super) fn wait(&self, now: Instant) -> Duration {
         let [fetching, _, flushing, _] = self.pools.each_ref().map(|pool| {
             if pool.open == 0 { Duration::ZERO } else { now.saturating_duration_since(pool.since) }
@@ -149,7 +152,8 @@ impl Workers {
         self.finished.try_recv().ok().map(|finished| self.close(finished))
     }
 
-    /// A task that has panicked ends the node in the same way.
+    /// Records that a task has completed, and returns its result. If the task panicked, the panic
+    /// resumes here and ends the node.
     fn close(&mut self, (pool, done): Finished) -> Done {
         self.pools[pool].open -= 1;
         self.pools[pool].since = Instant::now();
@@ -167,7 +171,7 @@ impl Drop for Pool {
     fn drop(&mut self) {
         self.tasks = None;
         for thread in self.threads.drain(..) {
-            // The thread catches the panics of its tasks.
+            // Joining cannot fail, because the thread catches the panics of its tasks.
             let _ = thread.join();
         }
     }

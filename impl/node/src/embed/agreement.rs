@@ -1,9 +1,11 @@
-//! Keeps members that do not belong together from going on unnoticed. It settles the cluster's id, announces the version of
-//! the application, and compares digests of the state.
+//! Detects members that do not belong in the same cluster or whose states have diverged. This
+//! module settles the cluster's final id, announces the application's version, and compares digests
+//! of the state.
 //!
-//! Beside the log, each member sends the others a [`Note`] every second. An earlier release of the library sends none. The
-//! final id therefore also shows that every member can read the third format version, and no entry of that version is
-//! written before.
+//! Outside the log, each member sends the others a [`Note`] every second. Earlier releases of the
+//! library send no notes, so a note shows that its sender runs this release. The final id therefore
+//! also shows that every member can read format version 3, and no entry in that format is written
+//! until the id is settled.
 
 use super::config::Config;
 use super::directory::{FINAL_ID, ORIGIN};
@@ -22,37 +24,40 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// One-way messages with a [`Note`].
+/// The service for one-way messages that carry a [`Note`].
 pub(super) const NOTE_SERVICE: u8 = 8;
 const NOTE_BYTES_MAX: usize = 4096;
 
-/// One-way messages with the final id. A member that has connected before the founding, and is not sent the log, has no
-/// other way to learn that id.
+/// The service for one-way messages that carry the cluster's final id. A member that connected
+/// before the id was settled, and that does not receive the log, has no other way to learn the id.
 pub(super) const FINAL_ID_SERVICE: u8 = 9;
 
-/// A note shows for this long that its sender runs this release.
+/// How long a note counts as proof that its sender runs this release.
 const NOTE_LIFE: Duration = Duration::from_secs(3);
 
-/// The first leader of a new cluster waits so long for the note of a member that it reaches.
+/// How long the first leader of a new cluster waits for a note from a reachable member.
 const NOTE_WAIT: Duration = Duration::from_secs(1);
 
-/// How often a member looks whether it has an entry to write: until the cluster has its final id, and afterwards.
+/// How often a member checks whether it has an entry to write, until the cluster has its final id.
+/// `INTERVAL` applies after that.
 const FOUNDING_INTERVAL: Duration = Duration::from_millis(20);
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a member says about itself.
+/// The status message that a member sends to the other members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) struct Note {
-    /// Whether its cluster has or has had members of an earlier release.
+    /// Whether the sender's cluster has or once had members that run an earlier release.
     is_from_earlier_release: bool,
-    /// Whether it has taken no digest since its start, although its machine gives them.
+    /// Whether the sender's state machine supports digests, but has not computed one since the
+    /// sender started.
     awaits_comparison: bool,
-    /// Its latest digests, each after the index at which it was taken.
+    /// The sender's latest digests, as pairs of an index and the digest at that index.
     digests: Vec<(u64, u64)>,
 }
 
 impl Note {
-    /// Whether the digests at the last index that both members have are equal.
+    /// Returns whether the digests are equal at the latest index for which both members have one,
+    /// or `None` if there is no such index.
     fn agrees_with(&self, digests: &[(u64, u64)]) -> Option<bool> {
         digests.iter().rev().find_map(|&(index, own)| Some(self.digest_at(index)? == own))
     }
@@ -67,7 +72,7 @@ pub(super) struct Agreement {
     /// Random bits for the final id.
     random: u64,
     pub(super) version: u64,
-    /// Whether the machine gives digests, once it has been asked.
+    /// Whether the state machine supports digests, or `None` until that has been checked.
     gives_digests: Cell<Option<bool>>,
     compare_interval: Duration,
     /// The last note of each other member, and when it arrived.
@@ -99,13 +104,15 @@ impl<S: State> Service<S> {
         self.node.cluster().identity().cluster.expect("a member always has an id").to_bytes()
     }
 
-    /// Whether the cluster has its final id, so that every member reads the third format version.
+    /// Returns whether the cluster has its final id, which implies that every member can read
+    /// format version 3.
     pub(super) fn is_founded(&self) -> bool {
         self.agreement.lineage.get().is_final(self.cluster_id())
     }
 
-    /// Whether the cluster will have its final id as soon as it has a leader, so that commands should wait for it. A
-    /// member that joins assumes so until it meets an earlier release.
+    /// Returns whether the cluster will get its final id as soon as it has a leader, in which case
+    /// commands should wait for the id. A joining member assumes that this is so until it meets a
+    /// member of an earlier release.
     pub(super) fn awaits_founding(&self) -> bool {
         !self.is_from_earlier_release() && !self.is_founded()
     }
@@ -114,7 +121,7 @@ impl<S: State> Service<S> {
         matches!(self.agreement.lineage.get().origin, Origin::Earlier | Origin::Mixed)
     }
 
-    /// Takes the final id from a peer, as a new handshake with that peer would.
+    /// Adopts the final id that a peer has sent, just as a new handshake with that peer would.
     pub(super) fn on_final_id(&self, message: &[u8]) {
         if let Ok(id) = message.try_into()
             && !self.is_founded()
@@ -124,7 +131,8 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Whether the machine gives digests. It is asked only once, because a digest may be costly.
+    /// Returns whether the state machine supports digests. The answer is cached, because finding
+    /// out computes a digest, which may be expensive.
     fn gives_digests(&self) -> bool {
         let known = &self.agreement.gives_digests;
         if known.get().is_none() {
@@ -148,13 +156,15 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Whether each other member's state has the same digest as this one's, as far as they have been compared.
+    /// Returns, for each member with which a digest could be compared, whether its digest matches
+    /// this member's.
     pub(super) fn comparisons(&self) -> BTreeMap<NodeId, bool> {
         let (notes, digests) = (self.agreement.notes.borrow(), self.bridge.digests());
         notes.iter().filter_map(|(&node, it)| Some((node, it.0.agrees_with(&digests)?))).collect()
     }
 
-    /// Sends this member's note if it is due, has changed, or has further receivers.
+    /// Sends this member's note if it is due, if it has changed, or if the set of reachable members
+    /// has changed.
     pub(super) fn send_note(&self, is_due: bool) {
         let digests = self.bridge.digests();
         let note = Note {
@@ -168,7 +178,8 @@ impl<S: State> Service<S> {
         if is_due || *self.agreement.last_sent.borrow() != current {
             let message = codec::encode(&current.0, NOTE_BYTES_MAX).expect("a note is short");
             for &peer in &current.1 {
-                // It comes first, so that a note about an earlier release misleads nobody after the upgrade.
+                // Send the final id before the note, so that a note that mentions an earlier
+                // release cannot mislead its receiver after the upgrade.
                 if self.is_founded() {
                     self.node.send(peer, FINAL_ID_SERVICE, self.cluster_id().to_vec().into());
                 }
@@ -178,7 +189,7 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Takes the final id from the log, and stores what this member knows of its cluster.
+    /// Adopts the final id from the log, and persists the cluster's id and origin in the store.
     pub(super) fn follow_identity(&self) -> Result<(), Error> {
         let store = self.node.store().expect("a member has a store");
         let keep = |key, value: &[u8]| {
@@ -199,7 +210,8 @@ impl<S: State> Service<S> {
         }
         let lineage = self.agreement.lineage.get();
         if self.is_founded() {
-            // A member without any entry has nothing of that cluster, and may have met it by mistake.
+            // Persist the id only if the log has an entry. A member with an empty log holds nothing
+            // from that cluster, and may have connected to it by mistake.
             if self.with_replica(|it| it.group().log().last() > LogIndex::ZERO) == Some(true) {
                 keep(FINAL_ID, &self.cluster_id());
             }
@@ -217,8 +229,9 @@ impl<S: State> Service<S> {
             || self.agreement.notes.borrow().values().any(|it| it.0.is_from_earlier_release)
     }
 
-    /// Fails if a majority of the voters agree on another digest than this member's. Without such a majority nobody can
-    /// tell which copy is wrong, so the difference is only reported.
+    /// Fails if a majority of the voters agree on a digest that differs from this member's. Without
+    /// such a majority there is no way to know which copy is wrong, so the difference is only
+    /// reported.
     pub(super) fn check_digests(&self) -> Result<(), String> {
         let Some(&(index, own)) = self.bridge.digests().iter().rev().find(|(index, own)| {
             let notes = self.agreement.notes.borrow();
@@ -243,12 +256,14 @@ impl<S: State> Service<S> {
         })
     }
 
-    /// Writes the entries of this module when they are due. A write that fails is tried again in the next round.
+    /// Writes the log entries for the final id, the application's version and digest comparisons
+    /// whenever they are due. A failed write is retried in the next round.
     pub(super) async fn keep_agreement(&self) {
         let (mut reports, mut leads_since) = (self.reports.subscribe(), None);
         let mut last_asked = Instant::now();
         while !self.is_founded() {
-            // An earlier release is recognized by its first frame, and may send none to a member that is not added yet.
+            // A peer of an earlier release is recognized by its first frame, but may send nothing
+            // to a member that has not been added yet. Send a read to prompt a reply.
             if self.agreement.lineage.get().origin == Origin::Joiner
                 && last_asked.elapsed() >= NOTE_WAIT
             {
@@ -279,7 +294,8 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Whether a member that has led since this time may give the cluster its final id.
+    /// Returns whether this member, which has been the leader since `leads_since`, may give the
+    /// cluster its final id.
     fn may_found(&self, leads_since: Instant) -> bool {
         let (notes, witness) = (self.agreement.notes.borrow(), &self.node.0.network.witness);
         let is_current = |node: NodeId| {
@@ -305,14 +321,16 @@ impl<S: State> Service<S> {
             && let Outcome::Done(_) =
                 self.node.write(GROUP, &[], Request::Announce(own, version).encode()).await
         {
-            // A copy that lags shows the announcement only later, and it need not be repeated meanwhile.
+            // Wait until the local replica has applied the announcement. A lagging replica would
+            // otherwise repeat it needlessly.
             let is_shown = |it: &Replica<S>| it.state().ledger().version_of(own) == version;
             drop(self.until("this member lags", |it| is_shown(it).then_some(())).await);
         }
     }
 
-    /// Has every member take a digest, if commands were applied since the last time or a member has none. `last` holds
-    /// that time, and the entry with which it ended.
+    /// Makes every member compute a digest, if commands have been applied since the last comparison
+    /// or a member has no digest yet. `last` holds the time and the log index of the last
+    /// comparison.
     async fn begin_comparison(&self, last: &mut (Instant, Option<LogIndex>)) {
         if !self.gives_digests() || last.0.elapsed() < self.agreement.compare_interval {
             return;
@@ -326,7 +344,8 @@ impl<S: State> Service<S> {
         };
         if let Some(before) = applied().filter(|&it| is_awaited || Some(it) != last.1) {
             self.node.write_here(GROUP, Request::Compare.encode()).await;
-            // Commands may have come between, and they need another comparison.
+            // Do not read the applied index again: commands that were applied in the meantime need
+            // another comparison.
             *last = (Instant::now(), Some(before.next()));
         }
     }

@@ -11,7 +11,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 impl<S: State> Service<S> {
-    /// Writes every command that was answered before this call to a new file, and returns the index of the last one.
+    /// Writes a backup file that includes every command acknowledged before this call, and returns
+    /// the index of the last command in it.
     pub(super) async fn backup(&self, path: PathBuf) -> Result<u64, Error> {
         let began = Instant::now();
         let entry = loop {
@@ -22,7 +23,8 @@ impl<S: State> Service<S> {
             }
         };
         let loan = self.borrow_machine(entry).await?;
-        // Nothing is applied while the machine is lent, so these belong to its records.
+        // Nothing is applied while the state machine is on loan, so these values are consistent
+        // with its records.
         let facts = self.with_replica(|it| {
             (it.state().ledger().held(), it.state().ledger().required_version())
         });
@@ -39,8 +41,8 @@ impl<S: State> Service<S> {
     }
 }
 
-/// Writes a backup under another name first, so that `path` never holds a part of one, and an earlier one is replaced only by
-/// a whole one.
+/// Writes a backup under a temporary name and then renames it, so that `path` never holds a partial
+/// backup and an existing backup is replaced only by a complete one.
 fn write_file(path: &Path, header: Header, records: Records) -> io::Result<()> {
     let mut unfinished = path.as_os_str().to_owned();
     unfinished.push(".unfinished");
@@ -52,7 +54,7 @@ fn write_file(path: &Path, header: Header, records: Records) -> io::Result<()> {
         .and_then(|()| ringleader_storage::disk::sync_all(&file))
         .and_then(|()| fs::rename(&unfinished, path));
     if written.is_err() {
-        // The first error is the one to report.
+        // Ignore a failure to clean up, and report the original error.
         let _ = fs::remove_file(&unfinished);
     }
     written?;

@@ -1,9 +1,13 @@
 //! Membership changes, leadership transfers and the recovery from a lost majority.
 //!
-//! A membership change has up to three steps, and each can be repeated. A log entry first records what the member is to
-//! be, so that no id is used twice and every member learns a new address. Then the leader is called to change Raft's
-//! configuration. After a removal, a last entry drops the member from the member table. Between the first two steps
-//! the change is pending, and another entry can cancel it.
+//! A membership change has up to three steps, each of which is safe to repeat:
+//!
+//! 1. A log entry records the member's intended role, so that no id is used twice and every member
+//!    learns any new address.
+//! 2. A call to the leader changes Raft's configuration.
+//! 3. After a removal, a final entry drops the member from the member table.
+//!
+//! Between the first two steps the change is *pending*, and another entry can cancel it.
 
 use super::config::check_member;
 use super::directory::owner_of;
@@ -26,7 +30,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Calls to the leader: an operation and an id, which has one byte if it is below 64. The answer is [`DONE`] or empty.
+/// The service for calls to the leader. A request consists of an operation and a member id, which
+/// takes a single byte if it is below 64. The answer is [`DONE`] or empty.
 pub(super) const CHANGE_SERVICE: u8 = 0;
 pub(super) const ADD: u8 = 0;
 const REMOVE: u8 = 1;
@@ -34,14 +39,15 @@ const TRANSFER: u8 = 2;
 pub(super) const DEMOTE: u8 = 3;
 const DONE: &[u8] = &[1];
 
-/// A member's address is corrected only if it has not answered there for this long.
+/// How long a member must be silent at its recorded address before that address may be corrected.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 const CANCELLED: &str = "the change was cancelled";
 
-/// How an attempt has failed.
+/// The failure of one attempt at a change.
 pub(super) enum Setback {
-    /// Another attempt may succeed. The error is the call's if there is no time for one.
+    /// A transient failure, after which another attempt may succeed. The error is returned to the
+    /// caller if there is no time left to retry.
     Passing(Error),
     Final(Error),
 }
@@ -54,7 +60,8 @@ fn refusal<T>(why: impl Into<String>) -> Result<T, Setback> {
     Err(Setback::Final(Error::Refused(why.into())))
 }
 
-/// Stricter than the check of the settings, which must accept the addresses that a running cluster has.
+/// Validates the id and address of a new member. This is stricter than the validation of the
+/// settings, which must keep accepting the addresses that a running cluster already uses.
 fn check_new_member(id: u64, address: &str) -> Result<(), String> {
     check_member(id, address)?;
     if address.contains(|it: char| it.is_whitespace() || it.is_control()) {
@@ -77,7 +84,8 @@ fn answer_of(outcome: Outcome) -> Result<Vec<u8>, Setback> {
 }
 
 impl<S: State> Service<S> {
-    /// Repeats an attempt until the timeout. Once an outcome was unknown, so is that of the call.
+    /// Retries an attempt until it succeeds, fails permanently or times out. On a timeout, the
+    /// result is `Error::Unknown` if any attempt had an unknown outcome.
     async fn repeat<T>(&self, attempt: impl AsyncFn() -> Result<T, Setback>) -> Result<T, Error> {
         let (began, mut is_in_doubt) = (Instant::now(), false);
         loop {
@@ -93,7 +101,7 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// The members, by a linearizable read.
+    /// Fetches the members with a linearizable read.
     async fn read_members(&self) -> Result<Members, Setback> {
         let read =
             async |request: Request<'_>| match self.node.read(GROUP, &[], request.encode()).await {
@@ -134,7 +142,7 @@ impl<S: State> Service<S> {
         self.write(Request::Amend(self.founders, node, amendment)).await
     }
 
-    /// Adds a member. Without an address, it makes a learner a voter.
+    /// Adds a member. If `address` is `None`, promotes an existing learner to a voter instead.
     pub(super) async fn admit(
         &self,
         id: u64,
@@ -162,7 +170,8 @@ impl<S: State> Service<S> {
         .await
     }
 
-    /// Whether a member that does not vote was added with another address than this one, and does not answer there.
+    /// Returns whether a non-voting member was added with an address other than `address`, and does
+    /// not answer at that other address.
     async fn has_wrong_address(&self, members: &Members, node: NodeId, address: &str) -> bool {
         let listed = members.member(node).filter(|it| !members.voters.contains(it.0.slot));
         if listed.is_none() || members.added().get(&node).is_none_or(|known| known == address) {
@@ -172,7 +181,7 @@ impl<S: State> Service<S> {
         while !self.node.answers(node) && began.elapsed() < crate::system::paced(SILENCE_MIN) {
             sleep(RETRY_DELAY).await;
         }
-        // A member with an id from 64 on may have announced the right address by itself.
+        // A member whose id is 64 or higher may already have announced the right address itself.
         !self.node.answers(node) || self.node.address(node).as_deref() == Some(address)
     }
 
@@ -191,7 +200,8 @@ impl<S: State> Service<S> {
     }
 
     pub(super) async fn cancel_change(&self, id: u64) -> Result<(), Error> {
-        // What the member is to stay, once an attempt may have said so.
+        // `wanted` is the standing that the member is to keep. It is set once an attempt may have
+        // written it to the log.
         let (node, wanted) = (NodeId(id), Cell::new(None));
         self.repeat(async || {
             let members = self.read_members().await?;
@@ -210,7 +220,8 @@ impl<S: State> Service<S> {
                 wanted.set(Some(stays));
                 self.amend(node, amendment).await?;
             }
-            // Raft may have begun the change meanwhile, and must then take it back.
+            // Raft may have begun the change in the meantime, in which case the leader must reverse
+            // it.
             let operation = if wanted.get() == Some(Standing::Voter) { ADD } else { DEMOTE };
             self.call_leader(operation, node).await
         })
@@ -235,7 +246,8 @@ impl<S: State> Service<S> {
             self.require_this_release(members).await?;
             return self.edit(edit, address.unwrap_or_default()).await;
         };
-        // A member with an id from 64 on may have announced another address than it was added with.
+        // A member whose id is 64 or higher may have announced a different address from the one
+        // that it was added with.
         let is_there = address.is_none_or(|it| {
             members.added().get(&node).is_some_and(|known| known == it)
                 || self.node.address(node).as_deref() == Some(it)
@@ -278,7 +290,8 @@ impl<S: State> Service<S> {
         self.repeat(async || self.try_to_remove(NodeId(id), &is_recorded).await).await
     }
 
-    /// `is_recorded` says whether the member was marked as leaving before. If it no longer is, the removal was cancelled.
+    /// Makes one attempt to remove a member. `is_recorded` is true if an earlier attempt marked the
+    /// member as leaving. If that mark has since disappeared, the removal was canceled.
     pub(super) async fn try_to_remove(
         &self,
         node: NodeId,
@@ -297,14 +310,17 @@ impl<S: State> Service<S> {
         if members.table().is_none() {
             return Ok(());
         }
-        // The removal has happened, and the leader's background task repeats this step if it fails. But a cancellation may have won.
+        // Most errors here can be ignored, because the removal has happened and the leader's
+        // background task retries this step. The exception is `OUTDATED`, which means that a
+        // cancellation may have come first.
         match self.edit(Edit::Unlist(node), "").await {
             Err(Setback::Passing(Error::Unavailable(why))) if why == OUTDATED => passing(why),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
-    /// Moves the leadership. It avoids reads, which would wait for a leader whose state machine is slow.
+    /// Transfers leadership to the given member. Avoids linearizable reads where possible, because
+    /// they would wait for a leader whose state machine is slow.
     pub(super) async fn transfer(&self, id: u64) -> Result<(), Error> {
         let node = NodeId(id);
         let votes = |members: &Members| {
@@ -323,14 +339,16 @@ impl<S: State> Service<S> {
         .await
     }
 
-    /// Returns whether `to` leads and has carried out an operation on a member.
+    /// Asks the node `to` to carry out an operation on a member. Returns whether that node is the
+    /// leader and has done so.
     pub(super) async fn call(&self, to: NodeId, operation: u8, NodeId(id): NodeId) -> bool {
         let length = if id < NodeId::FIRST_JOINED.0 { 1 } else { size_of::<u64>() };
         let request = Bytes::from([&[operation][..], &id.to_le_bytes()[..length]].concat());
         self.node.call(to, CHANGE_SERVICE, request).await.is_ok_and(|it| it == DONE)
     }
 
-    /// Has the leader carry out an operation. A member that was removed knows no leader, and asks every peer.
+    /// Asks the leader to carry out an operation. If no leader is known, as on a member that was
+    /// removed, asks every connected peer.
     async fn call_leader(&self, operation: u8, member: NodeId) -> Result<(), Setback> {
         let connected =
             || self.node.peers().into_iter().filter(|&it| self.node.answers(it)).collect();
@@ -349,7 +367,8 @@ impl<S: State> Service<S> {
             [operation, ref id @ ..] => (operation, id.try_into().ok().map(u64::from_le_bytes)),
             [] => return Bytes::new(),
         };
-        // After a linearizable read, the members include every entry that was answered before this call.
+        // The linearizable read ensures that the applied members reflect every entry that was
+        // acknowledged before this call.
         let is_done = if let Some(node) = node.map(NodeId)
             && self.node.leader(GROUP) == Some(self.node.id())
             && (operation == TRANSFER
@@ -378,7 +397,8 @@ impl<S: State> Service<S> {
             (ADD, Some((member, Standing::Voter))) if members.voters.contains(member.slot) => {
                 return true;
             }
-            // With a table, the member catches up as a lasting learner, which holds up no other change.
+            // If there is a member table, the new member first catches up as a permanent learner,
+            // which does not block other changes.
             (ADD, Some((member, Standing::Voter)))
                 if members.table().is_none() || self.has_state(node) =>
             {
@@ -387,7 +407,8 @@ impl<S: State> Service<S> {
             (REMOVE, found)
                 if found.map_or(members.has_left(node), |it| it.1 == Standing::Leaving) =>
             {
-                // Without a table, a cancelled add is unlisted at once, and Raft may still be waiting for it.
+                // Without a member table, a member whose addition is canceled is unlisted at once,
+                // although Raft may still be waiting for it to catch up.
                 let slot = found.map(|it| it.0.slot).or(node.configured().filter(is_unlisted));
                 let Some(slot) = slot.filter(is_in_raft) else { return true };
                 Change::Remove(slot)
@@ -397,7 +418,8 @@ impl<S: State> Service<S> {
             }
             (DEMOTE, Some((_, Standing::Learner))) => return true,
             (TRANSFER, _) if node == self.node.id() => return true,
-            // A transfer holds up writes, so none begins that cannot succeed. The caller sees its end by itself.
+            // A transfer blocks writes, so start one only if it can succeed. Return `false` in any
+            // case: the caller finds out for itself when the transfer has completed.
             (TRANSFER, Some((member, _)))
                 if self.node.is_reachable(node) && (!S::IS_ON_DISK || self.has_state(node)) =>
             {
@@ -409,11 +431,13 @@ impl<S: State> Service<S> {
         self.node.change(GROUP, change).await == ChangeOutcome::Done
     }
 
-    /// Refuses a recovery on a member that was removed, or beside one that runs and so is not lost.
+    /// Refuses a recovery if this member was removed, or if another member is still running and
+    /// therefore is not lost.
     async fn require_solitude(&self) -> Result<(), Error> {
         let members = self.applied_members();
         let is_leaving = members.member(self.node.id()).is_some_and(|it| it.1 == Standing::Leaving);
-        // A member that has forced its configuration cannot go back.
+        // A leaving member that has already forced its own configuration, and so is the leader,
+        // cannot go back and must be allowed to finish.
         if self.report().role == Role::Removed
             || (is_leaving && self.node.leader(GROUP) != Some(self.node.id()))
         {
@@ -422,7 +446,8 @@ impl<S: State> Service<S> {
             ));
         }
         for other in self.node.peers().into_iter().filter(|&it| !members.has_left(it)) {
-            // A cluster that has removed this member refuses its connections, but it still runs.
+            // A member that considers this one removed refuses its connections, so check separately
+            // whether that member is running.
             if self.node.is_reachable(other)
                 || self.node.answers(other)
                 || self.node.0.network.finds_running(other).await
@@ -435,14 +460,15 @@ impl<S: State> Service<S> {
         Ok(())
     }
 
-    /// Makes this member the only one, with all that its log holds.
+    /// Makes this member the cluster's only member, and keeps everything in its log.
     pub(super) async fn recover_alone(&self) -> Result<(), Error> {
         let own = self.node.id();
         let refuse = |why: &str| Err(Error::Refused(why.to_owned()));
         let is_alone =
             self.with_replica(|it| it.group().voters().iter().eq([it.group().id()])) == Some(true);
         if !is_alone {
-            // A read takes long enough for a member that has just started to connect to those that run.
+            // This read serves as a delay, which gives a member that has just started time to
+            // connect to any members that are running.
             drop(self.read_members().await);
             self.require_solitude().await?;
             let survivor = self.node.with_host(|host| host.survivor(GROUP)).flatten();
@@ -472,7 +498,8 @@ impl<S: State> Service<S> {
         recorded.await.map_err(|_| Error::Unknown)?;
         self.require_solitude().await?;
         self.repeat(async || self.edit(Edit::KeepOnly(own), "").await).await?;
-        // A restart must know the lost members before it hears from any of them.
+        // Take a snapshot, so that after a restart this member knows which members were given up
+        // before it hears from any of them.
         self.take_snapshot().await.map(drop).map_err(|_| Error::Unknown)
     }
 }

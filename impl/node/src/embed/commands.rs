@@ -1,11 +1,15 @@
-//! The path of a command: one task packs a member's queued commands into batches, sends those, and retries them.
+//! Sends a member's commands to the leader. One task packs the queued commands into batches, sends
+//! the batches, and retries them.
 //!
-//! A batch is one log entry and one number in the member's session. The session applies its batches once and in order, so
-//! several may be in flight, and any may be sent again. The answers come with the leader's response, or from this member's
-//! own copy of the machine, whichever is first. So they survive a lost response, and need not fit in one.
+//! A batch is one log entry, and has one sequence number in the member's session. The session
+//! applies its batches once and in order, so several may be in flight and any of them may be
+//! resent. A command's answer is taken from the leader's response or from this member's own copy of
+//! the state machine, whichever comes first. Answers therefore survive a lost response, and need
+//! not all fit in the response.
 //!
-//! Until the cluster has its final id, it may have members that know no batches. Each command is then an entry of the first
-//! version, and commands that overlap may be applied in any order.
+//! Until the cluster has its final id, it may include members of an earlier release that do not
+//! support batches. Each command is then sent as a separate entry in format version 1, and
+//! concurrent commands may be applied in any order.
 
 use super::error::Error;
 use super::lane::{Deadline, Lane, Queued, Work};
@@ -23,37 +27,40 @@ use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-/// A batch takes no further command beyond this length.
+/// Once a batch has reached this many bytes, no more commands are added to it.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// The batches and the bytes of commands that may be in flight.
+/// The maximum number of batches in flight. `OPEN_BYTES_MAX` limits the bytes of their commands.
 const BATCHES_MAX: usize = 32;
 const OPEN_BYTES_MAX: usize = 4 << 20;
 
-/// While a batch is in flight, the next leaves when it has enough commands, or this long after the last. So batches are large
-/// while the cluster is the limit, and a long link adds little to a command's wait.
+/// While a batch is in flight, the next batch is sent once it has enough commands, or this long
+/// after the previous batch. This keeps batches large when the cluster's throughput is the
+/// bottleneck, while a high-latency link adds little to a command's time in the queue.
 const PACE: Duration = Duration::from_millis(2);
 
-/// How often calls are checked for their timeouts.
+/// How often calls are checked for timeouts.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Members that have just started need some time with a leader to announce their versions. For so long, a command that
-/// requires a version waits instead of being refused.
+/// How long a command that requires a version waits for the members to announce their versions,
+/// before it is refused. Members that have just started need some time with a leader to do so.
 const ANNOUNCEMENTS: Duration = Duration::from_secs(1);
 
-/// The low bits of a write's number in the pipe count the attempts of its batch.
+/// The number of low bits in a pipe write's number that hold the attempt count. The other bits hold
+/// the batch's number.
 const ATTEMPT_BITS: u32 = 16;
 
 /// A command that has not been answered.
 pub(super) struct Command {
     pub(super) bytes: Vec<u8>,
-    /// The version of the application that it needs.
+    /// The minimum application version that the command requires.
     pub(super) required: u64,
     pub(super) reply: Reply<Vec<u8>>,
 }
 
 impl Work for Command {
-    /// A program may drop the result of an ordinary command, and still count on the command.
+    /// Only a command from a waiting handle can be abandoned. A program may drop the `Pending` of
+    /// an ordinary command and still expect the command to be applied.
     fn is_abandoned(&self, waits: bool) -> bool {
         waits && self.reply.is_abandoned()
     }
@@ -68,7 +75,7 @@ type Leadership = Option<(Term, NodeId)>;
 /// A batch that has been sent, and has not ended.
 struct Batch {
     commands: Vec<Queued<Command>>,
-    /// `None` once no attempt is to follow.
+    /// The batch's call in the session, or `None` once the batch will not be sent again.
     call: Option<Call>,
     stage: Stage,
     attempts: u16,
@@ -77,13 +84,15 @@ struct Batch {
 }
 
 enum Stage {
-    /// An attempt is open, which began under this leadership.
+    /// An attempt is in flight. The value is the term and leader at the time that it was sent.
     Sent(Leadership),
-    /// It is to be sent again. Its last attempt has failed with this error.
+    /// The last attempt failed with this error, and the batch is to be sent again.
     Failed(Error),
-    /// Its session was evicted at this entry, and it has certainly had no effect.
+    /// The batch's session was evicted at this log entry, and the batch has definitely had no
+    /// effect.
     Expired(u64),
-    /// Only this member's own copy can still answer it. If that passes the entry without doing so, it fails with the error.
+    /// Only this member's own copy of the state machine can still supply the answers. If that copy
+    /// applies this entry without supplying them, the batch fails with this error.
     Awaited(u64, Error),
 }
 
@@ -108,22 +117,23 @@ struct Pipeline<'a, S: State> {
     caller: Caller,
     /// The commands that have not been sent, oldest first.
     queue: VecDeque<Queued<Command>>,
-    /// By their numbers in the session.
+    /// The open batches, keyed by their sequence number in the session.
     open: BTreeMap<u64, Batch>,
     open_commands: usize,
     open_bytes: usize,
     window: Window,
     gathering: Gathering,
-    /// Whether the queue is being held back for callers that may come back.
+    /// Whether the queued commands are being held back, because callers that were just answered may
+    /// soon submit more.
     is_gathering: bool,
     deadline: Deadline,
     progress: Progress,
     leadership: Leadership,
-    /// When this member first knew a leader.
+    /// The time at which this member first learned of a leader.
     led_since: Option<Instant>,
     now: Instant,
     last_sent: Instant,
-    /// When the batches that have failed or expired are attended to. No new batch is sent before.
+    /// The time at which failed and expired batches are retried. No new batch is sent until then.
     retry_at: Option<Instant>,
 }
 
@@ -179,14 +189,15 @@ impl<S: State> Pipeline<'_, S> {
             lane.take(&mut self.queue);
             let held_until = self.send_new().await;
             let is_idle = self.queue.is_empty() && self.open.is_empty();
-            // A queue that waits for nothing but time leaves early if it gets enough commands.
+            // If the queue is held back only by a delay, wake up early once it has enough commands
+            // for a batch.
             let wanted = if self.queue.is_empty() {
                 Some(1)
             } else {
                 held_until.and(self.enough().checked_sub(self.queue.len())).filter(|&it| it > 0)
             };
             let due = [held_until, self.retry_at].into_iter().flatten().fold(sweep_at, Ord::min);
-            // The alarm is moved only when it would ring too late.
+            // Reset the timer only if it has fired or would fire too late.
             if !is_idle && (alarm.is_elapsed() || due < alarm.deadline().into_std()) {
                 alarm.as_mut().reset(due.into());
             }
@@ -218,7 +229,8 @@ impl<S: State> Pipeline<'_, S> {
         batch.commands
     }
 
-    /// Answers the first commands of a batch, and ends the batch if those are all. Returns whether they are.
+    /// Delivers `results` to the first commands of a batch. If every command then has its answer,
+    /// ends the batch and returns `true`.
     fn answer(
         &mut self,
         number: u64,
@@ -284,7 +296,8 @@ impl<S: State> Pipeline<'_, S> {
             Some(Response::Early) => {
                 let why = "an earlier command of this member has not reached the leader";
                 batch.stage = Stage::Failed(Error::Unavailable(why.to_owned()));
-                // The batches in front were lost on their way, so nothing is gained by waiting for their timeouts.
+                // The earlier batches were lost in transit, so resend them without waiting for
+                // their timeouts.
                 let earlier = self.open.range_mut(..number).map(|(_, batch)| batch);
                 earlier.filter(|it| matches!(it.stage, Stage::Sent(_))).for_each(Batch::doubt);
                 self.retry_soon();
@@ -311,7 +324,8 @@ impl<S: State> Pipeline<'_, S> {
         self.retry_at.get_or_insert(self.now + RETRY_DELAY);
     }
 
-    /// Sends the batches again that a former leader has, instead of waiting for their timeouts.
+    /// Detects a change of leader, and schedules an immediate resend of the batches that went to
+    /// the former leader instead of waiting for their timeouts.
     fn follow_leadership(&mut self) {
         let term = self.service.with_replica(|it| it.group().term());
         let leadership = term.zip(self.service.node.leader(GROUP));
@@ -329,8 +343,8 @@ impl<S: State> Pipeline<'_, S> {
         }
     }
 
-    /// Sends the failed batches again, in their order. Once only expired ones are left, their commands go back to the queue
-    /// for a new session.
+    /// Resends the failed batches in order. Once only expired batches are left, their commands go
+    /// back to the queue, to be sent in a new session.
     async fn retry(&mut self) {
         self.give_up_failed();
         let numbers_of = |open: &BTreeMap<u64, Batch>, is_wanted: fn(&Stage) -> bool| -> Vec<u64> {
@@ -351,7 +365,8 @@ impl<S: State> Pipeline<'_, S> {
             }
             for mut command in self.close(number).into_iter().rev() {
                 command.work.reply.is_in_doubt = false;
-                // A command that was told that its outcome is unknown has lost its place in the order.
+                // Do not requeue a command whose caller has already been told that the outcome is
+                // unknown: it has lost its place in the order.
                 if !command.work.reply.has_ended() {
                     self.queue.push_front(command);
                 }
@@ -385,21 +400,25 @@ impl<S: State> Pipeline<'_, S> {
         self.pipe.write(0, number << ATTEMPT_BITS | u64::from(batch.attempts), request).await;
     }
 
-    /// Sends the queued commands for which the window has room. Returns when to send more, if only time is in the way.
+    /// Sends as many queued commands as the window allows. If commands are held back only by a
+    /// delay, returns the time at which to call this again.
     async fn send_new(&mut self) -> Option<Instant> {
         if self.queue.is_empty() || self.retry_at.is_some() || self.service.awaits_founding() {
             return None;
         }
         let (has_batches, has_copy) = (self.service.is_founded(), self.service.has_own_copy());
-        // A session must not mix the two versions, because the first leaves gaps between its numbers.
+        // Wait for the open version 1 entries to end. A session must not mix them with batches,
+        // because version 1 leaves gaps in the sequence numbers.
         if has_batches && self.open.first_key_value().is_some_and(|it| it.1.is_first_version) {
             return None;
         }
-        // Without a copy of its own, a member could not get the answers that a response leaves out.
+        // A member without its own copy of the state sends one command per batch, because it could
+        // not recover any answers that a response omits.
         let batch_max = if has_batches && has_copy { self.window.batch_commands() } else { 1 };
         let batches_max = match (self.leadership, has_batches) {
             (None, true) if !has_copy => BATCHES_MAX,
-            // One batch finds the next leader. The other commands can time out without a doubt.
+            // Without a leader, one batch is enough to find the next leader. The other commands
+            // stay queued, so that if they time out, they are known to have had no effect.
             (None, _) => 1,
             (Some(_), true) => BATCHES_MAX,
             (Some(_), false) => usize::MAX,
@@ -442,10 +461,12 @@ impl<S: State> Pipeline<'_, S> {
         self.gathering.enough().min(self.window.batch_commands())
     }
 
-    /// Whether the next command requires a version that the members may be about to announce.
+    /// Returns whether the next command requires a version that the members may be about to
+    /// announce.
     fn awaits_announcements(&self, has_copy: bool) -> bool {
         let Some(next) = self.queue.front() else { return false };
-        // A member without a copy may just have been added. It announces its own version once it learns that.
+        // A member without a copy of the state may have just been added, and announces its version
+        // only once it learns of that. Its wait therefore starts with the command.
         let since = if has_copy { self.led_since } else { Some(next.began) };
         let required = next.work.required;
         required > 0
@@ -453,7 +474,8 @@ impl<S: State> Pipeline<'_, S> {
             && required > self.service.reports.borrow().cluster_version
     }
 
-    /// Takes up to `count` commands from the queue, and opens their batch unless none of them is wanted any more.
+    /// Takes up to `count` commands from the queue, opens a batch for them, and returns its number.
+    /// Returns `None` if all of them have failed or been abandoned.
     fn begin_batch(&mut self, count: usize, is_first_version: bool) -> Option<u64> {
         let (required, late) = (self.queue.front()?.work.required, self.timed_out());
         let (mut commands, mut bytes) = (Vec::with_capacity(count.min(self.queue.len())), 0);
@@ -487,7 +509,7 @@ impl<S: State> Pipeline<'_, S> {
         Some(number)
     }
 
-    /// The error of a command that has timed out in the queue.
+    /// Returns the error for a command that has timed out in the queue.
     fn timed_out(&self) -> Error {
         if self.leadership.is_none() || self.service.awaits_founding() {
             return no_leader();
@@ -495,7 +517,8 @@ impl<S: State> Pipeline<'_, S> {
         Error::Unavailable("the commands before this one have taken all of its time".to_owned())
     }
 
-    /// Ends the calls that have timed out or were abandoned. This member's own answers must have been taken.
+    /// Ends the calls that have timed out or were abandoned. The caller must first have collected
+    /// the answers from this member's own copy of the state machine.
     fn sweep(&mut self) {
         if let Some(oldest) = self.open.values().next() {
             let timeout_at = oldest.first_sent.max(self.deadline.progress) + self.deadline.timeout;
@@ -511,7 +534,8 @@ impl<S: State> Pipeline<'_, S> {
         let applied = self.service.with_replica(|it| it.status().applied.0);
         let (mut ended, mut is_first) = (Vec::new(), true);
         for (&number, batch) in &mut self.open {
-            // A command that was sent gets as long as one attempt may take, on top of its timeout.
+            // A command that has been sent gets the duration of one attempt in addition to its
+            // timeout.
             let error = match &batch.stage {
                 Stage::Awaited(entry, error) if applied.is_none_or(|it| it >= *entry) => {
                     ended.push((number, error.clone()));
@@ -527,7 +551,8 @@ impl<S: State> Pipeline<'_, S> {
                 }
                 has_ended &= command.work.reply.has_ended();
             }
-            // Batches are given up in their order, because a gap would hold up those behind it.
+            // Give up batches only in order, because a gap in the sequence numbers would block the
+            // later batches.
             if has_ended && (is_first || batch.call.is_none()) {
                 ended.push((number, error));
             } else {

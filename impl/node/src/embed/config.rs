@@ -20,7 +20,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A shorter secret could be guessed from one recorded handshake.
+/// The minimum length of the secret. A shorter secret could be guessed from one recorded handshake.
 const SECRET_BYTES_MIN: usize = 16;
 const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_millis(30)..=Duration::from_mins(1);
@@ -33,7 +33,7 @@ pub struct Config {
     name: String,
     founders: Vec<String>,
     pub(super) id: u64,
-    /// Whether it was made by [`Config::joining`].
+    /// Whether these settings were created by [`Config::joining`].
     joins: bool,
     directory: PathBuf,
     addresses: BTreeMap<u64, String>,
@@ -48,11 +48,13 @@ pub struct Config {
 }
 
 impl Config {
-    /// The member `id` of the cluster `name`, with its data in `directory`.
+    /// Creates the settings for member `id` of the cluster `name`, which keeps its data in
+    /// `directory`.
     ///
-    /// `founders` are the `HOST:PORT` addresses of the first members, whose ids count from 0. The name and
-    /// the founders identify the cluster: every member gives the same ones for ever, whoever joins or
-    /// leaves. For a member that joins later, use [`Config::joining`].
+    /// `founders` are the `HOST:PORT` addresses of the initial members, whose ids count from 0. The
+    /// name and the founders identify the cluster, so every member must always pass the same
+    /// values, even after members have joined or left. For a member that joins later, use
+    /// [`Config::joining`].
     pub fn new(
         name: impl Into<String>,
         founders: impl IntoIterator<Item = impl Into<String>>,
@@ -77,9 +79,11 @@ impl Config {
         }
     }
 
-    /// A member that is no founder, and that the others reach at `address`. Its id is any number below 2^63 that the
-    /// cluster has never used. It waits until a member calls [`add_voter`](super::Member::add_voter) or
-    /// [`add_learner`](super::Member::add_learner) for it.
+    /// Creates the settings for a member that joins an existing cluster, and that the other members
+    /// reach at `address`. Its id can be any number below 2^63 that the cluster has never used.
+    /// Once started, the member waits until an existing member calls
+    /// [`add_voter`](super::Member::add_voter) or [`add_learner`](super::Member::add_learner) for
+    /// it.
     pub fn joining(
         name: impl Into<String>,
         founders: impl IntoIterator<Item = impl Into<String>>,
@@ -91,25 +95,29 @@ impl Config {
         Self { id, addresses, joins: true, ..Self::new(name, founders, 0, directory) }
     }
 
-    /// [`Config::member_address`] for an id below 256.
+    /// Like [`Config::member_address`], for an id below 256.
     pub fn address(self, id: u8, address: impl Into<String>) -> Self {
         self.member_address(id.into(), address)
     }
 
-    /// Says where a member is, this one included. It overrides the address of a founder, and the one that the member was
-    /// added with. A member with an id from 64 on also tells its address to those that it reaches, and that then counts.
+    /// Sets the address of a member, which may be this member. This overrides both a founder's
+    /// address and the address that a member was added with. A member whose id is 64 or higher also
+    /// announces its own address to the members that it connects to, and the announced address then
+    /// takes precedence.
     pub fn member_address(mut self, id: u64, address: impl Into<String>) -> Self {
         self.addresses.insert(id, address.into());
         self
     }
 
-    /// Listens here, such as at `0.0.0.0:7000`, instead of at this member's address.
+    /// Sets the address to listen on, such as `0.0.0.0:7000`. The default is this member's own
+    /// address.
     pub fn listen(self, address: impl Into<String>) -> Self {
         Self { listen: Some(address.into()), ..self }
     }
 
-    /// Accepts only members that have this secret, of at least 16 bytes. It does not encrypt. A member that
-    /// listens beyond the loopback interface needs a secret or [`Config::tls`].
+    /// Sets a shared secret of at least 16 bytes, and accepts only members that have the same
+    /// secret. The secret does not encrypt the traffic. A member that listens on anything but the
+    /// loopback interface needs a secret or [`Config::tls`].
     pub fn secret(self, secret: impl Into<Vec<u8>>) -> Self {
         Self { secret: Some(secret.into()), ..self }
     }
@@ -127,40 +135,49 @@ impl Config {
         Self { tls: Some(tls.map_err(|error| format!("TLS: {error}"))), ..self }
     }
 
-    /// How long a leader may be silent before it is replaced: from 30 ms to a minute, and 300 ms by default.
+    /// Sets how long a leader may be silent before it is replaced. The range is 30 ms to one
+    /// minute, and the default is 300 ms.
     pub fn election_timeout(self, election_timeout: Duration) -> Self {
         Self { election_timeout, ..self }
     }
 
-    /// For how long a call is retried: 10 s by default, and at least 2 s for a command or a read. The last attempt may
-    /// take 5 s more, and twice that for a membership change. A query that has begun to run is never interrupted.
-    /// A command that was sent, and a linearizable read, do not time out while this member applies the commands in front of them.
+    /// Sets how long a call is retried. The default is 10 s, and a command or a read is always
+    /// given at least 2 s. The last attempt may take another 5 s, or twice that for a membership
+    /// change.
+    ///
+    /// A query that has started to run is never interrupted. A command that has been sent and a
+    /// linearizable read do not time out while this member is still applying earlier commands.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
-    /// After how many bytes of commands a snapshot is taken and the log is trimmed: from 1 KiB to 1 GiB, and
-    /// 32 MiB by default.
+    /// Sets how many bytes of commands are applied before a snapshot is taken and the log is
+    /// trimmed. The range is 1 KiB to 1 GiB, and the default is 32 MiB.
     pub fn snapshot_interval(self, bytes: usize) -> Self {
         Self { snapshot_interval: bytes, ..self }
     }
 
-    /// The version of the application in this process, which is 0 by default. The member announces it to the cluster, and
-    /// [`apply_requiring`](super::Member::apply_requiring) fails while some member has a lower one than it requires. Raise the version
-    /// whenever a release adds a command or changes what one does.
+    /// Sets the version of the application in this process, which is 0 by default. The member
+    /// announces the version to the cluster, and
+    /// [`apply_requiring`](super::Member::apply_requiring) fails while any member's version is
+    /// lower than the required one. Raise the version whenever a release adds a command or changes
+    /// the behavior of a command.
     pub fn version(self, version: u64) -> Self {
         Self { version, ..self }
     }
 
-    /// How often the members compare the [digests](super::StateMachine::digest) of their states while this member leads and
-    /// commands arrive: at most every second by default. Raise it if a digest reads the whole state.
+    /// Sets the minimum interval at which the members compare the
+    /// [digests](super::StateMachine::digest) of their states, while this member is the leader and
+    /// commands are arriving. The default is one second. Raise it if computing a digest reads the
+    /// whole state.
     pub fn compare_interval(self, compare_interval: Duration) -> Self {
         Self { compare_interval, ..self }
     }
 
-    /// Creates the data directory. Call it once in a member's life, as a deliberate step, and never because
-    /// the directory is missing: a member that has lost its data has forgotten its votes, and could undo
-    /// acknowledged commands. Replace such a member by one with a new id.
+    /// Creates the data directory. Call this once in a member's life, as a deliberate step, and
+    /// never just because the directory is missing. A member that has lost its data has forgotten
+    /// its votes, and could undo acknowledged commands. Replace such a member with a member that
+    /// has a new id.
     ///
     /// # Errors
     /// [`Error::AlreadyInitialized`], [`Error::Directory`] or [`Error::Config`].
@@ -169,12 +186,13 @@ impl Config {
         self.data_directory().create()
     }
 
-    /// [`Config::init`] for a founder of a new cluster whose first state is that of a
-    /// [`backup`](super::Member::backup). Give every founder the same file. The new cluster may have any name and founders,
-    /// and no member of the old one can join it.
+    /// Like [`Config::init`], but for a founder of a new cluster whose initial state comes from a
+    /// [`backup`](super::Member::backup). Give every founder the same file. The new cluster may
+    /// have any name and founders, and no member of the old cluster can join it.
     ///
     /// # Errors
-    /// Those of [`Config::init`]. [`Error::Config`] also says that the backup is missing or damaged.
+    /// The same as for [`Config::init`]. [`Error::Config`] is also returned if the backup is
+    /// missing or damaged.
     pub fn init_from(&self, backup: impl AsRef<Path>) -> Result<(), Error> {
         self.check().map_err(Error::Config)?;
         if self.origin() != Origin::Founder {
@@ -184,7 +202,7 @@ impl Config {
         self.data_directory().create_from(backup.as_ref(), self.founders())
     }
 
-    /// The origin of this member's directory, if that is empty.
+    /// Returns the origin to record if this member's directory is empty.
     pub(super) fn origin(&self) -> Origin {
         if self.id < self.founders.len() as u64 { Origin::Founder } else { Origin::Joiner }
     }
@@ -221,23 +239,24 @@ impl Config {
         self.tls.clone().transpose().map(drop)
     }
 
-    /// The addresses of the founders and those that were given. A joining member may have the address of a founder
-    /// that it replaces.
+    /// Returns the founders' addresses, overridden by those that were set explicitly. If this
+    /// member is joining at the address of a founder that it replaces, that founder is left out.
     fn all_addresses(&self) -> BTreeMap<u64, String> {
         let is_replaced = |it: &String| self.joins && self.addresses.get(&self.id) == Some(it);
         let founders = (0..).zip(self.founders.iter().cloned()).filter(|(_, it)| !is_replaced(it));
         founders.chain(self.addresses.clone()).collect()
     }
 
-    /// The addresses that were given for other members with ids from 64 on.
+    /// Returns the addresses that were set for other members whose ids are 64 or higher.
     pub(super) fn joined_addresses(&self) -> impl Iterator<Item = (NodeId, String)> {
         let all = self.addresses.iter().map(|(&id, address)| (NodeId(id), address.clone()));
         all.filter(|(node, _)| node.0 != self.id && node.configured().is_none())
     }
 
-    /// The ids that this member's cluster may have.
+    /// Returns the lineage, which determines the ids that this member's cluster may have.
     pub(super) fn lineage(&self, origin: Origin, is_on_disk: bool) -> Lineage {
-        // Members whose states are of different kinds could not exchange snapshots, so they must not connect.
+        // Give in-memory and on-disk members different cluster ids. They cannot exchange snapshots,
+        // so they must not connect to each other.
         let mut settings = self.cluster_id();
         settings[15] ^= u8::from(is_on_disk);
         Lineage { settings, origin }
@@ -248,7 +267,8 @@ impl Config {
         (0..ReplicaSet::IDS).take(self.founders.len()).map(ReplicaId).collect()
     }
 
-    /// A hash of the name and the founders. Members that disagree on these never talk to each other.
+    /// Returns a hash of the name and the founders. Members that disagree on either refuse to
+    /// connect to each other.
     pub(super) fn cluster_id(&self) -> [u8; 16] {
         let mut hash = Context::new(&SHA256);
         for text in std::iter::once(&self.name).chain(&self.founders) {
@@ -305,7 +325,8 @@ impl Config {
             tuning: Tuning {
                 checkpoint_bytes: interval,
                 held_back_bytes: interval.saturating_mul(8),
-                // Checking the recording tests this library, and would slow down the application's debug builds.
+                // Replaying the flight recording is a test of this library, and would slow down the
+                // application's debug builds.
                 replay: Replay::OnRequest,
                 ..default
             },
@@ -334,7 +355,7 @@ pub(super) fn check_member(id: u64, address: &str) -> Result<(), String> {
     }
 }
 
-/// It leaves out the secret.
+/// The output omits the secret.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Config")

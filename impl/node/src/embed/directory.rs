@@ -1,7 +1,7 @@
 //! A member's data directory: a write-ahead log and a store, under one lock.
 //!
-//! Both carry the same owner number, which is made of the cluster's id and the member's. The log is created
-//! last, so a directory is initialized exactly if it has one.
+//! The log and the store carry the same owner number, which is derived from the cluster id and the
+//! member id. The log is created last, so a directory is initialized if and only if it has a log.
 
 use super::error::Error;
 use ring::digest::{SHA256, digest};
@@ -21,25 +21,28 @@ use std::io::{self, BufReader, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The store's caches. It holds only snapshots, which are read once.
+/// The memory for the store's caches. The store holds only snapshots, which are read once.
 const STORE_MEMORY_BYTES: usize = 64 << 20;
 
 /// The store's record that marks a member whose state is on disk.
 const ON_DISK: &[u8] = b"ed";
 
-/// The store's records of the directory's [`Origin`], of the cluster's final id, and of the member's latest starts.
+/// The keys of three records in the store: the directory's [`Origin`], the cluster's final id
+/// (`FINAL_ID`), and the member's latest starts (`RUNS`).
 pub(super) const ORIGIN: &[u8] = b"eo";
 pub(super) const FINAL_ID: &[u8] = b"ei";
 const RUNS: &[u8] = b"es";
 
-/// The copy of the backup that a state on disk restores at its first start.
+/// The file with a copy of the backup, which an on-disk state machine restores at its first start.
 const SEED_FILE: &str = "backup.seed";
 
-/// Marks the directory of a member whose state differs from that of a majority. Its text is only for the operator.
+/// The marker file of a member whose state differs from that of a majority. The file's text is only
+/// for the operator to read.
 const DIVERGED_FILE: &str = "diverged";
 
-/// The owner of a member's log and store: seven bytes of the cluster's id above the member's id, or a hash of both if
-/// the member's id needs more than a byte.
+/// Returns the owner number of a member's log and store. It consists of seven bytes of the cluster
+/// id followed by the member id, or is a hash of both ids if the member id does not fit in one
+/// byte.
 pub(super) fn owner_of(cluster: [u8; 16], id: u64) -> u64 {
     u64::from_be_bytes(if let Ok(id) = u8::try_from(id) {
         std::array::from_fn(|at| if at < 7 { cluster[at] } else { id })
@@ -49,7 +52,7 @@ pub(super) fn owner_of(cluster: [u8; 16], id: u64) -> u64 {
     })
 }
 
-/// What a directory holds.
+/// The contents of an opened data directory.
 pub(super) struct Opened {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) wal: Wal,
@@ -57,7 +60,8 @@ pub(super) struct Opened {
     pub(super) store: Store,
     pub(super) origin: Origin,
     pub(super) final_id: Option<[u8; 16]>,
-    /// The member's starts, this one included. Its peers tell an old copy of the directory by them.
+    /// The history of the member's starts, including this one. Peers use it to detect an outdated
+    /// copy of the directory.
     pub(super) runs: Runs,
 }
 
@@ -93,7 +97,8 @@ impl<'a> Directory<'a> {
         }
         let seeded = opened.seed(store.view(GROUP.0), founders);
         let (checksum, records) = seeded.map_err(|error| {
-            // A later `init` must not find the copy. The first error is the one to report.
+            // Remove the copy so that a later `init` does not find it. Ignore a failure to do so,
+            // and report the original error.
             let _ = fs::remove_file(self.path.join(SEED_FILE));
             unusable(&error)
         })?;
@@ -128,7 +133,8 @@ impl<'a> Directory<'a> {
         Wal::create(disk, wal::Options::new(self.owner)).map_err(|it| self.log_error(it))
     }
 
-    /// Gives a state on disk the backup from which its directory was initialized, unless an earlier start has done so.
+    /// Restores an on-disk state machine from the backup that the directory was initialized with,
+    /// unless an earlier start has done so.
     pub(super) fn restore_seed(
         &self,
         opened: &Opened,
@@ -140,11 +146,13 @@ impl<'a> Directory<'a> {
             open_backup(&seed).map_err(failed)?.restore(machine).map_err(Error::failed)?;
             fs::remove_file(&seed).map_err(failed)?;
         }
-        // No command may be applied while a crash could bring the file back.
+        // Make the removal durable before any command is applied. Otherwise a crash could bring the
+        // file back, and the backup would be restored again.
         opened.disk.sync_directory().map_err(failed)
     }
 
-    /// Opens the directory, and records a start with the random id `run`. `origin` is that of a directory without entries.
+    /// Opens the directory, and records a start with the random id `run`. `origin` is used only if
+    /// the directory has no recorded origin and no log entries.
     pub(super) fn open(&self, is_on_disk: bool, origin: Origin, run: u64) -> Result<Opened, Error> {
         if !self.path.try_exists().map_err(|error| self.error(error))? {
             return Err(self.log_error(OpenError::NotFound));
@@ -194,12 +202,13 @@ impl<'a> Directory<'a> {
         Ok(Opened { disk, wal, recovered, store, origin, final_id: final_id.transpose()?, runs })
     }
 
-    /// Keeps the member from starting again, because it would serve its wrong state until the next comparison. Returns the
-    /// error with which the member stops.
+    /// Marks the directory so that the member cannot start again, because it would serve its wrong
+    /// state until the next comparison. Returns the error with which the member stops.
     pub(super) fn mark_diverged(&self, why: &str) -> Error {
         let mark = || {
             let mut file = File::create(self.path.join(DIVERGED_FILE))?;
-            // An empty file is a marker too, so a full disk need not prevent it.
+            // Sync the directory before writing the text. An empty file is a valid marker, so
+            // marking can succeed even on a full disk.
             ringleader_storage::disk::sync_all(&File::open(self.path)?)?;
             writeln!(file, "{why}").and_then(|()| ringleader_storage::disk::sync_all(&file))
         };
@@ -261,7 +270,8 @@ fn open_backup(path: &Path) -> io::Result<Backup<BufReader<File>>> {
     Backup::open(BufReader::new(File::open(path)?))
 }
 
-/// The file of the store that the directory has, or that this build creates.
+/// Returns the name of the store file in the directory or, if there is none, of the file that this
+/// build would create.
 fn store_file(disk: &dyn Disk) -> &'static str {
     let present = [BTREE_FILE, FLAT_FILE].into_iter().find(|it| disk.open(it).is_ok());
     present.unwrap_or(if cfg!(feature = "btree") { BTREE_FILE } else { FLAT_FILE })

@@ -1,7 +1,8 @@
 //! The queues through which calls reach a member's thread, and the budgets that bound them.
 //!
-//! Commands, reads and operators' calls each have a budget of their own, so that a flood of one kind leaves room for the
-//! others. The member's thread takes a whole queue at a time, and is woken only when that has as many calls as it has asked for.
+//! Commands, reads and administrative calls have separate budgets, so that a flood of one kind
+//! leaves room for the others. The member's thread takes a whole queue at a time, and is woken only
+//! once the queue holds as many calls as the thread has asked for.
 
 use super::error::Error;
 use std::collections::VecDeque;
@@ -10,12 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// The open calls of one budget. A call counts once more for each [`CALL_BYTES`] that it carries, so together they hold at
-/// most 256 MiB.
+/// The maximum number of open calls in one budget. A call counts as one more for each
+/// [`CALL_BYTES`] that it carries, so the calls hold at most 256 MiB in total.
 const CALLS_MAX: usize = 4096;
 const CALL_BYTES: usize = 64 << 10;
 
-/// How much of one kind of call is open.
+/// The amount of one kind of call that is currently open, in the units of `CALLS_MAX`.
 #[derive(Debug, Default)]
 pub(super) struct Budget(Arc<AtomicUsize>);
 
@@ -23,8 +24,9 @@ pub(super) struct Budget(Arc<AtomicUsize>);
 pub(super) struct Permit(Arc<AtomicUsize>, usize);
 
 impl Budget {
-    /// Takes the share of a call that carries `bytes`. A call that `waits` overdraws the budget instead of failing. It is
-    /// dropped with its caller's `Pending`, so its memory is bounded by what the callers hold.
+    /// Reserves the share for a call that carries `bytes`. If `waits` is true, the call may exceed
+    /// the budget instead of failing. Such a call is dropped together with its caller's `Pending`,
+    /// so the callers themselves bound the memory.
     pub(super) fn take(&self, bytes: usize, waits: bool) -> Result<Permit, Error> {
         let cost = 1 + bytes / CALL_BYTES;
         let (used, permit) = (self.0.fetch_add(cost, Relaxed), Permit(Arc::clone(&self.0), cost));
@@ -44,9 +46,10 @@ impl Drop for Permit {
     }
 }
 
-/// What a call asks for, with its reply.
+/// The request of a call, together with its reply channel.
 pub(super) trait Work {
-    /// Whether the call may be dropped, because its caller has gone. `waits` is that of [`Queued`].
+    /// Returns whether the call may be dropped because its caller has stopped waiting. `waits` is
+    /// the field of that name in [`Queued`].
     fn is_abandoned(&self, waits: bool) -> bool;
 
     fn fail(&mut self, error: Error);
@@ -56,7 +59,7 @@ pub(super) trait Work {
 pub(super) struct Queued<T> {
     pub(super) work: T,
     pub(super) began: Instant,
-    /// Whether it was made through a waiting handle.
+    /// Whether the call was made through a waiting handle.
     waits: bool,
 }
 
@@ -64,15 +67,18 @@ pub(super) struct Queued<T> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
     pub(super) timeout: Duration,
-    /// When a call of the same queue was last answered. A call that waits times out only if the queue stands still.
+    /// The time at which a call from the same queue was last answered. A call from a waiting handle
+    /// times out only if the queue makes no progress.
     pub(super) progress: Instant,
-    /// When this member last worked on committed commands in front of the calls. Their timeouts begin again then.
+    /// The last time that this member was seen working through committed commands that precede the
+    /// calls. The calls' timeouts restart from this time.
     pub(super) restarted: Option<Instant>,
 }
 
 impl Deadline {
-    /// The deadline of commands that have not been sent. Those can still fail without an effect, which is how an overloaded
-    /// member sheds load, so only the waiting ones outlast the commands in front of them.
+    /// Returns the deadline for commands that have not been sent. Such commands can still fail
+    /// without any effect, which is how an overloaded member sheds load. Progress on earlier
+    /// commands therefore extends the timeout only for calls from a waiting handle.
     pub(super) fn of_unsent(self) -> Self {
         let progress = self.restarted.map_or(self.progress, |it| it.max(self.progress));
         Self { progress, restarted: None, ..self }
@@ -80,14 +86,15 @@ impl Deadline {
 }
 
 impl<T: Work> Queued<T> {
-    /// How long ago the call timed out, if it has.
+    /// Returns how long ago the call timed out, or `None` if it has not.
     pub(super) fn overdue_by(&self, deadline: Deadline, now: Instant) -> Option<Duration> {
         let since = if self.waits { self.began.max(deadline.progress) } else { self.began };
         let since = deadline.restarted.map_or(since, |it| it.max(since));
         now.saturating_duration_since(since).checked_sub(deadline.timeout)
     }
 
-    /// Returns whether a call that has had no effect is still wanted. One that has timed out fails with `error`.
+    /// Returns whether a call that has had no effect yet should continue. If the call has timed
+    /// out, fails it with `error`.
     pub(super) fn goes_on(&mut self, deadline: Deadline, now: Instant, error: &Error) -> bool {
         if self.overdue_by(deadline, now).is_some() {
             self.work.fail(error.clone());
@@ -97,7 +104,7 @@ impl<T: Work> Queued<T> {
     }
 }
 
-/// One queue.
+/// A queue of calls from the application's threads to the member's thread.
 pub(super) struct Lane<T> {
     queue: Mutex<Queue<T>>,
     filled: Notify,
@@ -105,9 +112,10 @@ pub(super) struct Lane<T> {
 
 struct Queue<T> {
     calls: VecDeque<Queued<T>>,
-    /// At this length the abandoned calls are dropped, even if the member's thread is busy with earlier ones.
+    /// The queue length at which abandoned calls are dropped, even if the member's thread is busy
+    /// with earlier calls.
     purge_at: usize,
-    /// At this length the member's thread is woken.
+    /// The queue length at which the member's thread is woken.
     wake_at: usize,
     is_closed: bool,
 }
@@ -132,7 +140,8 @@ impl<T: Work> Lane<T> {
             drop(queue);
             return call.work.fail(Error::Stopped);
         }
-        // Dropping a closure runs the application's code, so these outlive the lock.
+        // Drop the abandoned calls only after releasing the lock, because dropping a closure runs
+        // the application's code.
         let mut abandoned = VecDeque::new();
         if queue.calls.len() >= queue.purge_at {
             let calls = std::mem::take(&mut queue.calls).into_iter();
@@ -158,7 +167,7 @@ impl<T: Work> Lane<T> {
         }
     }
 
-    /// Waits until there may be so many calls to take.
+    /// Waits until the queue holds at least `count` calls. May return early.
     pub(super) async fn filled(&self, count: usize) {
         let is_filled = {
             let mut queue = self.lock();

@@ -17,14 +17,16 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use tokio::sync::{oneshot, watch};
 
-/// A running member of a cluster. Every call works on every member, which forwards it to the leader.
+/// A running member of a cluster. Any call can be made on any member, which forwards it to the
+/// leader if necessary.
 ///
-/// Clones are the same member, and any thread may use them. Dropping the last one stops the member. It also waits for that,
-/// unless the member was started by [`Member::start_async`] or [`Member::start_on_disk_async`].
+/// Clones refer to the same member, and can be used from any thread. Dropping the last clone stops
+/// the member. The drop also blocks until the member has stopped, unless the member was started by
+/// [`Member::start_async`] or [`Member::start_on_disk_async`].
 ///
-/// Commands, reads and all other calls each have a budget of 4,096 open calls, in which a call counts once more for each
-/// 64 KiB that it carries. A call beyond its budget fails with [`Error::Unavailable`], except on a
-/// [waiting](Member::waiting) handle.
+/// Commands, reads and all other calls have three separate budgets of 4,096 open calls. A call
+/// counts as one more for each 64 KiB that it carries. A call that exceeds its budget fails with
+/// [`Error::Unavailable`], except on a [waiting](Member::waiting) handle.
 #[derive(Clone)]
 pub struct Member {
     shared: Arc<Shared>,
@@ -34,7 +36,8 @@ pub struct Member {
 struct Shared {
     lanes: Arc<Lanes>,
     reports: watch::Receiver<Report>,
-    /// How the member has ended. It is set once the port and the directory are free.
+    /// The result with which the member has ended. It is set once the port and the directory are
+    /// free.
     ended: watch::Receiver<Option<Result<(), Error>>>,
     /// The thread that the last handle waits for.
     thread: Option<JoinHandle<()>>,
@@ -44,8 +47,8 @@ impl Member {
     /// Starts a member from its data directory, which [`Config::init`] has created. `machine` is the state
     /// before the first command, which must be the same on every member.
     ///
-    /// It blocks until the last snapshot is restored and the port is open. It does not wait for the other
-    /// members.
+    /// This call blocks until the last snapshot is restored and the port is open. It does not wait
+    /// for the other members.
     ///
     /// # Errors
     /// [`Error::NotInitialized`], [`Error::Directory`], [`Error::Config`] or [`Error::Failed`].
@@ -56,19 +59,21 @@ impl Member {
         Self::spawn(config, true, |config, channels| in_memory(config, machine, channels)).wait()
     }
 
-    /// [`Member::start`] for a state on disk. The member applies only the commands above
-    /// [`DiskStateMachine::applied`], which must be 0 at its first start.
+    /// Like [`Member::start`], but for a state machine that keeps its state on disk. The member
+    /// applies only the commands after [`DiskStateMachine::applied`], which must be 0 at its first
+    /// start.
     ///
     /// # Errors
-    /// Those of [`Member::start`]. [`Error::Failed`] also says that `machine` has lost commands that it had synced, or
-    /// holds commands that this member has never had.
+    /// The same as for [`Member::start`]. [`Error::Failed`] is also returned if `machine` has lost
+    /// commands that it had synced, or holds commands that this member has never had.
     pub fn start_on_disk(config: Config, machine: impl DiskStateMachine) -> Result<Self, Error> {
         Self::spawn(config, true, |config, channels| on_disk(config, Box::new(machine), channels))
             .wait()
     }
 
-    /// [`Member::start`] for an asynchronous program. Neither this call nor dropping the last handle blocks, so await
-    /// [`Member::stop`] before the program exits or opens the directory again.
+    /// Like [`Member::start`], but for an asynchronous program. Neither this call nor dropping the
+    /// last handle blocks, so await [`Member::stop`] before the program exits or opens the
+    /// directory again.
     pub fn start_async(
         config: Config,
         machine: impl StateMachine + Send + 'static,
@@ -76,12 +81,13 @@ impl Member {
         Self::spawn(config, false, |config, channels| in_memory(config, machine, channels))
     }
 
-    /// [`Member::start_async`] for a state on disk.
+    /// Like [`Member::start_async`], but for a state machine that keeps its state on disk.
     pub fn start_on_disk_async(config: Config, machine: impl DiskStateMachine) -> Pending<Self> {
         Self::spawn(config, false, |config, channels| on_disk(config, Box::new(machine), channels))
     }
 
-    /// Starts the member's thread. With `joins`, the last handle waits for the end of that thread.
+    /// Starts the member's thread. If `joins` is true, dropping the last handle waits for that
+    /// thread to end.
     fn spawn(
         config: Config,
         joins: bool,
@@ -112,27 +118,30 @@ impl Member {
         })
     }
 
-    /// A handle of the same member whose calls wait for room, instead of failing when too many are open. They time out only
-    /// if their queue stands still for [`Config::timeout`]. Dropping the [`Pending`] of such a command cancels it
-    /// unless it has been sent, so the member holds no more commands than its callers wait for.
+    /// Returns a handle to the same member whose calls wait for room instead of failing when too
+    /// many are open. These calls time out only if their queue makes no progress for
+    /// [`Config::timeout`]. Dropping the [`Pending`] of such a command cancels the command unless
+    /// it has been sent, so the member holds only the commands that callers are waiting for.
     #[must_use]
     pub fn waiting(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), waits: true }
     }
 
-    /// Has every member apply a command, and returns the answer of [`StateMachine::apply`] once a majority
-    /// has the command on disk. The command is retried until [`Config::timeout`], also across a change of
-    /// leader, and is applied at most once.
+    /// Applies a command on every member, and returns the answer of [`StateMachine::apply`] once a
+    /// majority has the command on disk. The command is retried until [`Config::timeout`], even
+    /// across a change of leader, and is applied at most once.
     ///
-    /// The commands of one member are applied in the order of their calls, so a caller need not wait for one before it
-    /// makes the next. A command that fails does not hold up the later ones.
+    /// Commands submitted through one member are applied in the order of the calls, so a caller
+    /// need not wait for one command before submitting the next. A command that fails does not
+    /// block later commands.
     pub fn apply(&self, command: impl Into<Vec<u8>>) -> Pending<Vec<u8>> {
         self.apply_requiring(0, command)
     }
 
-    /// [`Member::apply`] for a command that needs at least this [version](Config::version) of the application. It fails with
-    /// [`Error::NeedsUpgrade`] until every member has announced that version. Once such a command has been applied, a member
-    /// with a lower version stops rather than apply it.
+    /// Like [`Member::apply`], but for a command that needs at least this
+    /// [version](Config::version) of the application. The call fails with [`Error::NeedsUpgrade`]
+    /// until every member has announced that version. Once such a command has been applied, a
+    /// member with a lower version stops rather than apply it.
     pub fn apply_requiring(&self, version: u64, command: impl Into<Vec<u8>>) -> Pending<Vec<u8>> {
         let (bytes, (budget, lane)) = (command.into(), &self.shared.lanes.commands);
         self.submit((budget, lane), bytes.len(), |reply| Command {
@@ -142,25 +151,29 @@ impl Member {
         })
     }
 
-    /// A linearizable read: [`StateMachine::query`] sees every command that was answered before this call.
+    /// Runs a linearizable read: [`StateMachine::query`] sees every command that was answered
+    /// before this call.
     pub fn query(&self, query: impl Into<Vec<u8>>) -> Pending<Vec<u8>> {
         self.submit_query(Kind::AtLeader, query.into())
     }
 
-    /// A linearizable read that runs on this member's own copy. The leader only confirms how far that copy must have
-    /// caught up, so costly queries can be spread over followers and learners.
+    /// Runs a linearizable read on this member's own copy of the state. The leader only confirms
+    /// the index that the copy must have reached, so expensive queries can be spread over followers
+    /// and learners.
     pub fn query_local(&self, query: impl Into<Vec<u8>>) -> Pending<Vec<u8>> {
         self.submit_query(Kind::Local, query.into())
     }
 
-    /// Reads this member's own copy, which needs no leader and may be arbitrarily old. A member that is still joining,
-    /// or was removed, asks another.
+    /// Runs a query on this member's own copy of the state, which needs no leader and may be
+    /// arbitrarily stale. A member that is still joining or was removed forwards the query to
+    /// another member.
     pub fn query_stale(&self, query: impl Into<Vec<u8>>) -> Pending<Vec<u8>> {
         self.submit_query(Kind::Stale, query.into())
     }
 
-    /// [`Member::query_local`] with a closure in place of a query, so that nothing is encoded. `M` is the type of the
-    /// machine that this member was started with, and any other is refused. The closure must not wait for this member.
+    /// Like [`Member::query_local`], but takes a closure instead of a query, so that nothing is
+    /// encoded. `M` must be the type of the state machine that this member was started with, or the
+    /// call is refused. The closure must not wait for a call to this member.
     pub fn read<M: Any, T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
@@ -170,7 +183,7 @@ impl Member {
         })
     }
 
-    /// [`Member::read`] of a copy that may be arbitrarily old. It needs no leader.
+    /// Like [`Member::read`], but needs no leader, and may see an arbitrarily stale state.
     pub fn read_stale<M: Any, T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
@@ -179,18 +192,18 @@ impl Member {
         self.submit_read(Kind::StaleClosure, 0, closure)
     }
 
-    /// What this member knows, without asking another. A change of role, term or leader shows at once, and the other
-    /// fields are up to 50 ms old.
+    /// Returns this member's view of the cluster, without contacting other members. A change of
+    /// role, term or leader is visible at once, and the other fields are up to 50 ms old.
     #[must_use]
     pub fn report(&self) -> Report {
         self.shared.reports.borrow().clone()
     }
 
-    /// Waits for a [`Report`] that meets a condition, which may be the present one. It has no timeout, and fails with
-    /// [`Error::Stopped`] if the member stops first.
+    /// Waits for a [`Report`] that satisfies `condition`, starting with the current report. The
+    /// call has no timeout, and fails with [`Error::Stopped`] if the member stops first.
     ///
-    /// A report that is soon replaced may be missed. So to notice the end of a leadership, wait until
-    /// [`Report::leads`] fails for its term.
+    /// A short-lived report may be missed. To detect reliably that this member has lost leadership,
+    /// wait until [`Report::leads`] is false for the term in which it led.
     pub fn wait_for(
         &self,
         mut condition: impl FnMut(&Report) -> bool + Send + 'static,
@@ -198,7 +211,7 @@ impl Member {
         let mut reports = self.shared.reports.clone();
         Pending::new(async move {
             loop {
-                // A copy, so that a slow condition does not hold up the member.
+                // Clone the report, so that a slow condition does not block the member.
                 let report = reports.borrow_and_update().clone();
                 if condition(&report) {
                     return Ok(report);
@@ -208,19 +221,21 @@ impl Member {
         })
     }
 
-    /// Adds the member that was started with this unused id and this address. It catches up first, and
-    /// votes when the call returns.
+    /// Adds a voter, which must have been started with this address and this previously unused id.
+    /// The new member catches up first, and is a voter when the call returns.
     ///
-    /// After [`Error::Unknown`] it may still be catching up, which delays other changes. Repeat the call to
-    /// go on waiting, or cancel it with [`Member::remove`]. If the state is large, add a learner and promote it.
+    /// After [`Error::Unknown`], the member may still be catching up, which delays other changes.
+    /// Repeat the call to keep waiting, or cancel the addition with [`Member::remove`]. If the
+    /// state is large, add a learner and then promote it.
     ///
     /// If the address was wrong, repeat the call with the same id and the right address.
     pub fn add_voter(&self, id: u64, address: impl Into<String>) -> Pending<()> {
         self.admit_member(id, Some(address.into()), true)
     }
 
-    /// Adds a member that receives every command and takes every call, but neither votes nor leads. The call returns
-    /// before the learner has caught up; the leader's [`Peer::lag`] shows how far it is.
+    /// Adds a learner, which receives every command and accepts every call, but neither votes nor
+    /// leads. The call returns before the learner has caught up. [`Peer::lag`] on the leader shows
+    /// how far behind the learner is.
     pub fn add_learner(&self, id: u64, address: impl Into<String>) -> Pending<()> {
         self.admit_member(id, Some(address.into()), false)
     }
@@ -230,7 +245,8 @@ impl Member {
         self.admit_member(id, None, true)
     }
 
-    /// Makes a voter a learner. A leader that is demoted hands over. After [`Error::Unknown`], repeat the call.
+    /// Makes a voter a learner. If that voter is the leader, it hands over leadership. After
+    /// [`Error::Unknown`], repeat the call.
     pub fn demote(&self, id: u64) -> Pending<()> {
         self.change(Change::Demote(id))
     }
@@ -253,50 +269,55 @@ impl Member {
         self.change(Change::Remove(id))
     }
 
-    /// All members by id, by a linearizable read.
+    /// Returns all members, keyed by id, using a linearizable read.
     pub fn membership(&self) -> Pending<BTreeMap<u64, Peer>> {
         self.submit_job(0, Job::Membership)
     }
 
-    /// Has this voter lead, and returns once it does. Commands wait meanwhile, and none is lost.
+    /// Transfers leadership to the given voter, and returns once that voter is the leader. Commands
+    /// wait during the transfer, and none is lost.
     pub fn transfer_leadership(&self, id: u64) -> Pending<()> {
         self.change(Change::Transfer(id))
     }
 
-    /// Takes a snapshot of this member's state now, and returns the index of its last command once it is durable. The
-    /// log is trimmed as far as every voter has a snapshot.
+    /// Takes a snapshot of this member's state now. Once the snapshot is durable, returns the index
+    /// of its last command. The log is trimmed up to the point that every voter's snapshot covers.
     pub fn take_snapshot(&self) -> Pending<u64> {
         self.submit_job(0, Job::Snapshot)
     }
 
-    /// Writes the state to a file on this member's machine, and returns the index of its last command once the file is durable.
-    /// It holds every command that was answered before this call. [`Config::init_from`] founds a new cluster from it.
+    /// Writes the state to a file on this member's host. Once the file is durable, returns the
+    /// index of its last command. The backup includes every command that was answered before this
+    /// call. Use [`Config::init_from`] to found a new cluster from it.
     pub fn backup(&self, path: impl Into<PathBuf>) -> Pending<u64> {
         let path = path.into();
         self.submit_job(0, |reply| Job::Backup(path, reply))
     }
 
-    /// After a majority is lost for good, makes this member the only one. **Commands that only the others hold are
-    /// lost, even if they were answered.** So call it on the survivor with the greatest [`Report::last_entry`], and
-    /// only once no other member runs. Then add new members.
+    /// Makes this member the cluster's only member, after a majority has been lost permanently.
+    /// **Commands that only the other members hold are lost, even if they were answered.**
+    /// Therefore, call this on the survivor with the greatest [`Report::last_entry`], and only once
+    /// no other member is running. Then add new members.
     ///
-    /// It is refused while this member reaches any other. A former member that starts again stops soon after it reaches the
-    /// recovered cluster, and keeps its data. After [`Error::Unknown`], repeat the call.
+    /// The call is refused while this member can reach any other member. If a former member is
+    /// restarted, it stops soon after it reaches the recovered cluster, and keeps its data. After
+    /// [`Error::Unknown`], repeat the call.
     pub fn recover_alone(&self) -> Pending<()> {
         self.change(Change::Recover)
     }
 
-    /// [`Member::add_voter`] for an id below 256.
+    /// Like [`Member::add_voter`], for an id below 256.
     pub fn add_member(&self, id: u8, address: impl Into<String>) -> Pending<()> {
         self.add_voter(id.into(), address)
     }
 
-    /// [`Member::remove`] for an id below 256.
+    /// Like [`Member::remove`], for an id below 256.
     pub fn remove_member(&self, id: u8) -> Pending<()> {
         self.remove(id.into())
     }
 
-    /// The ids and addresses of the voters in [`Member::membership`]. It is refused if an id is above 255.
+    /// Returns the ids and addresses of the voters in [`Member::membership`]. The call is refused
+    /// if an id is above 255.
     pub fn members(&self) -> Pending<BTreeMap<u8, String>> {
         let membership = self.membership();
         Pending::new(async move {
@@ -305,20 +326,21 @@ impl Member {
         })
     }
 
-    /// A part of [`Member::report`]. It is refused if an id is above 255.
+    /// Returns a subset of [`Member::report`]. The call is refused if an id is above 255.
     pub fn status(&self) -> Pending<Status> {
         self.submit_job(0, Job::Status)
     }
 
-    /// Hands the leadership over, takes a snapshot and stops. Open calls fail. The result is that of
-    /// [`Member::stopped`].
+    /// Hands over leadership, takes a snapshot and stops the member. Open calls fail. The result is
+    /// the same as that of [`Member::stopped`].
     pub fn stop(&self) -> Pending<()> {
         self.shared.lanes.stop.notify_one();
         self.stopped()
     }
 
-    /// Waits until the member has ended, and its port and directory are free. It fails with
-    /// [`Error::Failed`] if the member ended by itself, so a service should watch it.
+    /// Waits until the member has ended, and its port and directory are free. Fails with
+    /// [`Error::Failed`] if the member ended without being asked to, so a service should monitor
+    /// this call.
     pub fn stopped(&self) -> Pending<()> {
         let mut ended = self.shared.ended.clone();
         Pending::new(async move {
@@ -350,7 +372,8 @@ impl Member {
         bytes: usize,
         job: impl FnOnce(Reply<T>) -> Job,
     ) -> Pending<T> {
-        // An operator's call starts at once and cannot be cancelled, so it must not overdraw its budget.
+        // Never let an administrative call exceed its budget, because it starts at once and cannot
+        // be canceled.
         let (budget, lane) = &self.shared.lanes.jobs;
         submit((budget, lane), false, bytes, job)
     }
@@ -397,9 +420,10 @@ impl fmt::Debug for Member {
 impl Drop for Shared {
     fn drop(&mut self) {
         self.lanes.stop.notify_one();
-        // The state machine or a closure may have held the last handle.
+        // The member's thread must not join itself. The last handle is dropped on that thread if
+        // the state machine or a closure held it.
         if let Some(thread) = self.thread.take_if(|_| !IS_MEMBERS_THREAD.get()) {
-            // The panic hook has reported a panic.
+            // Ignore a panic in the thread, which the panic hook has already reported.
             let _ = thread.join();
         }
     }

@@ -1,8 +1,9 @@
-//! A durable replicated state machine over TCP, from one trait.
+//! A durable replicated state machine over TCP, for which an application implements a single trait.
 //!
-//! Implement [`typed::StateMachine`], or [`StateMachine`] for an encoding of your own. Describe the cluster in a [`Config`], and start a [`Member`] in each process.
-//! The member runs the same [`Node`](crate::Node), log and store as the database does, on threads of its
-//! own. `examples/counter.rs` is a whole program, and `docs/guide/embedding.md` is the guide.
+//! Implement [`typed::StateMachine`], or [`StateMachine`] to use your own encoding. Describe the
+//! cluster in a [`Config`], and start a [`Member`] in each process. The member runs the same
+//! [`Node`](crate::Node), log and store as the database does, on its own threads.
+//! `examples/counter.rs` is a complete program, and `docs/guide/embedding.md` is the guide.
 //!
 //! ```no_run
 //! use ringleader_node::embed::{Config, Error, Member, StateMachine};
@@ -23,8 +24,10 @@
 //! For a state that does not fit in memory, implement [`DiskStateMachine`] and call [`Member::start_on_disk`], as
 //! `examples/redb_store.rs` does.
 
-// `member` is the handle of the thread of `thread`, and calls reach that thread through the queues of `lane`. The thread
-// runs a `service`, which `commands`, `reads`, `changes`, `upkeep`, `agreement` and `backup` extend.
+// The module `thread` runs the member's thread, and `member` is the application's handle to it.
+// Calls reach the thread through the queues in `lane`. The thread runs the `Service` from
+// `service`, whose methods are spread over `commands`, `reads`, `changes`, `upkeep`, `agreement`
+// and `backup`.
 mod agreement;
 mod backup;
 mod changes;

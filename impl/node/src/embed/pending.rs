@@ -1,4 +1,4 @@
-//! A result that threads and tasks of any runtime can wait for.
+//! The result of a call, which can be waited for from any thread or awaited on any async runtime.
 
 use super::error::Error;
 use super::lane::Permit;
@@ -9,20 +9,23 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-/// The result of a call that has begun. Block with [`Pending::wait`], or `.await` it on any runtime.
+/// The future result of a call that is in progress. Block on it with [`Pending::wait`], or `.await`
+/// it on any runtime.
 ///
-/// Dropping it does not cancel a command or an operator's call. It does cancel a read that has not run, and a command of a
-/// [waiting](super::Member::waiting) handle that has not been sent.
+/// Dropping a `Pending` does not cancel a command or an administrative call. It does cancel a read
+/// that has not run yet, and a command from a [waiting](super::Member::waiting) handle that has not
+/// been sent.
 #[must_use = "the call goes on, but its result is lost"]
 pub struct Pending<T>(Inner<T>);
 
 enum Inner<T> {
-    /// The one allocation of a call.
+    /// A result slot shared with the member's thread. It is the only allocation that the call
+    /// needs.
     Slot(Arc<dyn Source<T>>),
     Future(Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>),
 }
 
-/// A [`Slot`] without its bound on `T`, so that every [`Pending`] is `Send`.
+/// A type-erased [`Slot`]. It hides the `T: Send` bound, so that every [`Pending`] is `Send`.
 trait Source<T>: Send + Sync {
     fn poll(&self, context: &mut Context<'_>) -> Poll<Result<T, Error>>;
 }
@@ -56,19 +59,21 @@ impl<T: Send> Source<T> for Slot<T> {
     }
 }
 
-/// The member's end of a call. It holds the call's share of a budget, and fails the call if it is dropped.
+/// The member's side of a call. It holds the call's share of a budget, and fails the call if it is
+/// dropped.
 pub(super) struct Reply<T> {
-    /// `None` once the call has ended.
+    /// The result slot and the budget share, or `None` once the call has ended.
     open: Option<(Arc<Slot<T>>, Permit)>,
     /// Whether the call may have had an effect.
     pub(super) is_in_doubt: bool,
 }
 
 impl<T> Reply<T> {
-    /// Ends the call, unless it has ended.
+    /// Ends the call with `result`. Does nothing if the call has already ended.
     pub(super) fn send(&mut self, result: Result<T, Error>) {
         let Some((slot, permit)) = self.open.take() else { return };
-        // The caller may make its next call at once.
+        // Release the budget share first, because the caller may make its next call as soon as it
+        // wakes.
         drop(permit);
         let before = std::mem::replace(&mut *slot.lock(), State::Ended(result));
         if let State::Open(Some(waker)) = before {
@@ -80,7 +85,7 @@ impl<T> Reply<T> {
         self.open.is_none()
     }
 
-    /// Whether nobody can take the result any more.
+    /// Returns whether the call has ended or the caller has dropped its `Pending`.
     pub(super) fn is_abandoned(&self) -> bool {
         self.open.as_ref().is_none_or(|(slot, _)| Arc::strong_count(slot) == 1)
     }
@@ -93,7 +98,7 @@ impl<T> Drop for Reply<T> {
 }
 
 impl<T: Send + 'static> Pending<T> {
-    /// The two ends of a call.
+    /// Creates the member's side and the caller's side of a call.
     pub(super) fn open(permit: Permit) -> (Reply<T>, Self) {
         let slot = Arc::new(Slot(Mutex::new(State::Open(None))));
         let reply = Reply { open: Some((Arc::clone(&slot), permit)), is_in_doubt: false };
@@ -107,7 +112,8 @@ impl<T: Send + 'static> Pending<T> {
 
 impl<T> Pending<T> {
     pub(super) fn new(result: impl Future<Output = Result<T, Error>> + Send + 'static) -> Self {
-        // A tokio task that has used up its budget would otherwise never wake from `wait`.
+        // Opt out of tokio's cooperative budget. Otherwise, a task that has used up its budget
+        // would never wake from `wait`.
         Self(Inner::Future(Box::pin(tokio::task::coop::unconstrained(result))))
     }
 
@@ -118,11 +124,11 @@ impl<T> Pending<T> {
         }
     }
 
-    /// Blocks this thread until the call has ended. A [`StateMachine`](super::StateMachine) must not call
-    /// it, because the call needs the machine's thread.
+    /// Blocks the current thread until the call has ended. A [`StateMachine`](super::StateMachine)
+    /// must not call this, because it would block the thread that has to complete the call.
     ///
     /// # Errors
-    /// Those of the call.
+    /// Returns the error with which the call failed.
     pub fn wait(mut self) -> Result<T, Error> {
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
         loop {
@@ -133,11 +139,11 @@ impl<T> Pending<T> {
         }
     }
 
-    /// Blocks like [`Pending::wait`], but returns `None` after `timeout`. The call then goes on, and may be waited for
-    /// again.
+    /// Blocks like [`Pending::wait`], but returns `None` after `timeout`. The call then continues,
+    /// and can be waited for again.
     ///
     /// # Panics
-    /// If the result was returned before.
+    /// Panics if the result has already been returned.
     pub fn wait_timeout(&mut self, timeout: Duration) -> Option<Result<T, Error>> {
         let (waker, began) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now());
         loop {

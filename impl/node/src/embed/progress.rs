@@ -1,36 +1,40 @@
-//! Tells a call that waits behind committed commands from one that is stuck.
+//! Distinguishes a call that is waiting behind committed commands from a call that is stuck.
 //!
-//! Nobody knows what a command costs before it is applied, and a committed command cannot be taken back. So a burst of costly
-//! commands can put more work into the log than fits in a timeout. A timeout would gain nothing then: it would lose the answer
-//! to a command that is certain to be applied, and a retry would only join the same queue. The calls wait instead, for as long
-//! as this member keeps applying the entries in front of them.
+//! The cost of a command is unknown until it is applied, and a committed command cannot be
+//! withdrawn. A burst of expensive commands can therefore put more work into the log than can be
+//! done within a timeout. Timing out would not help: it would lose the answer to a command that is
+//! certain to be applied, and a retry would only join the same queue. Instead, calls keep waiting
+//! for as long as this member keeps applying the entries that precede them.
 
 use ringleader_core::ids::LogIndex;
 use std::time::Instant;
 
-/// How far a member's own copy has come.
+/// The progress of a member's own copy of the state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     pub(super) committed: LogIndex,
     pub(super) applied: LogIndex,
-    /// The index of the last applied command, which also grows within a batch.
+    /// The index of the last applied command. Unlike the entry index, it also advances within a
+    /// batch.
     pub(super) command: u64,
 }
 
-/// Follows the copy on behalf of one queue of calls.
+/// Tracks the progress of the member's copy of the state for one queue of calls.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The last entry that may be in front of the queue's oldest call.
+    /// The last log entry that may precede the queue's oldest call.
     target: LogIndex,
     /// The last observation, and its time.
     last: Option<(Position, Instant)>,
 }
 
 impl Progress {
-    /// Returns whether the copy has worked on entries in front of the queue since the last observation.
+    /// Returns whether, since the last observation, the member has applied commands that precede
+    /// the queued calls.
     ///
-    /// Entries that are committed after `timeout_at` do not count as in front. Otherwise a call that never reaches the leader
-    /// would wait for as long as the other members keep this one busy.
+    /// Entries that are committed after `timeout_at` do not count as preceding the calls.
+    /// Otherwise, a call that never reaches the leader would wait for as long as other members'
+    /// commands keep this member busy.
     pub(super) fn observe(
         &mut self,
         position: Option<Position>,
@@ -54,7 +58,8 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    /// The seconds in which a copy with these positions counts as working for a call that times out after two seconds.
+    /// Returns the seconds at which `observe` reports progress, for a call that times out after two
+    /// seconds. `position_at` gives the member's position at each second.
     fn working_seconds(position_at: impl Fn(u64) -> [u64; 3]) -> Vec<u64> {
         let (mut progress, began) = (Progress::default(), Instant::now());
         let at = |second| began + Duration::from_secs(second);

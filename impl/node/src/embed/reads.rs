@@ -1,9 +1,10 @@
-//! The path of a read. No query runs on the thread that sends heartbeats: the machine is lent to another thread for a slice
-//! of time, and commands wait meanwhile.
+//! Serves a member's reads. Queries never run on the thread that sends heartbeats. Instead, the
+//! state machine is lent to another thread for a time slice, during which commands wait.
 //!
-//! Each kind of read has a queue and a task of its own, so that none waits for another's leader. All linearizable reads that
-//! are queued share one read index (Ongaro's dissertation, section 6.4): the leader says how far a copy must have applied.
-//! Queries for another member's copy travel together in a call of [`QUERY_SERVICE`].
+//! Each kind of read has its own queue and task, so that one kind is not held up while another
+//! waits for the leader. All queued linearizable reads share one read index (Ongaro's dissertation,
+//! section 6.4), which the leader supplies and which a copy must have applied before it answers.
+//! Queries that must run on another member are sent together in one call to [`QUERY_SERVICE`].
 
 use super::error::Error;
 use super::lane::{Deadline, Lane, Queued, Work};
@@ -26,22 +27,26 @@ use tokio::sync::MutexGuard;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-/// Calls with a byte that says whether the reads may be stale, and then the queries as [`Items`]. The answer holds the
-/// responses to the first of them, and is empty if the member cannot serve any.
+/// The service that runs queries for another member. A request consists of a byte that says whether
+/// stale reads are allowed, followed by the queries as [`Items`]. The answer holds the responses to
+/// a prefix of the queries, and is empty if the member cannot serve any.
 pub(super) const QUERY_SERVICE: u8 = 7;
 
-/// A call carries at most so many queries, and takes no further one beyond this length.
+/// The maximum number of queries in one call. No more queries are added once the call has reached
+/// `CALL_BYTES`.
 const CALL_QUERIES_MAX: usize = 1024;
 const CALL_BYTES: usize = 1 << 20;
 
-/// A call is answered after this, however many of its queries are left. The caller sends those again if it still wants them.
+/// The time after which a call is answered, even if some of its queries have not run. The caller
+/// resends the remaining queries if it still needs them.
 const CALL_SLICE: Duration = Duration::from_millis(50);
 
-/// Linearizable reads wait for the commands in front of them, however long those take, once none has been answered for so long.
-/// While reads are being answered, those that have timed out are shed as usual.
+/// How long no linearizable read must have been answered before the reads stop timing out and wait
+/// for the preceding commands, however long those take. While reads are being answered, the ones
+/// that time out fail as usual.
 const STANDSTILL: Duration = Duration::from_secs(1);
 
-/// A kind of read. A closure cannot go to another member, so closures have queues of their own.
+/// A kind of read. Closures have their own queues, because they cannot be sent to another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     AtLeader,
@@ -66,7 +71,7 @@ pub(super) enum Read {
     Closure(Box<dyn Look>),
 }
 
-/// A closure and its reply, without their types.
+/// A type-erased closure and its reply.
 pub(super) trait Look: Work + Send {
     fn run(&mut self, machine: &dyn Any);
 }
@@ -128,7 +133,8 @@ impl Read {
         }
     }
 
-    /// The query and its reply. Only the queues of queries are sent to another member.
+    /// Returns the query and its reply. Panics for a closure, because only queries are sent to
+    /// other members.
     fn query(&mut self) -> (&[u8], &mut Reply<Vec<u8>>) {
         match self {
             Self::Query(query, reply) => (query, reply),
@@ -141,7 +147,8 @@ impl Read {
 struct Backlog {
     reads: VecDeque<Queued<Read>>,
     deadline: Deadline,
-    /// `None` for stale reads, which wait for no command.
+    /// The tracker for progress on preceding commands. It is `None` for stale reads, which do not
+    /// wait for commands.
     progress: Option<Progress>,
 }
 
@@ -150,7 +157,8 @@ fn overloaded() -> Error {
 }
 
 impl Backlog {
-    /// Begins the timeouts again if the reads have waited for commands that this member is applying.
+    /// Restarts the timeouts if the reads have been waiting for commands that this member is still
+    /// applying.
     fn observe(&mut self, position: Option<Position>) {
         let (Some(progress), Some(oldest)) = (&mut self.progress, self.reads.front()) else {
             return;
@@ -163,7 +171,7 @@ impl Backlog {
         }
     }
 
-    /// Runs the reads that are still wanted, for one slice of time.
+    /// Runs reads for one time slice, skipping those that have timed out or were abandoned.
     fn run(&mut self, machine: &(impl Application + ?Sized)) {
         let (began, late) = (Instant::now(), overloaded());
         let mut now = began;
@@ -186,7 +194,7 @@ impl Backlog {
     }
 }
 
-/// The machine, taken from its place. It must go back with [`Loan::run`].
+/// The state machine, on loan from the replica. It must be returned by calling [`Loan::run`].
 pub(super) struct Loan<'a, S: State> {
     service: &'a Service<S>,
     machine: Box<S::Machine>,
@@ -195,7 +203,9 @@ pub(super) struct Loan<'a, S: State> {
 }
 
 impl<S: State> Loan<'_, S> {
-    /// Runs `work` on another thread. The driver then has a turn with the machine before it is lent again.
+    /// Runs `work` on another thread, and gives the state machine back to the replica. Then waits
+    /// for one turn of the driver, so that commands can be applied before the state machine is lent
+    /// again.
     pub(super) async fn run<T: Send + 'static>(
         self,
         work: impl FnOnce(&S::Machine) -> T + Send + 'static,
@@ -242,7 +252,8 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Answers some reads of the backlog, in the place where their kind belongs.
+    /// Answers some of the backlog's reads, either locally or at another member, depending on their
+    /// kind.
     async fn read_some(
         &self,
         kind: Kind,
@@ -274,7 +285,8 @@ impl<S: State> Service<S> {
             };
         }
         let entry = match self.read_index(kind.is_stale()).await {
-            // The leader runs the first release of the library.
+            // A refusal means that the leader runs the first release of the library, which has no
+            // read index request.
             Err(Error::Refused(_)) if is_query => return self.read_by_request(kind, backlog).await,
             entry => entry?,
         };
@@ -293,7 +305,8 @@ impl<S: State> Service<S> {
         Ok(())
     }
 
-    /// The entry that a copy must have applied to answer the reads that have begun so far.
+    /// Returns the log index that a copy must have applied before it may answer the reads that have
+    /// begun so far.
     pub(super) async fn read_index(&self, is_stale: bool) -> Result<LogIndex, Error> {
         if is_stale {
             return Ok(LogIndex::ZERO);
@@ -303,7 +316,8 @@ impl<S: State> Service<S> {
         Ok(LogIndex(u64::from_le_bytes(entry.map_err(|_| Error::Unknown)?)))
     }
 
-    /// Takes the machine, once it has applied an entry and it is this task's turn.
+    /// Borrows the state machine, after waiting until it has applied `entry` and no other task has
+    /// it on loan.
     pub(super) async fn borrow_machine(&self, entry: LogIndex) -> Result<Loan<'_, S>, Error> {
         let has_applied = |it: &&S| it.applied() >= entry;
         self.until("this member lags behind the leader", |replica| {
@@ -319,7 +333,7 @@ impl<S: State> Service<S> {
         Ok(Loan { service: self, machine, place, _turn: turn })
     }
 
-    /// Has another member answer the first queries of the backlog.
+    /// Sends the first queries of the backlog to another member, and delivers its answers.
     async fn read_at(&self, peer: NodeId, kind: Kind, backlog: &mut Backlog) -> Result<(), Error> {
         let mut request = vec![u8::from(kind.is_stale())];
         for read in backlog.reads.iter_mut().take(CALL_QUERIES_MAX) {
@@ -337,7 +351,8 @@ impl<S: State> Service<S> {
         Ok(())
     }
 
-    /// Sends the first query of the backlog in the way that every release knows.
+    /// Sends the first query of the backlog as an ordinary request, which every release
+    /// understands.
     async fn read_by_request(&self, kind: Kind, backlog: &mut Backlog) -> Result<(), Error> {
         let Some(read) = backlog.reads.front_mut() else { return Ok(()) };
         let request = Request::Query(read.work.query().0).encode();
@@ -370,7 +385,8 @@ impl<S: State> Service<S> {
     }
 }
 
-/// Answers another member's queries for one slice of time. Returns those that are left, and all responses so far.
+/// Answers another member's queries for one time slice. Returns the remaining queries, and all
+/// responses so far.
 fn answer_slice(
     machine: &(impl Application + ?Sized),
     queries: &Bytes,

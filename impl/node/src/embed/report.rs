@@ -1,4 +1,4 @@
-//! What a member knows about itself and the others.
+//! A member's view of itself and the other members.
 
 use super::error::Error;
 use super::service::{Service, State};
@@ -11,42 +11,47 @@ use std::collections::BTreeMap;
 /// The last entry that each member has applied.
 pub(super) type AppliedBy = BTreeMap<NodeId, u64>;
 
-/// What a member is at the moment.
+/// A member's current role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {
-    /// It has not been added, or has not caught up with its addition.
+    /// The member has not been added yet, or has not yet applied the entry that adds it.
     #[default]
     Joining,
-    /// It receives every command, and does not vote.
+    /// The member receives every command, but does not vote.
     Learner,
-    /// It votes.
+    /// The member is a voter, and is neither the leader nor a candidate.
     Follower,
-    /// It votes, and has begun an election, or has won one and is still applying the log.
+    /// The member is a voter that has started an election, or has won one and is still applying the
+    /// log.
     Candidate,
-    /// It leads, as far as it knows, and has applied every command of earlier leaders. A leader that is cut off or paused learns late that it was replaced.
+    /// The member believes that it is the leader, and has applied every command of earlier leaders.
+    /// A leader that is partitioned or paused may already have been replaced without knowing it.
     Leader,
-    /// It knows that it was removed.
+    /// The member has learned that it was removed from the cluster.
     Removed,
-    /// It has stopped.
+    /// The member has stopped.
     Stopped,
 }
 
-/// What one member knows at the moment. Another member may know better.
+/// One member's current view of the cluster. Other members may have more recent information.
 ///
-/// Its indexes are those that `apply_at` gets: each command has one of its own, even if it shares a log entry with others.
+/// The indexes in a report are the ones that `apply_at` receives: each command has its own index,
+/// even if it shares a log entry with other commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// This member.
+    /// This member's id.
     pub id: u64,
-    /// Its role.
+    /// This member's role.
     pub role: Role,
-    /// The leader, if this member knows one.
+    /// The id of the leader, if this member knows it.
     pub leader: Option<u64>,
-    /// Raft's term. It has at most one leader, and a later leader has a higher term.
+    /// The current Raft term. Each term has at most one leader, and a later leader has a higher
+    /// term.
     pub term: u64,
-    /// The term and the index of the last entry in this member's log. The greatest pair is the most recent log.
+    /// The term and the index of the last entry in this member's log. The member with the greatest
+    /// pair has the most up-to-date log.
     pub last_entry: (u64, u64),
     /// The index of the last entry that this member knows to be committed.
     pub committed: u64,
@@ -54,23 +59,25 @@ pub struct Report {
     pub applied: u64,
     /// The index of the last entry in this member's snapshot.
     pub snapshot: u64,
-    /// The index of the last entry that this member has trimmed from its log, or a lower one.
+    /// A lower bound on the index of the last entry that this member has trimmed from its log.
     pub trimmed: u64,
-    /// All members by id, this one included, as of the last applied entry.
+    /// All members including this one, keyed by id, as of the last applied entry.
     pub members: BTreeMap<u64, Peer>,
-    /// Why the last attempt to connect to some member failed, however long ago.
+    /// The error of the most recent failed attempt to connect to any member, however long ago that
+    /// was.
     pub connection_error: Option<String>,
-    /// Why the state machine last failed to give a snapshot, however long ago. The member tries again by itself.
+    /// The error of the state machine's most recent failure to produce a snapshot, however long ago
+    /// that was. The member retries automatically.
     pub snapshot_error: Option<String>,
     /// The [version](super::Config::version) of the application in this process.
     pub version: u64,
-    /// The highest version that a command may require: the lowest of the members' versions, or one that a command has
-    /// required before.
+    /// The highest version that a command may require. This is the lowest version of any member, or
+    /// the highest version that an earlier command has required if that is greater.
     pub cluster_version: u64,
 }
 
-/// A membership change that was requested, and has not taken effect. The leader carries it out as soon as it can, unless
-/// it is [cancelled](super::Member::cancel_change).
+/// A membership change that was requested but has not taken effect. The leader carries it out as
+/// soon as it can, unless it is [canceled](super::Member::cancel_change).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PendingChange {
@@ -93,36 +100,38 @@ impl PendingChange {
     }
 }
 
-/// A member, as another one or itself sees it.
+/// One member of the cluster, as seen by the member that made the report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Peer {
-    /// Where it is reached.
+    /// The address at which the member is reached.
     pub address: String,
-    /// Whether it votes. Otherwise it is a learner, or is still being added.
+    /// Whether the member is a voter. If not, it is a learner or is still being added.
     pub votes: bool,
-    /// Whether a connection to it is open.
+    /// Whether a connection to the member is open.
     pub is_connected: bool,
-    /// How many committed log entries it is not known to have applied. An entry holds one command or a batch. Only the
-    /// leader knows.
+    /// The number of committed log entries that the member is not known to have applied. An entry
+    /// holds one command or a batch. This is `None` except on the leader.
     pub lag: Option<u64>,
-    /// The change that waits to take effect.
+    /// The membership change that is waiting to take effect for this member, if any.
     pub pending: Option<PendingChange>,
-    /// The [version](super::Config::version) of the application that it has announced last.
+    /// The [version](super::Config::version) of the application that the member last announced.
     pub version: u64,
-    /// Whether its state had the same [digest](super::StateMachine::digest) as this member's when the two were last
-    /// compared. It is `None` if they have not been compared, and for this member itself.
+    /// Whether the member's state had the same [digest](super::StateMachine::digest) as the
+    /// reporting member's when the two were last compared. This is `None` if they have not been
+    /// compared, and for the reporting member itself.
     pub agrees: Option<bool>,
 }
 
 impl Report {
-    /// Whether this member leads.
+    /// Returns whether this member is the leader.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.role == Role::Leader
     }
 
-    /// Whether this member still leads the term in which it was found to lead.
+    /// Returns whether this member is still the leader of `term`, the term of an earlier report in
+    /// which it led.
     #[must_use]
     pub fn leads(&self, term: u64) -> bool {
         self.is_leader() && self.term == term
@@ -131,7 +140,7 @@ impl Report {
 
 impl<S: State> Service<S> {
     pub(super) fn report(&self) -> Report {
-        // Another member's table may show the removal.
+        // A member table received from another member may show that this member was removed.
         let was_removed = self.offered.borrow().has_left(self.node.id());
         let empty = Report {
             id: self.node.id().0,
@@ -158,7 +167,8 @@ impl<S: State> Service<S> {
             None if members.has_left(node.id()) => Role::Removed,
             Some((_, Standing::Voter)) | None => empty.role,
         };
-        // A member that does not campaign would otherwise name a dead leader for ever.
+        // Unless this member is a follower, report only a reachable leader. A member that never
+        // campaigns would otherwise name a dead leader forever.
         let leader =
             node.leader(GROUP).filter(|&it| role == Role::Follower || node.is_reachable(it));
         let (index_of, peers) = (|entry| ledger.index_of(raft, entry), self.peers(members));
@@ -178,7 +188,7 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Describes the members. This member knows their lag if it leads.
+    /// Describes each member. The lag is filled in only if this member is the leader.
     pub(super) fn peers(&self, members: &Members) -> BTreeMap<u64, Peer> {
         let (node, applied, comparisons) =
             (&self.node, self.applied_by.borrow(), self.comparisons());
@@ -191,7 +201,8 @@ impl<S: State> Service<S> {
             let lag = |replica: &Replica<S>| {
                 let raft = Some(replica.group()).filter(|it| it.is_leader())?;
                 let logged = raft.progress(member.slot).map_or(0, |it| it.matched.0);
-                // Without a table, a member may run a release that does not say what it has applied.
+                // Without a member table, a member may run a release that does not report its
+                // applied index, so fall back to the end of its log.
                 let unknown = if members.table().is_some() { 0 } else { logged };
                 let held = logged.min(applied.get(&member.node).copied().unwrap_or(unknown));
                 Some(if member.node == node.id() {
@@ -216,13 +227,14 @@ impl<S: State> Service<S> {
     }
 }
 
-/// Whether a replica has applied an entry of its present term, and so every command of earlier leaders.
+/// Returns whether a replica has applied an entry of its current term, and therefore every command
+/// of earlier leaders.
 pub(super) fn has_applied_own_term<S: State>(replica: &Replica<S>) -> bool {
     let raft = replica.group();
     raft.log().term_at(replica.status().applied) == Some(raft.term())
 }
 
-/// An id as the calls of the first release have it.
+/// Converts an id to the `u8` that the API of the first release uses.
 pub(super) fn short_id(id: u64) -> Result<u8, Error> {
     let why =
         |_| format!("member {id} has an id above 255, so use `report` or `membership` instead");
@@ -233,11 +245,11 @@ pub(super) fn short_id(id: u64) -> Result<u8, Error> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// This member.
+    /// This member's id.
     pub id: u8,
-    /// The leader, if this member knows one.
+    /// The id of the leader, if this member knows it.
     pub leader: Option<u8>,
-    /// Raft's term.
+    /// The current Raft term.
     pub term: u64,
     /// The index of the last entry that this member has applied.
     pub applied: u64,
@@ -245,7 +257,8 @@ pub struct Status {
     pub trimmed: u64,
     /// The other members to which a connection is open.
     pub connected: Vec<u8>,
-    /// Why the last attempt to connect to some member failed, however long ago.
+    /// The error of the most recent failed attempt to connect to any member, however long ago that
+    /// was.
     pub connection_error: Option<String>,
 }
 

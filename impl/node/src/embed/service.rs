@@ -1,5 +1,4 @@
-//! [`Service`]: what the tasks on a member's thread share. The modules `commands`, `reads`, `changes`, `upkeep`,
-//! `agreement` and `backup` add to it.
+//! [`Service`]: the state that the tasks on a member's thread share. The modules `commands`, `reads`, `changes`, `upkeep`, `agreement` and `backup` add methods to it.
 
 use super::agreement::Agreement;
 use super::config::Config;
@@ -32,22 +31,24 @@ impl<S: EmbeddedState<Machine: Send>> State for S {}
 pub(super) struct Service<S: State> {
     pub(super) node: Node<S>,
     pub(super) bridge: Rc<Bridge>,
-    /// Tells the task of the commands that answers have arrived, or that the leader or the cluster's id has changed.
+    /// Wakes the command task when answers have arrived, or when the leader or the cluster id has
+    /// changed.
     pub(super) stirred: Rc<Notify>,
-    /// Whoever holds it may take the machine from its place.
+    /// The lock that a task must hold while it borrows the state machine.
     pub(super) lending: Mutex<()>,
     pub(super) agreement: Agreement,
     pub(super) timeout: Duration,
     pub(super) cluster: [u8; 16],
     pub(super) founders: ReplicaSet,
     pub(super) reports: watch::Sender<Report>,
-    /// Has the upkeep run at once.
+    /// Wakes the upkeep task, so that it runs at once.
     pub(super) changed: Notify,
     /// The newest member table that another member has sent.
     pub(super) offered: RefCell<Members>,
-    /// What the other members have said that they have applied, while this one was their leader.
+    /// The applied index that each other member reported while this member was its leader.
     pub(super) applied_by: RefCell<AppliedBy>,
-    /// The member that has said that a recovery has given this one up, and when this one stops for that.
+    /// Set when a peer reports that a recovery has excluded this member. Holds the peer's id, and
+    /// the time at which this member will stop.
     pub(super) given_up_by: Cell<Option<(u64, Instant)>>,
 }
 
@@ -84,18 +85,19 @@ impl<S: State> Service<S> {
         self.with_replica(|it| it.state().members().clone()).unwrap_or_default()
     }
 
-    /// Passes an input to the driver. A node that has stopped needs none.
+    /// Passes an input to the driver. The input is dropped if the node has stopped.
     pub(super) async fn tell(&self, input: Input) {
         let _ = self.node.0.inputs.send(input).await;
     }
 
-    /// The deadline of a queue that has just begun. However short the timeout is, a call waits out an election.
+    /// Returns the deadline for a new queue. The timeout is raised if necessary, so that a call can
+    /// always outlast an election.
     pub(super) fn deadline(&self) -> Deadline {
         let timeout = self.timeout.max(LEADERLESS_MAX);
         Deadline { timeout, progress: std::time::Instant::now(), restarted: None }
     }
 
-    /// How far this member's copy has come, if it has one.
+    /// Returns the progress of this member's copy of the state, if it has one.
     pub(super) fn position(&self) -> Option<Position> {
         self.with_replica(|replica| {
             let status = replica.status();
@@ -104,7 +106,7 @@ impl<S: State> Service<S> {
         })
     }
 
-    /// Whether this member is sent every command, as a voter or a learner.
+    /// Returns whether this member receives every command, as a voter or a learner.
     pub(super) fn has_own_copy(&self) -> bool {
         let has_one = |replica: &Replica<S>| {
             let is_listed = || {
@@ -118,7 +120,7 @@ impl<S: State> Service<S> {
         self.with_replica(has_one) == Some(true)
     }
 
-    /// Takes a snapshot of all that is applied, and returns its index.
+    /// Takes a snapshot of everything that has been applied, and returns its index.
     pub(super) async fn take_snapshot(&self) -> Result<u64, Error> {
         let applied = self.with_replica(|it| it.state().applied());
         let applied =
@@ -129,7 +131,8 @@ impl<S: State> Service<S> {
             _ if it.checkpointed() >= applied => {
                 Some(Ok(it.state().ledger().index_of(it.group(), it.checkpointed())))
             }
-            // A state on disk is only synced, so a failure belongs to some transfer.
+            // Ignore failures for an on-disk state. Its snapshot is only a sync, so the failure
+            // must have come from a snapshot transfer.
             (count, Some(why)) if count > failures && !S::IS_ON_DISK => {
                 Some(Err(Error::Unavailable(why)))
             }
@@ -138,7 +141,8 @@ impl<S: State> Service<S> {
         self.until("the snapshot is still being taken", taken).await?
     }
 
-    /// Looks at the replica after each turn of the driver, until `look` finds something or the call times out.
+    /// Calls `look` on the replica after each turn of the driver, until it returns `Some`. On a
+    /// timeout, fails with `obstacle` as the message.
     pub(super) async fn until<T>(
         &self,
         obstacle: &str,
@@ -160,7 +164,8 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Waits before the next attempt of a call, if there is to be one.
+    /// Returns whether a failed call should be tried again, and if so, first waits for the retry
+    /// delay.
     pub(super) async fn may_retry(&self, began: Instant, error: &Error) -> bool {
         let retries = *error != Error::Stopped && began.elapsed() < self.timeout;
         if retries {
@@ -185,12 +190,13 @@ pub(super) fn no_leader() -> Error {
     Error::Unavailable("no leader was reached in time".to_owned())
 }
 
-/// The error of a call whose last attempt was refused.
+/// Returns the error for a call whose last attempt was refused.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other messages also suit a whole call")]
 pub(super) fn refused(why: RefusedBecause) -> Error {
     match why {
         RefusedBecause::Stopping => Error::Stopped,
-        // The usual messages of these two state the time limit of one attempt, but a call makes several.
+        // Replace the standard messages of these two refusals. They state the time limit of one
+        // attempt, but a call makes several attempts.
         RefusedBecause::NoLeader => no_leader(),
         RefusedBecause::TimedOut => {
             Error::Unavailable("the read was not answered in time".to_owned())

@@ -29,11 +29,12 @@ thread_local! {
     pub(super) static IS_MEMBERS_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The stack of each of those threads, of which only the used part takes memory. The default of 2 MiB hardly suffices to
-/// encode the deepest typed state in a debug build.
+/// The stack size of the threads that run the application's code. Only the part in use takes up
+/// memory. The default of 2 MiB is barely enough to encode the most deeply nested typed state in a
+/// debug build.
 pub(super) const STACK_BYTES: usize = 32 << 20;
 
-/// An operator's call. These are rare and take several steps, so each gets a task.
+/// An administrative call. Such calls are rare and take several steps, so each gets its own task.
 pub(super) enum Job {
     Change(Change, Reply<()>),
     Membership(Reply<BTreeMap<u64, Peer>>),
@@ -42,7 +43,7 @@ pub(super) enum Job {
     Status(Reply<Status>),
 }
 
-/// An operator's call that changes the cluster.
+/// An administrative call that changes the cluster.
 pub(super) enum Change {
     Admit { id: u64, address: Option<String>, votes: bool },
     Demote(u64),
@@ -67,11 +68,11 @@ impl Work for Job {
     }
 }
 
-/// The calls on their way to the thread, each kind with its budget.
+/// The queues of calls to the member's thread, with a budget for each kind of call.
 #[derive(Default)]
 pub(super) struct Lanes {
     pub(super) commands: (Budget, Lane<Command>),
-    /// By [`Kind`].
+    /// The read queues, indexed by [`Kind`], and their shared budget.
     pub(super) reads: (Budget, [Lane<Read>; Kind::ALL.len()]),
     pub(super) jobs: (Budget, Lane<Job>),
     pub(super) stop: Notify,
@@ -84,7 +85,8 @@ pub(super) struct Channels {
     pub(super) reports: watch::Sender<Report>,
 }
 
-/// Closes the lanes and the report, however the thread ends.
+/// A guard that closes the lanes and reports the member as stopped, regardless of how the thread
+/// ends.
 struct Ending(Arc<Lanes>, watch::Sender<Report>);
 
 impl Lanes {
@@ -102,16 +104,16 @@ impl Drop for Ending {
     }
 }
 
-/// What a state needs of its member.
+/// The resources of a member that are needed to construct its state.
 struct Surroundings<'a> {
     opened: &'a Opened,
     random: u64,
     bridge: Rc<Bridge>,
-    /// To be notified when a job of the state has ended.
+    /// Must be notified whenever a background job of the state has completed.
     progress: Arc<Notify>,
 }
 
-/// The states of a host, and the applied index of the machine if that stores one.
+/// The states for the host, and the state machine's applied index if it stores one.
 type Made<S> = Result<(States<S>, u64), Error>;
 
 pub(super) fn in_memory(
@@ -207,7 +209,7 @@ async fn serve<S: State>(
     spawn_local(node.start_witness(runs, log_end));
     spawn_local(resume_after_jobs(node.clone(), progress));
     spawn_local(serve_lanes(Rc::clone(&service), Arc::clone(&lanes), random));
-    // `Member::start` waits for it.
+    // Unblock `Member::start`, which waits for this signal.
     let _ = started.send(());
     let result = tokio::select! {
         ended = &mut running => return ended.map_err(Error::failed),
@@ -226,7 +228,7 @@ async fn serve<S: State>(
     }
     lanes.close();
     node.hand_over().await;
-    // The last snapshot needs the machine.
+    // Wait until no reader has the state machine on loan, because the final snapshot needs it.
     let _turn = service.lending.lock().await;
     node.stop().await;
     running.await.map_err(Error::failed).and(result)
@@ -240,8 +242,9 @@ async fn resume_after_jobs<S: State>(node: Node<S>, progress: Arc<Notify>) {
     }
 }
 
-/// Serves all calls, once no peer shows that this member has forgotten data. Each lane has a task, which outlives the
-/// request to stop, so that the calls in flight can end during the hand-over.
+/// Serves all calls, after waiting until data-loss detection has cleared this member. Each lane has
+/// its own task, which keeps running after a request to stop, so that calls in flight can complete
+/// during the leadership transfer.
 async fn serve_lanes<S: State>(service: Rc<Service<S>>, lanes: Arc<Lanes>, caller: u64) {
     service.node.cleared().await;
     for kind in Kind::ALL {
@@ -285,7 +288,8 @@ async fn carry_out<S: State>(service: Rc<Service<S>>, job: Job) {
     }
 }
 
-/// Answers a call, after the report shows what this member knows of its effect.
+/// Publishes a new report and then answers a call, so that the caller sees the call's effect in the
+/// report as far as this member knows it.
 fn answer<S: State, T>(service: &Service<S>, mut reply: Reply<T>, result: Result<T, Error>) {
     service.publish();
     reply.send(result);

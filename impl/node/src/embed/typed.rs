@@ -1,8 +1,9 @@
 //! A member whose commands, answers and queries are Rust types.
 //!
-//! Values are encoded with serde as `MessagePack`, with the names of fields and variants. So a later release can add a
-//! variant, or a field with `#[serde(default)]`, and still read the commands and snapshots of this one.
-//! `examples/counter.rs` is a whole program.
+//! Values are encoded with serde as `MessagePack`, including the names of fields and variants. A
+//! later release of the application can therefore add a variant, or a field with
+//! `#[serde(default)]`, and still read older commands and snapshots. `examples/counter.rs` is a
+//! complete program.
 
 use super::{BoxError, Config, Error, Pending};
 pub use ringleader_replica::embed::typed::{
@@ -15,8 +16,9 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-/// A running member with a state machine of type `M`. It dereferences to the [untyped member](super::Member), which has the
-/// calls for reports, membership, backups and stopping, and whose documentation says more about each call here.
+/// A running member with a state machine of type `M`. It dereferences to the [untyped
+/// member](super::Member), which provides the calls for reports, membership, backups and stopping.
+/// The untyped member's documentation also describes each call here in more detail.
 pub struct Member<M, K = InMemory> {
     untyped: super::Member,
     types: PhantomData<fn(M, K)>,
@@ -35,18 +37,19 @@ pub struct InMemory;
 #[non_exhaustive]
 pub struct OnDisk;
 
-/// The types of a machine `M`, whichever of the two traits it implements.
+/// The associated types of a state machine `M`, whichever of the two state machine traits it
+/// implements.
 pub trait Types<M> {
-    /// The machine's command.
+    /// The type of a command.
     type Command: Serialize + DeserializeOwned;
-    /// The machine's answer.
+    /// The type of the answer to a command.
     type Answer: DeserializeOwned;
-    /// The machine's query.
+    /// The type of a query.
     type Query: Serialize;
-    /// The machine's reply.
+    /// The type of the reply to a query.
     type Reply: DeserializeOwned;
 
-    /// The version that the machine requires for a command.
+    /// Returns the application version that a command requires.
     fn required_version(command: &Self::Command) -> u64;
 
     #[doc(hidden)]
@@ -87,7 +90,7 @@ impl<M: StateMachine> Member<M> {
     /// Starts a member from its data directory, as [`super::Member::start`] does.
     ///
     /// # Errors
-    /// Those of [`super::Member::start`].
+    /// The same as for [`super::Member::start`].
     pub fn start(config: Config, machine: M) -> Result<Self, Error> {
         super::Member::start(config, Encoded(machine)).map(Self::of)
     }
@@ -103,7 +106,7 @@ impl<M: DiskStateMachine> Member<M, OnDisk> {
     /// Starts a member from its data directory, as [`super::Member::start_on_disk`] does.
     ///
     /// # Errors
-    /// Those of [`super::Member::start_on_disk`].
+    /// The same as for [`super::Member::start_on_disk`].
     pub fn start_on_disk(config: Config, machine: M) -> Result<Self, Error> {
         super::Member::start_on_disk(config, Encoded(machine)).map(Self::of)
     }
@@ -120,7 +123,7 @@ impl<M, K> Member<M, K> {
         Self { untyped, types: PhantomData }
     }
 
-    /// A handle whose calls wait for room: see [`super::Member::waiting`].
+    /// Returns a handle whose calls wait for room. See [`super::Member::waiting`].
     #[must_use]
     pub fn waiting(&self) -> Self {
         Self::of(self.untyped.waiting())
@@ -128,10 +131,11 @@ impl<M, K> Member<M, K> {
 }
 
 impl<M: 'static, K: Types<M> + 'static> Member<M, K> {
-    /// Has every member apply a command, and returns its answer once a majority has the command on disk. The commands of one
-    /// member are applied at most once, and in the order of their calls.
+    /// Applies a command on every member, and returns its answer once a majority has the command on
+    /// disk. Commands submitted through one member are applied at most once, and in the order of
+    /// the calls.
     pub fn apply(&self, command: &K::Command) -> Pending<K::Answer> {
-        // Every member would halt at a command that does not decode.
+        // Check that the command decodes, because an undecodable command would halt every member.
         let checked = encode_checked(command).and_then(|it| decode::<K::Command>(&it).map(|_| it));
         let call = checked.map(|it| self.untyped.apply_requiring(K::required_version(command), it));
         let call = call.map_err(|it| Error::Refused(format!("cannot encode the command: {it}")));
@@ -143,12 +147,12 @@ impl<M: 'static, K: Types<M> + 'static> Member<M, K> {
         })
     }
 
-    /// A linearizable read, which the leader runs.
+    /// Runs a linearizable read on the leader.
     pub fn query(&self, query: &K::Query) -> Pending<K::Reply> {
         Self::ask(query, |it| self.untyped.query(it))
     }
 
-    /// A linearizable read that runs on this member's own copy.
+    /// Runs a linearizable read on this member's own copy of the state.
     pub fn query_local(&self, query: &K::Query) -> Pending<K::Reply> {
         Self::ask(query, |it| self.untyped.query_local(it))
     }
@@ -166,8 +170,8 @@ impl<M: 'static, K: Types<M> + 'static> Member<M, K> {
         })
     }
 
-    /// A linearizable read of this member's own copy by a closure, so that nothing is encoded. The closure must not wait for
-    /// this member.
+    /// Runs a closure as a linearizable read of this member's own copy of the state, so that
+    /// nothing is encoded. The closure must not wait for a call to this member.
     pub fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,
@@ -175,7 +179,7 @@ impl<M: 'static, K: Types<M> + 'static> Member<M, K> {
         self.untyped.read(|machine: &Encoded<M>| read(&machine.0))
     }
 
-    /// [`Member::read`] of a copy that may be arbitrarily old. It needs no leader.
+    /// Like [`Member::read`], but needs no leader, and may see an arbitrarily stale state.
     pub fn read_stale<T: Send + 'static>(
         &self,
         read: impl FnOnce(&M) -> T + Send + 'static,

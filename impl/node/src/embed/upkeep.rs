@@ -1,7 +1,9 @@
-//! What a member does without being asked: it publishes its report, follows the member table, and spreads that table.
+//! A member's background work: publishing its report, keeping the host in line with the member
+//! table, and sending that table to the other members.
 //!
-//! A member that is new, or was down while the leader joined, cannot get the table from the log: it must know the
-//! leader's address and slot before it accepts any entry. So every member also sends its table to all others.
+//! A member that is new, or that was down when the current leader joined, cannot get the table from
+//! the log, because it must know the leader's address and slot before it accepts any entry. Every
+//! member therefore also sends its table directly to all the others.
 
 use super::agreement::{FINAL_ID_SERVICE, NOTE_SERVICE};
 use super::changes::{ADD, CHANGE_SERVICE, DEMOTE, Setback};
@@ -23,38 +25,46 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// One-way messages with the sender's [`Members`], before and after the cluster has a member table.
+/// The service for one-way messages with the sender's [`Members`], until the cluster has a member
+/// table. `TABLE_SERVICE` is used after that.
 const ADDRESS_SERVICE: u8 = 1;
 const TABLE_SERVICE: u8 = 2;
 
-/// Calls with the version of a peer list and a log index. The member takes a snapshot unless it has one of that entry.
-/// It answers how far it has durably trimmed its log, or 0 if it lacks that peer list.
+/// The service that asks a member how far it has trimmed its log. A request holds a peer list
+/// version and a log index. The member takes a snapshot unless it has one that covers that index.
+/// It answers with the index up to which it has durably trimmed its log, or 0 if it lacks that
+/// version of the peer list.
 pub(super) const LOG_SERVICE: u8 = 3;
 
-/// The notice to a member that a recovery has given up.
+/// The service that notifies a member that a recovery has excluded it.
 pub(super) const FENCE_SERVICE: u8 = 4;
 
-/// One-way messages to the leader, with the last entry that the sender has applied. Raft tells the leader only what a log
-/// holds, which says nothing of a snapshot that is still being restored.
+/// The service for one-way messages that tell the leader the sender's applied index. Raft reports
+/// only what a follower's log holds, which does not show whether a snapshot is still being
+/// restored.
 const APPLIED_SERVICE: u8 = 5;
 
-/// One-way messages with the id and the address of a member that the sender reaches at another address than it was added
-/// with. Two members that have moved together cannot tell each other.
+/// The service for one-way messages with the id and the new address of a member that has moved
+/// since it was added. The sender is a third member that can reach it, because two members that
+/// moved at the same time cannot tell each other.
 const MOVED_SERVICE: u8 = 6;
 
-/// The wait before a member obeys the notice of a sender that it does not know as a member. After a start it needs an
-/// election to apply its log, which may show that the sender was removed.
+/// How long a member waits before it obeys an exclusion notice from a sender that it does not know
+/// as a member. After a restart, the member cannot apply its log until there has been an election,
+/// and the log may show that the sender was removed.
 const NOTICE_DELAY: Duration = Duration::from_secs(2);
 
-/// How often the report is renewed, beside each change of role, leader or configuration.
+/// How often the report is refreshed, in addition to each change of role, leader or configuration.
 const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 const SPREAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// With fewer free slots the leader releases some, so that a later replacement need not wait for a dead member.
+/// The number of free slots below which the leader releases the slots of former members. Releasing
+/// needs every member to answer, so it is done early, before a dead member has to be replaced.
 const FREE_SLOTS_MIN: u32 = 8;
 
 impl<S: State> Service<S> {
-    /// Answers the other members. Call it before the node's tasks have run.
+    /// Registers the handlers for calls and messages from the other members. Must be called before
+    /// the node's tasks first run.
     pub(super) fn listen(self: &Rc<Self>) {
         let service = Rc::clone(self);
         self.node.serve(CHANGE_SERVICE, move |_, request| {
@@ -113,8 +123,9 @@ impl<S: State> Service<S> {
         self.publish();
     }
 
-    /// Another member says that a recovery has given this one up. A member that has missed its own removal may recover,
-    /// but it must not stop the real cluster.
+    /// Handles a notice that a recovery has excluded this member. A notice from a removed member is
+    /// ignored: such a member may have missed its own removal and run a recovery, and must not be
+    /// able to stop the real cluster.
     fn on_notice(&self, from: NodeId) {
         let members = self.applied_members();
         let votes = |slot| self.with_replica(|it| it.group().voters().contains(slot)) == Some(true);
@@ -130,7 +141,8 @@ impl<S: State> Service<S> {
         self.given_up_by.update(|known| known.filter(|it| it.1 < stop.1).or(Some(stop)));
     }
 
-    /// Takes the addresses of some committed state of the members, and its table if that is the newest so far.
+    /// Adopts the addresses in `members`, which must be a committed state, and also its member
+    /// table if that is the newest so far.
     pub(super) fn learn(&self, members: &Members) {
         let version = |it: &Members| it.table().map(MemberTable::version);
         let known = version(&self.offered.borrow());
@@ -138,7 +150,9 @@ impl<S: State> Service<S> {
             return;
         }
         for (node, address) in members.added() {
-            // A member with a higher id may have moved, and has then announced its address.
+            // A member whose id is 64 or higher may have moved and announced its new address.
+            // Replace that address only if the table has corrected it and the member is
+            // unreachable.
             let is_corrected = || {
                 let first = self.offered.borrow().added().remove(&node);
                 first.is_some_and(|it| it != address) && !self.node.is_reachable(node)
@@ -164,7 +178,7 @@ impl<S: State> Service<S> {
         });
     }
 
-    /// Runs until this member must stop.
+    /// Runs the periodic upkeep until this member must stop, and returns the reason.
     pub(super) async fn keep_up(&self, directory: &Directory<'_>) -> Error {
         let mut last_spread = (Instant::now() - SPREAD_INTERVAL, None);
         let (mut last_told, mut snapshot_failures) = (None, 0);
@@ -240,13 +254,15 @@ impl<S: State> Service<S> {
             .await;
     }
 
-    /// Whether a member has a state from which this leader's log continues, so that it needs no snapshot any more.
+    /// Returns whether a member has applied everything up to the start of this leader's log, so
+    /// that it does not need a snapshot.
     pub(super) fn has_state(&self, node: NodeId) -> bool {
         let start = self.with_replica(|it| it.status().start.0).unwrap_or_default();
         self.applied_by.borrow().get(&node).is_some_and(|&applied| applied >= start.max(1))
     }
 
-    /// Whether this member leads, and a connected learner has not answered, perhaps for lack of the table.
+    /// Returns whether this member is the leader and a connected learner has not answered yet,
+    /// perhaps because it lacks the member table.
     fn has_silent_learner(&self) -> bool {
         let has_one = |it: &Replica<S>| {
             let is_silent = |slot| {
@@ -276,14 +292,16 @@ impl<S: State> Service<S> {
             for message in &moved {
                 self.node.send(peer, MOVED_SERVICE, message.clone());
             }
-            // A removed member that still runs is told so, and may still make calls.
+            // Forget a removed member only once it cannot be reached. While it runs, it should
+            // learn of its removal, and may still make calls.
             if !self.node.send(peer, service, message.clone()) && offered.has_left(peer) {
                 self.node.forget(peer);
             }
         }
     }
 
-    /// On the leader: finishes the changes whose callers have gone, and releases slots in good time.
+    /// While this member is the leader, completes the pending changes whose callers have gone away,
+    /// and releases slots before they run out.
     pub(super) async fn tidy_table(&self) {
         loop {
             sleep(SPREAD_INTERVAL).await;
@@ -315,7 +333,8 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Has every member trim the entries that name former members, and frees their slots once all have.
+    /// Asks every member to trim the log entries that name former members, and frees those members'
+    /// slots once all have done so.
     pub(super) async fn release_slots(&self, table: &MemberTable) -> Result<(), Setback> {
         let Some(needed) = table.held_back_upto() else { return Ok(()) };
         let waits_for = |node: NodeId| {
@@ -324,7 +343,8 @@ impl<S: State> Service<S> {
                  log; remove that member first if it is lost"
             )))
         };
-        // A learner trims only to where the leader's log begins.
+        // Ask for at least the start of the leader's log, because a learner trims only up to that
+        // point.
         let index = self.with_replica(Replica::durable_start).unwrap_or_default().max(needed);
         let request = Bytes::from([table.version(), index.0].map(u64::to_le_bytes).concat());
         let nodes = || table.members().map(|it| it.0.node);

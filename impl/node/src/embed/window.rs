@@ -1,39 +1,45 @@
-//! How many commands a member has in flight, and when it sends the next batch.
+//! Flow control for a member's commands: how many may be in flight (the *window*), and when the
+//! next batch is sent.
 //!
-//! A command that was sent cannot be taken back, and its caller waits for all that were sent before it. So the window holds
-//! about as many commands as the cluster has answered in the last second. On a long link the window doubles with each round
-//! trip, and with a slow state machine it stays small. The other commands wait in the member's queue, where they can still
-//! time out without an effect.
+//! A command that has been sent cannot be withdrawn, and its caller must wait for every command
+//! that was sent before it. The window is therefore about as large as the number of commands that
+//! the cluster has answered in the last second. On a high-latency link the window doubles with each
+//! round trip, and with a slow state machine it stays small. Further commands wait in the member's
+//! queue, where they can still time out without any effect.
 //!
-//! A member that floods the cluster would keep the others' windows small in this way. So a window also holds an equal share
-//! of all that the cluster has applied in that second.
+//! Under this rule alone, a member that floods the cluster would keep the other members' windows
+//! small. A window is therefore also at least an equal share of all the commands that the cluster
+//! has applied in that second.
 
 use ringleader_replica::embed::ANSWERS_BYTES_MAX;
 use std::time::{Duration, Instant};
 
-/// The window of a member that has been idle.
+/// The window size of a member that has been idle.
 const COMMANDS_MIN: usize = 16;
 
-/// Answers count for between one and two periods. A period lasts two round trips, within these bounds.
+/// The bounds on the length of a measuring period, which is otherwise two round trips. An answer
+/// counts toward the window for between one and two periods.
 const PERIOD_MIN: Duration = Duration::from_millis(500);
 const PERIOD_MAX: Duration = Duration::from_secs(2);
 
-/// The most commands in one batch.
+/// The maximum number of commands in one batch.
 const BATCH_COMMANDS_MAX: usize = 1024;
 
 pub(super) struct Window {
-    /// The commands that were answered in this period and in the one before it, and when this one began.
+    /// The number of commands answered in the current period and in the previous one. `since` is
+    /// the start of the current period.
     answered: [usize; 2],
     since: Instant,
-    /// This member's share of the commands that all members have had applied, in the same periods.
+    /// This member's equal share of all the commands that were applied in the same two periods.
     shares: [usize; 2],
-    /// The applied index when it was last looked at, and that time.
+    /// The applied index at the last observation, and the time of that observation.
     last_applied: Option<(u64, Instant)>,
-    /// The shortest time in which this leader has answered a batch.
+    /// The shortest time in which the current leader has answered a batch.
     round_trip: Option<Duration>,
-    /// Whether the last batch took longer than any link does, so that even an idle member's window may be too much.
+    /// Whether the last batch took longer than any link's latency can explain. If so, even the
+    /// window of an idle member may be too large.
     is_slow: bool,
-    /// The longest answer in the last batch.
+    /// The length of the longest answer in the last batch.
     answer_bytes: usize,
 }
 
@@ -50,12 +56,12 @@ impl Window {
         }
     }
 
-    /// The link to another leader may be longer.
+    /// Forgets the round-trip time, because the link to a new leader may be slower.
     pub(super) fn on_new_leader(&mut self) {
         self.round_trip = None;
     }
 
-    /// A batch of `commands` that was sent at `sent` has been answered.
+    /// Records the answers to a batch of `commands` commands that was sent at `sent`.
     pub(super) fn on_answers(
         &mut self,
         now: Instant,
@@ -69,12 +75,14 @@ impl Window {
         self.answered[0] += commands;
         (self.is_slow, self.answer_bytes) = (took > PERIOD_MAX, answer_bytes);
         if self.is_slow {
-            // These answers have come at once, but their work has taken several periods.
+            // Count only a fraction of these answers. They arrived together, but took several
+            // periods to produce.
             self.answered = [commands / 4, 0];
         }
     }
 
-    /// Notes the index that this member, one of so many, has applied.
+    /// Records this member's applied index, and credits the member with an equal share of the
+    /// progress among `members` members.
     pub(super) fn on_applied(&mut self, now: Instant, applied: u64, members: usize) {
         self.forget_old_answers(now);
         let last = self.last_applied.replace((applied, now));
@@ -95,39 +103,43 @@ impl Window {
         }
     }
 
-    /// How many commands may be in flight.
+    /// Returns how many commands may be in flight.
     pub(super) fn commands(&mut self, now: Instant) -> usize {
         self.forget_old_answers(now);
         let least = if self.is_slow { 1 } else { COMMANDS_MIN };
         least.max(self.answered.iter().sum()).max(self.shares.iter().sum())
     }
 
-    /// How many commands a batch may have, so that their answers probably fit in its response.
+    /// Returns the maximum number of commands in a batch, chosen so that their answers are likely
+    /// to fit in the response.
     pub(super) fn batch_commands(&self) -> usize {
         (ANSWERS_BYTES_MAX / 2 / self.answer_bytes.max(1)).clamp(1, BATCH_COMMANDS_MAX)
     }
 }
 
-/// Decides whether the queued commands should wait for further ones.
+/// Decides whether to hold back the queued commands until more have arrived.
 ///
-/// Callers often make their next call as soon as they have an answer. If the first of them left at once, the others would wait
-/// for a whole further round trip. So after an answer the queue waits briefly until as many commands are back as there were
-/// before. If they do not come back, it stops waiting for longer and longer.
+/// Callers often make their next call as soon as they have an answer. If the first new command were
+/// sent at once, the other callers would have to wait for an extra round trip. After an answer, the
+/// queue therefore waits briefly until it holds as many commands as were open before. If those
+/// commands do not arrive, the wait is skipped for an exponentially growing number of batches.
 pub(super) struct Gathering {
-    /// The open commands just before the last answer.
+    /// The number of commands that were open just before the last answer.
     expected: usize,
-    /// Until when those are waited for.
+    /// The time until which to wait for the expected commands.
     until: Option<Instant>,
-    /// The answers after which nothing is waited for, and how many those will be after the next wait in vain.
+    /// The number of upcoming answers after which not to wait. `penalty` is the value that this
+    /// takes after the next unsuccessful wait.
     skips: u32,
     penalty: u32,
 }
 
-/// The longest wait for callers to come back.
+/// The longest wait for callers to submit their next commands.
 const GATHERING_MAX: Duration = Duration::from_millis(1);
 const PENALTY_MAX: u32 = 1024;
 
-/// So many commands are enough in any case. Two such batches let the callers work while the cluster does.
+/// The number of commands at which a batch is always sent without waiting. With two such batches,
+/// the callers can prepare one while the cluster works on the other.
 const GATHERED_MAX: usize = 512;
 
 impl Gathering {
@@ -135,24 +147,27 @@ impl Gathering {
         Self { expected: 1, until: None, skips: 0, penalty: 0 }
     }
 
-    /// A batch is answered while so many commands are queued or in flight, its own included.
+    /// Records that a batch was answered. `commands` is the number of commands that are queued or
+    /// in flight, including those of this batch.
     pub(super) fn on_answers(&mut self, now: Instant, commands: usize) {
         self.expected = commands;
         self.until = (self.skips == 0).then(|| now + GATHERING_MAX);
         self.skips = self.skips.saturating_sub(1);
     }
 
-    /// How many commands make a batch that waits for nothing.
+    /// Returns the number of commands at which a batch is sent without waiting.
     pub(super) fn enough(&self) -> usize {
         self.expected.clamp(1, GATHERED_MAX)
     }
 
-    /// Until when a queue that has not enough commands should wait, although nothing is in flight.
+    /// Returns the time until which a queue with too few commands should be held back, even though
+    /// nothing is in flight.
     pub(super) fn waits_until(&self, now: Instant) -> Option<Instant> {
         self.until.filter(|&until| now < until)
     }
 
-    /// A batch is sent. `has_waited_in_vain` says whether it has been held back and is still not full.
+    /// Records that a batch is being sent. `has_waited_in_vain` is true if the batch was held back
+    /// and is still not full.
     pub(super) fn on_send(&mut self, has_waited_in_vain: bool) {
         if self.until.take().is_none() {
             return;
@@ -170,7 +185,8 @@ impl Gathering {
 mod tests {
     use super::*;
 
-    /// The window after some rounds, each of which answers a full window in the time that `took` gives for it.
+    /// Returns the window size after `rounds` rounds. In each round, a full window of commands is
+    /// answered in the time that `took` returns for that many commands.
     fn after(rounds: usize, took: impl Fn(u32) -> Duration) -> usize {
         let mut now = Instant::now();
         let mut window = Window::new(now);

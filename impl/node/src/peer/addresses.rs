@@ -1,4 +1,4 @@
-//! Where other nodes listen: the addresses of the configuration, and those learned at run time.
+//! The addresses of other nodes, both those from the configuration and those learned at run time.
 
 use crate::limits::{ADDRESS_LENGTH_MAX, PEERS_MAX};
 use ringleader_core::host::NodeId;
@@ -7,17 +7,17 @@ use ringleader_storage::store::Store;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-/// The key of a learned address in the store is this, followed by the node's id.
+/// The prefix of a learned address's key in the store. The node's id follows it.
 const RECORD_PREFIX: &[u8] = b"na";
 
-/// The address book of a node. A configured address wins, because it may lead through a proxy, until
-/// [`Addresses::allow_moves`].
+/// A node's address book. Until [`Addresses::allow_moves`] is called, a configured address takes
+/// precedence over a learned one, because it may lead through a proxy.
 #[derive(Default)]
 pub(crate) struct Addresses {
     configured: RefCell<BTreeMap<NodeId, String>>,
     may_move: Cell<bool>,
     learned: RefCell<BTreeMap<NodeId, String>>,
-    /// Keeps learned addresses for the next start.
+    /// The store in which learned addresses are saved for the next start.
     store: RefCell<Option<Store>>,
 }
 
@@ -27,13 +27,15 @@ impl Addresses {
         Self { configured: RefCell::new(configured), ..Self::default() }
     }
 
-    /// Adds the address of a node that has joined, for that node itself.
+    /// Adds this node's own address. A node that has joined the cluster needs this, because it is
+    /// not among the configured nodes.
     pub(crate) fn with_own(mut self, id: NodeId, address: String) -> Self {
         self.configured.get_mut().insert(id, address);
         self
     }
 
-    /// Adds what an earlier process has learned, and keeps further addresses in the same store.
+    /// Loads the addresses that earlier runs have saved in `store`, and saves newly learned
+    /// addresses there from now on.
     pub(crate) fn keep_in(&self, store: &Store) {
         for (key, address) in store.records() {
             if let Some(Ok(id)) = key.strip_prefix(RECORD_PREFIX).map(TryInto::try_into)
@@ -45,7 +47,8 @@ impl Addresses {
         self.store.replace(Some(store.clone()));
     }
 
-    /// Sets this node's own address, and lets learned addresses replace the configured ones. Returns those.
+    /// Sets this node's own address, and allows learned addresses to replace the configured ones.
+    /// Returns the configured addresses of the other nodes.
     pub(crate) fn allow_moves(&self, id: NodeId, address: String) -> Vec<String> {
         self.may_move.set(true);
         let mut configured = self.configured.replace([(id, address)].into());
@@ -64,7 +67,7 @@ impl Addresses {
         self.configured.borrow().get(&node).or(self.learned.borrow().get(&node)).cloned()
     }
 
-    /// Every node with an address, in ascending order.
+    /// Returns every node that has an address, in ascending order.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         let mut nodes: Vec<_> =
             self.configured.borrow().keys().chain(self.learned.borrow().keys()).copied().collect();
@@ -96,7 +99,7 @@ impl Addresses {
         true
     }
 
-    /// Lets go of the store, so that its files close.
+    /// Drops the reference to the store, so that its files can close.
     pub(crate) fn close(&self) {
         self.store.take();
     }

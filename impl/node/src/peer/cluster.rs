@@ -15,32 +15,37 @@ use tokio::sync::{Notify, watch};
 
 /// A node's view of its cluster. Clones share it, and stay on the node's thread.
 ///
-/// The node learns the identity from the peers that it accepts. Its owner adds what the log records, with
-/// [`Cluster::learn`], and stores each change for the next start.
+/// The node learns the cluster's identity from the peers that it accepts. The node's owner adds the
+/// identity that the log records by calling [`Cluster::learn`], and persists each change for the
+/// next start.
 #[derive(Clone, Debug)]
 pub struct Cluster(Rc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     identity: watch::Sender<Identity>,
-    /// The channel wakes several receivers in a random order, which a simulation cannot repeat.
+    /// Notified when the identity changes. The `watch` channel is not used for this, because it
+    /// wakes its receivers in a random order, which a simulation cannot reproduce.
     changed: Notify,
-    /// The node proves that it has the first secret, and accepts a proof of any.
+    /// The shared secrets. The node authenticates itself with the first, and accepts a peer that
+    /// has any of them.
     secrets: RefCell<Vec<hmac::Key>>,
-    /// Replaces the TLS settings with which the node started.
+    /// TLS settings that override those with which the node started.
     tls: RefCell<Option<PeerTls>>,
     /// The highest level that each peer has reported.
     supported: RefCell<BTreeMap<ReplicaId, FeatureLevel>>,
-    /// Open connections with peers of feature level 1.
+    /// The number of open connections with peers of feature level 1.
     old_connections: Cell<usize>,
     /// The level that the cluster is expected to reach.
     final_level: Cell<FeatureLevel>,
-    /// The ids that an embedded member may have. It begins with a provisional one instead of none.
+    /// For an embedded member, the cluster ids that it may have. Such a member starts with a
+    /// provisional id rather than with none.
     lineage: Cell<Option<Lineage>>,
 }
 
 impl Cluster {
-    /// A view that begins with the stored identity. With a secret, only peers that have it are accepted.
+    /// Creates a view from the stored identity. If a secret is given, only peers that have it are
+    /// accepted.
     #[must_use]
     pub fn new(identity: Identity, secret: Option<&[u8]>) -> Self {
         Self(Rc::new(Shared {
@@ -55,7 +60,7 @@ impl Cluster {
         }))
     }
 
-    /// The view of an embedded member, whose cluster's level never rises.
+    /// Creates the view of an embedded member, whose cluster's feature level never rises.
     pub(crate) fn embedded(identity: Identity, lineage: Lineage, secret: Option<&[u8]>) -> Self {
         let cluster = Self::new(identity, secret);
         cluster.0.final_level.set(identity.level);
@@ -67,7 +72,8 @@ impl Cluster {
         self.0.lineage.get().is_some()
     }
 
-    /// What this node would know after it has learned an identity, or `None` if that names another cluster.
+    /// Returns this node's identity merged with `theirs`, or `None` if `theirs` belongs to another
+    /// cluster.
     pub(crate) fn merged_with(&self, theirs: Identity) -> Option<Identity> {
         let ours = self.identity();
         let mut merged = ours.merged(theirs);
@@ -99,20 +105,21 @@ impl Cluster {
         self.0.tls.borrow().clone()
     }
 
-    /// The id and the feature level, as far as they are known.
+    /// Returns the cluster id and the feature level, as far as they are known.
     #[must_use]
     pub fn identity(&self) -> Identity {
         *self.0.identity.borrow()
     }
 
-    /// Whether the id is known and the level is the highest that this release supports.
+    /// Returns whether the cluster id is known and the feature level is the highest that this
+    /// release supports.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         let identity = self.identity();
         identity.cluster.is_some() && identity.level >= self.0.final_level.get()
     }
 
-    /// Reports each change of the identity.
+    /// Returns a receiver that is notified of each change of the identity.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<Identity> {
         self.0.identity.subscribe()
@@ -125,8 +132,8 @@ impl Cluster {
         }
     }
 
-    /// Merges an identity into what is known. Returns false, and changes nothing, if it names another
-    /// cluster.
+    /// Merges `identity` into the known identity. Returns `false` and changes nothing if it belongs
+    /// to another cluster.
     #[must_use]
     pub fn learn(&self, identity: Identity) -> bool {
         let Some(merged) = self.merged_with(identity) else { return false };
@@ -135,8 +142,8 @@ impl Cluster {
         true
     }
 
-    /// Whether each of these peers has reported that it supports `level`, and no node of the first
-    /// release is connected, be it a member or a learner.
+    /// Returns whether each of `peers` has reported that it supports `level`, and no node of the
+    /// first release is connected, whether as a member or as a learner.
     #[must_use]
     pub fn is_supported_by(&self, peers: ReplicaSet, level: FeatureLevel) -> bool {
         let supported = self.0.supported.borrow();
@@ -144,14 +151,16 @@ impl Cluster {
         self.0.old_connections.get() == 0 && peers.iter().all(supports)
     }
 
-    /// A node that has joined supports the level at which it joined, so only configured nodes are noted.
+    /// Records the highest level that a peer supports. Only configured nodes are recorded, because
+    /// a node that has joined supports the level at which it joined.
     pub(crate) fn note_support(&self, peer: NodeId, level: FeatureLevel) {
         if let Some(peer) = peer.configured() {
             self.0.supported.borrow_mut().insert(peer, level);
         }
     }
 
-    /// Registers a connection without a handshake, if this node may still have one.
+    /// Registers a connection that had no handshake. Returns `None` if this node does not allow
+    /// such connections, because it has a secret or is above feature level 1.
     pub(crate) fn admit_old(&self, peer: NodeId) -> Option<OldConnection> {
         let peer = peer.configured()?;
         if !self.0.secrets.borrow().is_empty() || self.identity().level > FeatureLevel::FIRST {
@@ -162,13 +171,14 @@ impl Cluster {
         Some(OldConnection(self.clone()))
     }
 
-    /// Proves that this node has the secret, if it has one.
+    /// Returns a proof that this node has the secret, or `None` if no secret is configured.
     pub(crate) fn prove(&self, transcript: &[u8]) -> Option<Proof> {
         let tag = hmac::sign(self.0.secrets.borrow().first()?, transcript);
         Some(tag.as_ref().try_into().expect("a tag has 32 bytes"))
     }
 
-    /// Whether the other end has an accepted secret, or neither has one.
+    /// Returns whether `proof` shows that the other end has an accepted secret, or neither end has
+    /// a secret.
     pub(crate) fn is_proven(&self, transcript: &[u8], proof: Option<Proof>) -> bool {
         let secrets = self.0.secrets.borrow();
         proof.map_or(secrets.is_empty(), |proof| {
@@ -181,7 +191,7 @@ fn key(secret: &[u8]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, secret)
 }
 
-/// Whether both identities have an id, and not the same one.
+/// Returns whether both identities have a cluster id and the ids differ.
 pub(crate) fn are_foreign(one: Identity, other: Identity) -> bool {
     one.cluster.zip(other.cluster).is_some_and(|(one, other)| one != other)
 }
@@ -197,10 +207,10 @@ impl Drop for OldConnection {
     }
 }
 
-/// Returns when a connection must close because another node has raised the level. Never returns for a
-/// connection that had a handshake.
+/// Waits until a connection without a handshake must close, because the cluster's feature level has
+/// risen. Never returns for a connection that had a handshake.
 pub(crate) async fn outdated(old: Option<&OldConnection>) {
     let Some(OldConnection(cluster)) = old else { return std::future::pending().await };
-    // The sender lives as long as `cluster`.
+    // This cannot fail, because the sender lives as long as `cluster`.
     let _ = cluster.changes().wait_for(|it| it.level > FeatureLevel::FIRST).await;
 }

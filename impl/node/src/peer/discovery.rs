@@ -1,9 +1,10 @@
 //! Finds peers that have changed their addresses, without the control plane.
 //!
-//! While a peer is unreachable, a node or client asks its seeds and the addresses that it knows which node
-//! listens there, and which addresses that node knows. It replaces a peer's address only with one at which
-//! that peer has just answered. A node announces its own address on each link that it opens, so it is enough
-//! that one of two nodes finds the other.
+//! While a peer is unreachable, a node or client contacts its seeds and the other addresses that it
+//! knows. At each address it asks which node listens there, and which addresses that node knows. It
+//! replaces a peer's address only with an address at which that peer has just answered. A node
+//! announces its own address on each link that it opens, so it is enough for one of two nodes to
+//! find the other.
 
 use super::cluster::Cluster;
 use super::handshake::HandshakeError;
@@ -21,26 +22,28 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// The pause between two searches doubles up to this, while the same peers stay unreachable.
+/// The longest pause between two searches. The pause doubles after each search while the same peers
+/// stay unreachable.
 const DELAY_MAX: Duration = Duration::from_secs(8);
 
 /// The longest pause while no peer is reachable.
 const ISOLATED_DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// One search asks a random sample of this size from the seeds, from the addresses of each name, and from
-/// the unreachable peers.
+/// The size of the random samples that one search takes from the seeds, from the addresses of each
+/// name, and from the unreachable peers.
 const SAMPLE: usize = 8;
 
-/// The most failures that an error message lists.
+/// The maximum number of failures that an error message lists.
 const FAILURES_MAX: usize = 4;
 
 /// Returns the peer address of a node from the address of another of its ports.
 pub(crate) type PortLookup = fn(String) -> LocalBoxFuture<Option<String>>;
 
-/// Searches at the start, and then whenever a peer is unreachable.
+/// Searches for peers at startup, and then whenever a peer is unreachable.
 pub(crate) async fn discover(network: Rc<Network>, seeds: Vec<String>) {
     let Some(cluster) = network.cluster().cloned() else { return };
-    // A node must not take its cluster id from a seed, which may be wrong.
+    // Wait for the cluster id first. A node must not take it from a seed, because the seed may
+    // belong to another cluster.
     while !network.is_client() && cluster.identity().cluster.is_none() {
         cluster.changed_from(cluster.identity()).await;
     }
@@ -73,7 +76,7 @@ fn sample<T>(mut items: Vec<T>, count: usize) -> Vec<T> {
     items
 }
 
-/// Runs tasks at the same time, so that a silent address delays no other.
+/// Runs tasks concurrently, so that an unresponsive address does not delay the others.
 async fn all(tasks: impl Iterator<Item = impl Future<Output = ()> + 'static>) {
     let mut running = JoinSet::new();
     for task in tasks {
@@ -82,13 +85,13 @@ async fn all(tasks: impl Iterator<Item = impl Future<Output = ()> + 'static>) {
     running.join_all().await;
 }
 
-/// One round of questions.
+/// One round of the search for peers.
 struct Search {
     network: Rc<Network>,
     cluster: Cluster,
     /// The addresses that nodes have reported for other nodes. Each is checked once.
     reported: RefCell<BTreeSet<(NodeId, String)>>,
-    /// Misconfigurations sort first.
+    /// The failures of this search, ordered so that misconfigurations come first.
     failures: RefCell<BTreeSet<(bool, String)>>,
 }
 
@@ -122,7 +125,8 @@ impl Search {
             Ok(welcome) => welcome,
             Err(error) => return self.note_failure(&target.to_string(), &error),
         };
-        // The announced address is best: it may be a name that lasts, and a certificate names it.
+        // Prefer the address that the node announces: it may be a stable name, and it is the name
+        // in the node's certificate.
         let announced = known.iter().find(|it| it.0 == node).map(|it| it.1.clone());
         for address in announced.into_iter().chain([target.to_string(), target.name.clone()]) {
             if self.is_missing(node)
@@ -182,7 +186,8 @@ impl Search {
     }
 }
 
-/// Whether something listens at the address that does not speak the peer protocol.
+/// Returns whether the error suggests that something listens at the address but does not speak the
+/// peer protocol.
 fn may_be_another_port(error: &HandshakeError) -> bool {
     use ErrorKind::{ConnectionRefused, NotFound, TimedOut};
     if let HandshakeError::Io(error) = error {

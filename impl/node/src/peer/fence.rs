@@ -1,4 +1,5 @@
-//! The nodes that a recovery has given up. This node ignores what they send, and sends them only a notice.
+//! Fences off the nodes that a recovery has excluded from the cluster. This node ignores everything
+//! that they send, and sends them only a notice of their exclusion.
 
 use super::network::Network;
 use crate::input::Arrived;
@@ -11,7 +12,7 @@ use std::rc::Rc;
 #[derive(Debug, Default)]
 pub(super) struct Fence {
     nodes: BTreeSet<NodeId>,
-    /// The service that gets the notice.
+    /// The service to which the notice is sent.
     service: u8,
     /// The fenced nodes that this process has heard from.
     returned: BTreeSet<NodeId>,
@@ -29,7 +30,8 @@ impl Network {
         self.fence.borrow().nodes.contains(&node)
     }
 
-    /// Whether a node's address must be kept for the notice. A configured node does not announce its own.
+    /// Returns whether a node's address must be kept so that the notice can be sent to it. A
+    /// configured node's address is always kept, because such a node does not announce it.
     pub(super) fn awaits_notice(&self, node: NodeId) -> bool {
         self.is_fenced(node)
             && (node.configured().is_some() || self.fence.borrow().returned.contains(&node))
@@ -44,7 +46,8 @@ impl Network {
         for frame in frames {
             match frame {
                 Arrived::Peer(PeerFrame::Address(address)) => self.learn(from, address),
-                // Two nodes that have fenced each other must not exchange notices for ever.
+                // Do not answer a notice. Two nodes that have fenced each other would otherwise
+                // exchange notices forever.
                 Arrived::Peer(PeerFrame::Message(of, _)) if of == service => return,
                 Arrived::Peer(_) | Arrived::Packet(_) | Arrived::Legacy(..) => {}
             }

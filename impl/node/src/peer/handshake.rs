@@ -1,14 +1,18 @@
-//! Opens and accepts connections between nodes, and decides who is a peer.
+//! Opens and accepts connections between nodes, and decides which nodes are accepted as peers.
 //!
-//! * `PEER-1` with a secret, both ends prove that they have it before anything else is exchanged.
-//! * `PEER-2` two nodes with different cluster ids never exchange a replica's message.
-//! * `PEER-3` the acceptor connects to the address at which its own configuration lists the dialer, and
-//!   refuses if another process answers there under that id, unless that one is known to be of another
-//!   cluster. While either node has no id, it also refuses if none does.
-//!   One wrong address therefore cannot join two clusters, even at their first start.
-//! * `PEER-4` a peer that knows no handshake is accepted only at feature level 1 and without a secret.
-//! * `PEER-5` a node that the acceptor does not list is accepted only if one of the two has joined or the
-//!   acceptor has seeds, and both have the same cluster id. A client needs the secret, and no id or the same one.
+//! * `PEER-1`: If a secret is configured, both ends prove that they have it before anything else is
+//!   exchanged.
+//! * `PEER-2`: Two nodes with different cluster ids never exchange a replica's message.
+//! * `PEER-3`: The acceptor *probes* the dialer: it connects to the address that its own
+//!   configuration lists for the dialer's id. It refuses the dialer if a different process answers
+//!   there under that id, unless that process is known to belong to another cluster. While either
+//!   node has no cluster id, the acceptor also refuses if the probe gets no answer. A single wrong
+//!   address therefore cannot merge two clusters, even at their first start.
+//! * `PEER-4`: A peer that does not support the handshake is accepted only at feature level 1, and
+//!   only if there is no secret.
+//! * `PEER-5`: A node that the acceptor does not list is accepted only if both have the same
+//!   cluster id, and either one of them is a joined node or the acceptor has seeds. A client needs
+//!   the secret, and must have either the same cluster id or none.
 //!
 //! The messages are in [`ringleader_wire::cluster`].
 
@@ -31,7 +35,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// Why no connection came about.
+/// The reason that a connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
     #[error("{0}")]
@@ -47,37 +51,39 @@ pub(crate) enum HandshakeError {
 }
 
 impl HandshakeError {
-    /// Whether an operator must act: a peer that is merely down or starting causes no such error.
+    /// Returns whether an operator must act. A peer that is merely down or starting never causes
+    /// such an error.
     pub(crate) fn is_misconfiguration(&self) -> bool {
         match self {
             Self::Rejected(_, why) => !matches!(why, Rejection::Unverified | Rejection::Unsettled),
-            // How the TLS library reports a certificate that either end does not accept.
+            // The TLS library uses this error kind when either end rejects a certificate.
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
             Self::Frame(_) | Self::Unexpected | Self::NoHandshake => false,
         }
     }
 
-    /// Whether a step has taken too long.
+    /// Returns whether a step of the handshake timed out.
     pub(crate) fn is_timeout(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::TimedOut)
     }
 }
 
-/// This node as its peers see it, and where it finds them.
+/// This node's identity and credentials, and the addresses of its peers.
 #[derive(Debug)]
 pub(crate) struct Peers {
     pub(crate) id: NodeId,
     pub(crate) incarnation: Incarnation,
     pub(crate) addresses: Addresses,
     pub(crate) tls: Option<PeerTls>,
-    /// Without it the node knows no handshake, and opens connections with [`Hello`] alone.
+    /// The node's view of its cluster. If this is `None`, the node does not use the handshake, and
+    /// opens connections with only a [`Hello`].
     pub(crate) cluster: Option<Cluster>,
 }
 
 /// A connection on which both ends have accepted each other.
 pub(crate) struct Established {
     pub(crate) stream: Connection,
-    /// What the other end has sent after the handshake.
+    /// The bytes that were read from the other end after the end of the handshake.
     pub(crate) bytes: BytesMut,
     /// The highest feature level that the other end supports.
     pub(crate) supported: FeatureLevel,
@@ -85,14 +91,14 @@ pub(crate) struct Established {
     pub(crate) old: Option<OldConnection>,
 }
 
-/// What a dialer wants from this node.
+/// An accepted connection, with the dialer's identity and purpose.
 pub(crate) struct Accepted {
     pub(crate) connection: Established,
     pub(crate) hello: Dialer,
     pub(crate) purpose: Purpose,
 }
 
-/// What a greeting of either form says about the two ends.
+/// The identities of the two ends, as stated in a greeting of either format.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Dialer {
     pub(crate) from: NodeId,
@@ -106,7 +112,8 @@ impl From<Hello> for Dialer {
     }
 }
 
-/// Clients choose random ids from here on. No node has one.
+/// The lowest client id. Clients choose random ids from this value upward, and all node ids are
+/// below it.
 pub(crate) const FIRST_CLIENT: NodeId = NodeId(1 << 63);
 
 impl Peers {
@@ -114,7 +121,8 @@ impl Peers {
         self.cluster.as_ref().and_then(Cluster::tls).or_else(|| self.tls.clone())
     }
 
-    /// The text of an error. For an embedded member it names the library's settings instead of the server's.
+    /// Returns the message for an error. For an embedded member, the message names the library's
+    /// settings instead of the server's.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other texts need few changes")]
     pub(crate) fn explain(&self, error: &HandshakeError) -> String {
         if !self.cluster.as_ref().is_some_and(Cluster::is_embedded) {
@@ -141,12 +149,13 @@ impl Peers {
         text.to_owned()
     }
 
-    /// The other nodes.
+    /// Returns the ids of all known nodes except this one.
     pub(crate) fn others(&self) -> Vec<NodeId> {
         self.addresses.nodes().into_iter().filter(|&peer| peer != self.id).collect()
     }
 
-    /// Opens a connection to a peer, without a handshake if that peer knows none.
+    /// Opens a connection to a peer. Falls back to a connection without a handshake if the peer
+    /// does not support one.
     pub(crate) async fn dial(
         &self,
         to: NodeId,
@@ -157,7 +166,8 @@ impl Peers {
             let greeting = self.greet(cluster, (Some(to), &address), purpose, HANDSHAKE_TIMEOUT);
             let may_be_old = matches!(purpose, Purpose::Link | Purpose::Repair);
             match greeting.await {
-                // A repair is not probed, so a peer without an id might belong to any cluster.
+                // A repair connection is not probed, so a peer without a cluster id might belong to
+                // any cluster.
                 Ok((_, report)) if purpose == Purpose::Repair && is_less_known(report, cluster) => {
                     return Err(HandshakeError::Rejected(to, Rejection::Foreign));
                 }
@@ -202,8 +212,8 @@ impl Peers {
         Ok(self.greet(cluster, (Some(to), &address), Purpose::Probe, PROBE_TIMEOUT).await?.1)
     }
 
-    /// Asks the peers for the cluster's identity until it is settled. Without a storage replica of group 0,
-    /// a node or a client learns in no other way that the level has risen.
+    /// Asks the peers for the cluster's identity until it is settled. A node or client without a
+    /// storage replica of group 0 has no other way to learn that the feature level has risen.
     pub(crate) async fn compare(&self) {
         let Some(cluster) = &self.cluster else { return };
         let mut delay = COMPARE_DELAY_MAX / 16;
@@ -211,11 +221,12 @@ impl Peers {
             sleep(delay).await;
             delay = (delay * 2).min(COMPARE_DELAY_MAX);
             for peer in self.others().into_iter().take_while(|_| !cluster.is_settled()) {
-                // The link to that peer reports what is wrong.
+                // Errors are ignored here, because the link to that peer reports them.
                 if self.id < FIRST_CLIENT {
                     let _ = self.dial(peer, Purpose::Compare).await;
                 } else if let Ok(address) = self.address(peer) {
-                    // Under its own id, the connection would replace the client's link.
+                    // Dial under a fresh client id. A connection under the client's own id would
+                    // replace its link.
                     let _ = Self::client(cluster.clone(), self.tls())
                         .dial_seed(cluster, &address)
                         .await;
@@ -224,7 +235,8 @@ impl Peers {
         }
     }
 
-    /// The greeting that every release knows, if both nodes are configured ones.
+    /// Returns the legacy greeting, which every release understands, or `None` unless both nodes
+    /// are configured nodes.
     fn hello(&self, to: NodeId) -> Option<Hello> {
         let (from, to) = (self.id.configured()?, to.configured()?);
         Some(Hello { from, to, incarnation: self.incarnation })
@@ -240,7 +252,8 @@ impl Peers {
         transport::to_peer((&socket, &target.name), tls.as_ref(), limit).await
     }
 
-    /// The dialer's half of the handshake. Each step may take `limit`, and the name lookup has its own.
+    /// Runs the dialer's side of the handshake. Each step may take up to `limit`. The name lookup
+    /// has a separate time limit.
     pub(crate) async fn greet(
         &self,
         cluster: &Cluster,
@@ -267,7 +280,8 @@ impl Peers {
         };
         let proof = cluster.prove(&transcript(&[greeting, challenge]));
         send(&mut stream, &Handshake::Proof(proof).encode()).await?;
-        // The acceptor's probe takes as many steps as this handshake, and may be the first to look up a name.
+        // Allow extra time for the verdict. The acceptor's probe takes as many steps as this
+        // handshake, and may have to look up a name for the first time.
         let (limit, verdict) = (limit + 5 * began.elapsed(), receive(&mut stream, &mut bytes));
         let verdict = timeout(limit, verdict).await;
         let slow = |_| system::too_slow("the peer's check of this node's address", limit);
@@ -287,7 +301,8 @@ impl Peers {
         }
     }
 
-    /// The acceptor's half. The dialer has [`HELLO_TIMEOUT`] to introduce itself, and this node's probe has its own limits.
+    /// Runs the acceptor's side of the handshake. The dialer has [`HELLO_TIMEOUT`] to identify
+    /// itself. This node's probe has separate time limits.
     pub(crate) async fn accept(&self, stream: Stream) -> Result<Accepted, HandshakeError> {
         let (deadline, tls) = (Instant::now() + HELLO_TIMEOUT, self.tls());
         let mut stream = in_time(deadline, transport::from_peer(stream, tls.as_ref())).await?;
@@ -330,7 +345,7 @@ impl Peers {
         Ok(Accepted { connection, hello, purpose })
     }
 
-    /// Whether a dialer that has the secret belongs to this cluster.
+    /// Checks whether a dialer that has proved the secret belongs to this cluster.
     async fn judge(
         &self,
         cluster: &Cluster,
@@ -349,12 +364,14 @@ impl Peers {
         if theirs.identity.level > FeatureLevel::SUPPORTED || ours.level > theirs.supported {
             return Err(Rejection::Level);
         }
-        // A client does not listen. It learns the id, so there must be one.
+        // A client does not listen, so it cannot be probed. It learns the cluster id from this
+        // node, so this node must have one.
         if purpose == Purpose::Client {
             let is_ready = ours.cluster.is_some() && ours.level >= FeatureLevel::THIRD;
             return if is_ready { Ok(()) } else { Err(Rejection::Unsettled) };
         }
-        // A node under repair does not listen, and cannot change a replica.
+        // A node under repair does not listen, so it cannot be probed. That is safe, because it
+        // cannot change a replica.
         if purpose == Purpose::Repair {
             return Ok(());
         }
@@ -362,7 +379,8 @@ impl Peers {
             // The dialer has moved, and a node of another cluster has its old address.
             Ok(listed)
                 if ours.cluster.is_some() && are_foreign(listed.identity, theirs.identity) => {}
-            // Also with equal ids: a cluster that was started from copied directories has the same one.
+            // A different process answers at the dialer's address. Refuse even if the cluster ids
+            // match, because a cluster that was started from copied directories has the same id.
             Ok(listed) if listed.incarnation != hello.incarnation => {
                 return Err(Rejection::Foreign);
             }
@@ -372,8 +390,9 @@ impl Peers {
             Ok(_) | Err(_) => {}
         }
         cluster.note_support(hello.from, theirs.supported);
-        // A new store begins at the highest level. It must not pass that level on to a cluster that
-        // may still have old members: it waits until that cluster has raised its own.
+        // A new store starts at the highest feature level. It must not pass that level on to a
+        // cluster that may still have old members, so it is refused until that cluster has raised
+        // its own level.
         let ours = cluster.identity();
         let is_ahead =
             |new: Identity, old: Identity| new.cluster.is_none() && new.level > old.level;
@@ -383,7 +402,7 @@ impl Peers {
         if cluster.learn(theirs.identity) { Ok(()) } else { Err(Rejection::Foreign) }
     }
 
-    /// Accepts a dialer that knows no handshake.
+    /// Accepts a dialer that does not support the handshake.
     async fn accept_hello(
         &self,
         mut stream: Connection,
@@ -404,10 +423,12 @@ impl Peers {
             }
             if cluster.identity().level == FeatureLevel::FIRST {
                 match self.probe(cluster, hello.from).await {
-                    // An old node hangs up; its `repair` holds the port and does not answer.
+                    // Both results are expected of an old peer: a running node hangs up on the
+                    // probe, and its `repair` command holds the port without answering.
                     Err(HandshakeError::NoHandshake) => {}
                     Err(error) if error.is_timeout() => {}
-                    // The dialer is not the listed peer, or took this node for an old one.
+                    // Either the dialer is not the listed peer, or it has mistaken this node for an
+                    // old one.
                     Ok(_) | Err(_) => return Err(rejected(Rejection::Unverified)),
                 }
             }
@@ -435,7 +456,7 @@ impl Peers {
     }
 }
 
-/// Waits for a part of the dialer's introduction.
+/// Waits for one step of the dialer's side of the handshake, and fails at `deadline`.
 async fn in_time<T, E: From<io::Error>>(
     deadline: Instant,
     part: impl Future<Output = Result<T, E>>,
@@ -444,13 +465,13 @@ async fn in_time<T, E: From<io::Error>>(
     timeout_at(deadline, part).await.map_err(slow)?
 }
 
-/// Whether this node knows its cluster id and the peer knows none.
+/// Returns whether this node has a cluster id and the peer has none.
 fn is_less_known(peer: Report, cluster: &Cluster) -> bool {
     peer.identity.cluster.is_none() && cluster.identity().cluster.is_some()
 }
 
-/// What a proof covers. The dialer's has two messages and the acceptor's three, so neither can stand for
-/// the other.
+/// Returns the bytes that a proof covers. The dialer's proof covers two messages and the acceptor's
+/// covers three, so neither can be replayed as the other.
 fn transcript(messages: &[Handshake]) -> Vec<u8> {
     messages.iter().flat_map(Handshake::encode).collect()
 }
@@ -476,7 +497,8 @@ async fn receive(
     read_until(stream, bytes, Handshake::take).await
 }
 
-/// Reads until `take` finds something, but no more than a handshake needs.
+/// Reads until `take` returns a value. Fails once more bytes are buffered than a handshake frame
+/// can have.
 async fn read_until<T>(
     stream: &mut Connection,
     bytes: &mut BytesMut,

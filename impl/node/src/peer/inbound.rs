@@ -21,7 +21,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-/// A peer that waits for a copy of a group's state, to repair its store.
+/// A peer that is waiting for a copy of a group's state, with which to repair its store.
 pub(crate) struct Asker {
     pub(crate) from: ReplicaId,
     pub(crate) group: GroupNumber,
@@ -33,13 +33,15 @@ pub(crate) struct Asker {
 #[derive(Debug)]
 pub(crate) struct Inbound {
     network: Rc<Network>,
-    /// Closes the newest connection of each dialer, and its newest one for snapshots.
+    /// The signal that closes each dialer's newest connection. The key's flag is true for the
+    /// separate connection that carries snapshots.
     newest: RefCell<BTreeMap<(NodeId, bool), Rc<Notify>>>,
-    /// The connections that have not become a peer's or a client's, oldest first.
+    /// The connections that have not yet been accepted as a peer's or a client's, oldest first.
     pending: RefCell<BTreeMap<u64, AbortHandle>>,
-    /// The rejections that were logged. A rejected node tries again five times a second.
+    /// The rejections that have been logged as warnings. Each is logged only once, because a
+    /// rejected node retries five times a second.
     warned: RefCell<BTreeSet<(IpAddr, Option<NodeId>, String)>>,
-    /// Takes over the connections of those who ask for a repair.
+    /// The channel to the task that takes over the connections of nodes that request a repair.
     askers: Option<mpsc::Sender<Asker>>,
 }
 
@@ -49,10 +51,10 @@ impl Inbound {
         Self { network, newest, pending, warned, askers }
     }
 
-    /// Accepts until the node stops.
+    /// Accepts connections until the node stops.
     pub(crate) async fn run(self, listener: Listener) {
         let inbound = Rc::new(self);
-        // Dropped with this task, and all connections with it.
+        // When this task is dropped, the set is dropped too, which closes all connections.
         let mut connections = JoinSet::new();
         for number in 0_u64.. {
             if inbound.network.inputs.is_closed() {
@@ -61,7 +63,8 @@ impl Inbound {
             let (stream, address) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // No descriptors left, most likely: closing connections frees some.
+                    // The likely cause is a lack of file descriptors, so wait for connections to
+                    // close.
                     tracing::warn!(%error, "cannot accept a connection from a peer");
                     sleep(ACCEPT_RETRY_DELAY).await;
                     continue;
@@ -69,7 +72,8 @@ impl Inbound {
             };
             while connections.try_join_next().is_some() {}
             if inbound.pending.borrow().len() >= INBOUND_CONNECTIONS_MAX {
-                // Silent strangers must not keep a peer out: the oldest of them makes room.
+                // Drop the oldest pending connection, so that idle unauthenticated connections
+                // cannot lock out a peer.
                 let oldest = inbound.pending.borrow_mut().pop_first();
                 if let Some((_, task)) = oldest {
                     task.abort();
@@ -91,10 +95,11 @@ impl Inbound {
                 self.pending.borrow_mut().remove(&number);
                 let is_client = accepted.purpose == Purpose::Client;
                 let closed = self.serve_until_replaced(accepted).await;
-                // A search for a peer connects as a client and hangs up, every few seconds.
+                // Do not log a client that hangs up. A search for a peer connects as a client and
+                // hangs up every few seconds.
                 Some(closed).filter(|it| !(is_client && matches!(it, Closed::Io(_))))
             }
-            // The verdict was all that the dialer wanted.
+            // A probe or a comparison ends with the handshake's verdict.
             Ok(_) => None,
             Err(error) => {
                 self.report(address, &error);
@@ -111,9 +116,10 @@ impl Inbound {
     fn report(&self, address: SocketAddr, error: &HandshakeError) {
         let claims = if let HandshakeError::Rejected(peer, _) = error { Some(*peer) } else { None };
         let mut warned = self.warned.borrow_mut();
-        // A certificate's error names the current time, after a colon.
+        // Deduplicate by the text before the colon, because a certificate error includes the
+        // current time after it.
         let reason = error.to_string().split(':').next().unwrap_or_default().to_owned();
-        // `init` finds out by this refusal that a node has a store.
+        // This refusal is expected: it is how `init` finds out that a node has a store.
         let is_expected =
             matches!(error, HandshakeError::Rejected(INITIATOR, Rejection::Misdirected));
         let is_news = error.is_misconfiguration()
@@ -139,7 +145,7 @@ impl Inbound {
                 self.network.serve_client((hello.from, hello.incarnation), connection).await
             } else {
                 if purpose == Purpose::Link && self.network.paths.note_dial(hello.from) {
-                    // A closed channel means that the node is stopping.
+                    // The send fails only if the node is stopping.
                     let _ = self.network.inputs.send(Input::PeerRedialed(hello.from)).await;
                 }
                 self.receive(connection, hello, Sender::Peer).await
@@ -158,7 +164,8 @@ impl Inbound {
         closed
     }
 
-    /// Hands on what a node sends, until the connection ends or the node asks for a repair.
+    /// Passes a node's frames to the driver, until the connection ends or the node requests a
+    /// repair.
     async fn receive(&self, connection: Established, hello: Dialer, sender: Sender) -> Closed {
         let Established { mut stream, bytes, old, .. } = connection;
         let Dialer { from, incarnation, .. } = hello;
@@ -172,7 +179,7 @@ impl Inbound {
         if let Closed::Repair(group, layout) = closed
             && let (Some(askers), Some(from)) = (&self.askers, from.configured())
         {
-            // A node that is turned away asks again.
+            // If the queue is full, the request is dropped and the node asks again.
             let _ = askers.try_send(Asker { from, group, layout, stream });
         }
         closed

@@ -1,6 +1,7 @@
 //! The sending side of one connection: a bounded buffer of encoded frames, and the loop that writes it.
 //!
-//! A frame that finds no connection or no room is dropped, as on a network. Only answers wait for either.
+//! If there is no connection or no room in the buffer, a frame is dropped, as a network would drop
+//! it. Only answers are kept until there is a connection and room.
 
 use super::witness::SharedWitness;
 use crate::limits::{LINK_ANSWER_BYTES_MAX, LINK_BUFFER_BYTES_MAX, LINK_RESERVE_BYTES};
@@ -18,45 +19,47 @@ use std::rc::Rc;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 
-/// Takes frames for one peer. Clones share the buffer. Each `push` returns false if it dropped the frame.
+/// Queues frames for one peer. Clones share the buffer. The `push` methods return `false` if they
+/// dropped the frame.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Link(Rc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// Encoded frames that the socket has not taken. Empty while the link is down.
+    /// Encoded frames that have not been written to the socket yet. Empty while the link is down.
     buffer: RefCell<Vec<u8>>,
     /// Encoded answers that wait for the next connection.
     parked: RefCell<Vec<u8>>,
-    /// Encoded answers that wait for room in the buffer, and their length.
+    /// Encoded answers that wait for room in the buffer, and their total length in bytes.
     overflow: RefCell<(VecDeque<Vec<u8>>, usize)>,
     /// The group that the last [`Frame::Group`] on this connection has named.
     last: Cell<GroupNumber>,
     /// The highest feature level that the peer supports. `None` while the link is down.
     supported: Cell<Option<FeatureLevel>>,
-    /// There is something in the buffer.
+    /// Notified when the buffer becomes non-empty.
     filled: Notify,
-    /// The connection seems stuck.
+    /// Notified when the connection appears to be stuck.
     suspected: Notify,
 }
 
 impl Link {
-    /// Whether a connection is open, as far as is known.
+    /// Returns whether a connection is open, as far as this node knows.
     pub(crate) fn is_up(&self) -> bool {
         self.0.supported.get().is_some()
     }
 
-    /// The highest feature level that the peer supports, if a connection is open.
+    /// Returns the highest feature level that the peer supports, if a connection is open.
     pub(super) fn supported(&self) -> Option<FeatureLevel> {
         self.0.supported.get()
     }
 
-    /// Whether a connection is open to a peer that knows the frames of feature level 3.
+    /// Returns whether a connection is open to a peer that understands the frames of feature
+    /// level 3.
     pub(crate) fn has_third_level(&self) -> bool {
         self.0.supported.get() >= Some(FeatureLevel::THIRD)
     }
 
-    /// Says that the present connection seems stuck.
+    /// Signals that the current connection appears to be stuck.
     pub(super) fn suspect(&self) {
         self.0.suspected.notify_waiters();
     }
@@ -66,7 +69,8 @@ impl Link {
         self.0.suspected.notified().await;
     }
 
-    /// Buffers a frame that every release knows. A peer takes them only for home groups.
+    /// Buffers a legacy frame, which every release understands. A peer accepts legacy frames only
+    /// for home groups.
     pub(crate) fn push_legacy(&self, group: GroupId, frame: &Frame) -> bool {
         let is_short = matches!(frame, Frame::Message(message) if is_short(message));
         let Ok(group) = u32::try_from(group.0) else { return false };
@@ -78,7 +82,7 @@ impl Link {
         })
     }
 
-    /// Buffers a packet, in a frame that every release knows if there is one.
+    /// Buffers a packet, as a legacy frame if the packet can be expressed as one.
     pub(crate) fn push_packet(&self, packet: Packet) -> bool {
         match packet.into_legacy() {
             Ok((group, message)) => self.push_legacy(group, &Frame::Message(message)),
@@ -94,8 +98,9 @@ impl Link {
         self.has_third_level() && self.append(false, |buffer| frame.encode_into(buffer))
     }
 
-    /// Buffers an answer, or keeps it for the next connection. A peer that has just started or joined
-    /// reaches this node before this node reaches it. A late answer is harmless: it names its request.
+    /// Buffers an answer or, if the link is down, keeps it for the next connection. This matters
+    /// because a peer that has just started or joined can reach this node before this node has
+    /// connected back. A late answer is harmless, because it identifies its request.
     pub(crate) fn push_answer(&self, frame: &PeerFrame) {
         let mut parked = self.0.parked.borrow_mut();
         if self.is_up() {
@@ -118,7 +123,8 @@ impl Link {
         let fits = self.is_up() && buffer.len() < LINK_BUFFER_BYTES_MAX + reserve;
         if fits {
             if buffer.is_empty() {
-                // The writer runs only after the caller has yielded, so a batch is one write.
+                // The writer runs only after the caller has yielded, so all frames pushed until
+                // then go out in one write.
                 self.0.filled.notify_one();
             }
             encode(&mut buffer);
@@ -126,7 +132,8 @@ impl Link {
         fits
     }
 
-    /// A connection is open, and begins with `first`. The link takes frames until the result is dropped.
+    /// Marks the link as connected, and queues `first` as its first frame. The link accepts frames
+    /// until the returned value is dropped.
     pub(super) fn open(&self, supported: FeatureLevel, first: Option<PeerFrame>) -> Open {
         assert!(!self.is_up(), "a link has one connection at a time");
         self.0.last.set(GroupNumber(0));
@@ -146,8 +153,9 @@ impl Link {
 pub(super) struct Open(Rc<Shared>);
 
 impl Open {
-    /// Writes what the buffer holds, until the connection breaks. The first batch holds the greeting; all others wait
-    /// for the witness of a peer's connection.
+    /// Writes the buffered frames until the connection breaks. On a connection to a peer, only the
+    /// first batch, which holds the greeting, is sent at once. Later batches wait until the
+    /// data-loss detector (`witness`) has cleared this node.
     pub(super) async fn write_to(
         &self,
         mut stream: impl AsyncWrite + Unpin,
@@ -166,7 +174,7 @@ impl Open {
             {
                 witness.prefix(&mut batch, &mut position);
             }
-            // An encrypted stream keeps a part to itself until it is flushed.
+            // Flush, because a TLS stream buffers part of the data.
             let written = async {
                 stream.write_all(&batch).await?;
                 stream.flush().await
@@ -175,13 +183,14 @@ impl Open {
                 return error;
             }
             batch.clear();
-            // One long burst must not keep its memory for ever.
+            // Release the memory that a large burst has allocated.
             batch.shrink_to(LINK_BUFFER_BYTES_MAX / 8);
             self.take_overflow();
         }
     }
 
-    /// Moves some waiting answers into the buffer. They are few at a time, so that heartbeats pass between them.
+    /// Moves some of the waiting answers into the buffer. Only a few are moved at a time, so that
+    /// heartbeats can get in between them.
     fn take_overflow(&self) {
         let (answers, bytes) = &mut *self.0.overflow.borrow_mut();
         let before = *bytes;
@@ -203,8 +212,9 @@ impl Drop for Open {
     }
 }
 
-/// Whether this is a heartbeat, a vote, an acknowledgement or the like. Leadership depends on these, so
-/// clients' requests and answers must not crowd them out of the buffer.
+/// Returns whether this is a small control message, such as a heartbeat, a vote or an
+/// acknowledgment. Leadership depends on these messages, so clients' requests and answers must not
+/// crowd them out of the buffer.
 fn is_short(message: &Message<Command>) -> bool {
     if let Message::Append { entries, .. } = message {
         return entries.is_empty();

@@ -5,7 +5,7 @@ use std::io::{Error, ErrorKind};
 /// Fails if the bytes that should begin a frame are TLS or HTTP.
 pub(super) fn check_protocol(bytes: &[u8]) -> Result<(), Error> {
     let cause = match bytes {
-        // An alert or a handshake record.
+        // The start of a TLS alert or handshake record.
         [0x15 | 0x16, 0x03, ..] => {
             "the other end uses TLS and this one does not: set peer_tls on both, and name a peer address"
         }

@@ -1,4 +1,5 @@
-//! Connections between nodes: who is a peer, where it listens, and the tasks that carry frames.
+//! Connections between nodes: authenticating peers, tracking their addresses, and the tasks that
+//! carry frames.
 //!
 //! A node sends on the connections that it dials and receives on those that it accepts. Only a client's
 //! connection carries frames both ways.

@@ -1,5 +1,6 @@
-//! The links of a node: one to each known peer, a second one once it has sent it a snapshot, and one
-//! for each connected client. A task for each dialed link reconnects whenever it breaks.
+//! A node's links. There is one link to each known peer, a second link to a peer that has been sent
+//! a snapshot, and one link for each connected client. Each link that this node dials has a task
+//! that reconnects whenever the link breaks.
 
 use super::cluster::{Cluster, outdated};
 use super::discovery::{PortLookup, discover};
@@ -40,10 +41,11 @@ pub(crate) struct Network {
     links: RefCell<BTreeMap<NodeId, Dialed>>,
     snapshot_links: RefCell<BTreeMap<NodeId, Dialed>>,
     clients: RefCell<BTreeMap<NodeId, Link>>,
-    /// The peers have changed since the driver last asked.
+    /// Whether the set of peers has changed since the driver last checked.
     has_changed: Cell<bool>,
     changed: Notify,
-    /// The first search for peers that have moved has not ended, so none counts as unreachable yet.
+    /// Whether the first search for peers that have moved is still running. Until it ends, no peer
+    /// counts as unreachable.
     pub(super) awaits_search: Cell<bool>,
     pub(super) last_failure: RefCell<Option<String>>,
     pub(crate) port_lookup: Cell<Option<PortLookup>>,
@@ -105,12 +107,12 @@ impl Network {
         self.peers.addresses.get(node)
     }
 
-    /// The link to a peer or a connected client.
+    /// Returns the link to a peer or a connected client, unless that node is fenced.
     pub(crate) fn link(&self, to: NodeId) -> Option<Link> {
         self.any_link(to).filter(|_| !self.is_fenced(to))
     }
 
-    /// The same for a node that may be fenced.
+    /// Returns the link to a peer or a connected client, even if that node is fenced.
     pub(super) fn any_link(&self, to: NodeId) -> Option<Link> {
         if to >= FIRST_CLIENT {
             return self.clients.borrow().get(&to).cloned();
@@ -136,8 +138,9 @@ impl Network {
         }
     }
 
-    /// Sends this node's grades to every peer and every connected client. They also take a link that has a detour,
-    /// because only they show its other end that the link works again.
+    /// Sends this node's health levels to every peer and every connected client. For a node that is
+    /// reached through a relay, they are also sent over the direct link, because nothing else would
+    /// show that node that the link works again.
     pub(crate) fn announce_fitness(&self, fitness: Fitness) {
         let note = Note::Fitness(fitness);
         self.announce(&note.frame());
@@ -155,8 +158,8 @@ impl Network {
         all
     }
 
-    /// Sends a packet, which may be lost. The first part of a snapshot opens a second connection to its
-    /// receiver; parts use the main one until that is up.
+    /// Sends a packet, which may be lost. The first part of a snapshot opens a second connection to
+    /// the receiver. Snapshot parts use the main connection until the second is up.
     pub(crate) fn send_packet(self: &Rc<Self>, to: NodeId, packet: Packet) {
         let Some(mut link) = self.link(to) else { return };
         if matches!(packet.message(), Some(Message::SnapshotPart { .. }))
@@ -177,7 +180,8 @@ impl Network {
         self.snapshot_links.borrow_mut().remove(&to);
     }
 
-    /// Notes where a node listens. An open connection stays; the next one goes to the new address.
+    /// Records a node's address. An open connection is kept, and the next connection goes to the
+    /// new address.
     pub(crate) fn learn(self: &Rc<Self>, node: NodeId, address: String) {
         let is_peer = node != self.id() && node < FIRST_CLIENT;
         if is_peer && self.peers.addresses.set(node, Some(address)) {
@@ -186,13 +190,13 @@ impl Network {
         }
     }
 
-    /// Closes the links to a node and drops its address, unless that is configured.
+    /// Closes the links to a node and drops its address, unless the address is configured.
     pub(crate) fn forget(&self, node: NodeId) {
         if !self.awaits_notice(node) && self.peers.addresses.set(node, None) {
             self.links.borrow_mut().remove(&node);
             self.close_second_connection(node);
             self.witness.give_up_on(node);
-            // Without room for this, open requests time out instead.
+            // If the input channel is full, the open requests time out instead.
             let _ = self.inputs.try_send(Input::LinkDown(node));
             self.note_change();
         }
@@ -208,12 +212,12 @@ impl Network {
         self.changed.notified().await;
     }
 
-    /// The peers, if they have changed since the last call.
+    /// Returns the peers if they have changed since the last call.
     pub(crate) fn take_changed_peers(&self) -> Option<Vec<NodeId>> {
         self.has_changed.take().then(|| self.peers())
     }
 
-    /// Why the last attempt to connect failed.
+    /// Returns the reason that the last attempt to connect failed.
     pub(crate) fn last_failure(&self) -> Option<String> {
         self.last_failure.borrow().clone()
     }
@@ -223,7 +227,8 @@ impl Network {
         self.peers.compare().await;
     }
 
-    /// Whether a node that may belong to this cluster listens at a peer's address, even one that refuses this node.
+    /// Returns whether a node that may belong to this cluster listens at a peer's address, even if
+    /// it refuses this node.
     pub(crate) async fn finds_running(&self, peer: NodeId) -> bool {
         let Some(cluster) = self.cluster() else { return false };
         match self.peers.probe(cluster, peer).await {
@@ -232,7 +237,7 @@ impl Network {
         }
     }
 
-    /// The node has stopped.
+    /// Releases the store, once the node has stopped.
     pub(crate) fn close(&self) {
         self.peers.addresses.close();
         self.witness.close();
@@ -255,14 +260,16 @@ impl Network {
 
     async fn keep_connected(self: Rc<Self>, to: NodeId, purpose: Purpose, link: Link) {
         let (peer, mut delay) = (to.0, RECONNECT_DELAY_MIN);
-        // Each is logged once, until the peer accepts a connection.
+        // These flags ensure that a failure and a misconfiguration are each logged only once, until
+        // the peer accepts a connection again.
         let (mut reported, mut warned) = (false, false);
         let mut has_stalled = false;
         while !self.inputs.is_closed() {
             let address = self.address(to).unwrap_or_default();
             let follows_stall = std::mem::take(&mut has_stalled);
             match self.peers.dial(to, purpose).await {
-                // The next part of a snapshot dials again.
+                // A snapshot link does not reconnect by itself. The next snapshot part opens a new
+                // one.
                 dialed if purpose == Purpose::Snapshots => {
                     match dialed {
                         Ok(connection) => drop(self.send_on(to, &link, connection).await),
@@ -280,7 +287,7 @@ impl Network {
                     let error = self.carry(to, purpose, &link, connection).await;
                     has_stalled = self.is_stall(to, &error);
                     tracing::info!(peer, %error, "lost the connection to peer");
-                    // A closed channel means that the node is stopping.
+                    // The send fails only if the node is stopping.
                     let _ = self.inputs.send(Input::LinkDown(to)).await;
                 }
                 Err(error) => {
@@ -306,8 +313,9 @@ impl Network {
         }
     }
 
-    /// Uses a dialed connection until it breaks, or until it seems stuck while the peer accepts another. A paused peer
-    /// accepts none, so it keeps its connection.
+    /// Uses a dialed connection until it breaks, or until it appears to be stuck although the peer
+    /// accepts a new connection. A paused peer accepts no new connection, so its existing
+    /// connection is kept.
     async fn carry(
         &self,
         to: NodeId,
@@ -317,7 +325,8 @@ impl Network {
     ) -> Closed {
         let carrying = async {
             if purpose == Purpose::Client {
-                // An answer names the process that it is for, so the sender's does not matter.
+                // The sender's incarnation is irrelevant here, because each answer names the
+                // incarnation that it is addressed to.
                 self.exchange((to, Incarnation(0)), link, connection, None).await
             } else {
                 self.send_on(to, link, connection).await
@@ -336,8 +345,9 @@ impl Network {
         }
     }
 
-    /// Whether a connection has stopped carrying data to or from a peer that runs. Between two nodes, a stuck connection
-    /// is no such evidence, because the fault may be in the other one of their pair.
+    /// Returns whether a connection closed because it stopped carrying data although the peer is
+    /// running. `Closed::Stuck` counts only on a client. Two nodes use one connection in each
+    /// direction, so the fault may be in the other connection.
     fn is_stall(&self, to: NodeId, closed: &Closed) -> bool {
         let has_timed_out =
             matches!(closed, Closed::Io(it) if it.kind() == io::ErrorKind::TimedOut);
@@ -345,8 +355,8 @@ impl Network {
             || matches!(closed, Closed::Stuck) && self.is_client()
     }
 
-    /// Sends a link's frames until the connection breaks. The peer never sends on it: whatever can be read
-    /// is its end.
+    /// Sends a link's frames until the connection breaks. The peer never sends on this connection,
+    /// so any completed read means that the connection has ended.
     async fn send_on(&self, to: NodeId, link: &Link, connection: Established) -> Closed {
         let Established { stream, supported, old, .. } = connection;
         let (mut reading, writing) = tokio::io::split(stream);
@@ -410,23 +420,24 @@ impl Network {
         self.exchange(client, &link, connection, Some(welcome)).await
     }
 
-    /// Drops the link of a client whose connection has ended, unless it has a newer one.
+    /// Drops the link of a client whose connection has ended, unless the client has a newer
+    /// connection.
     pub(super) fn client_left(&self, client: NodeId) {
         if !self.is_up(client) {
             self.clients.borrow_mut().remove(&client);
         }
     }
 
-    /// Has a node announce this address and search for unreachable peers. Its configured addresses become
-    /// further seeds.
+    /// Makes this node announce `address` as its own, and starts the search for unreachable peers.
+    /// The configured addresses become additional seeds.
     pub(crate) fn allow_moves(self: &Rc<Self>, address: String, mut seeds: Vec<String>) {
         seeds.extend(self.peers.addresses.allow_moves(self.id(), address));
         self.awaits_search.set(true);
         self.spawner.spawn(discover(Rc::clone(self), seeds));
     }
 
-    /// A client adds the peers of a node that it has connected to. It keeps the addresses that it has, because
-    /// the node's may be older.
+    /// On a client, adds the peers that a connected node has reported. Addresses that are already
+    /// known are kept, because the node's may be older.
     pub(crate) fn on_welcome(self: &Rc<Self>, known: Vec<(NodeId, String)>) {
         for (node, address) in known {
             if self.is_client() && self.address(node).is_none() {

@@ -1,10 +1,10 @@
-//! Stands in for `tls` in a build without the feature of that name.
+//! Replaces the module `tls` in a build without the Cargo feature `tls`.
 
 use crate::system::Stream;
 use std::future::Pending;
 use std::io;
 
-/// TLS between nodes. It has no value, because this build lacks the feature `tls`.
+/// TLS between nodes. This type is uninhabited, because this build lacks the feature `tls`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum PeerTls {}

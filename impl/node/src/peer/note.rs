@@ -1,7 +1,8 @@
-//! The messages with which the drivers of two nodes watch each other, and relay frames for a third.
+//! Notes: the control messages with which the drivers of two nodes monitor each other, and relay
+//! frames for a third node.
 //!
-//! They share [`SPACE_SERVICE`] with the notices about full disks, which are 1 or 24 bytes long. No note has either
-//! length, so earlier releases ignore them all.
+//! Notes share [`SPACE_SERVICE`] with the notices about full disks, which are 1 or 24 bytes long.
+//! No note has either length, so earlier releases ignore all notes.
 
 use crate::limits::SPACE_SERVICE;
 use bytes::{Bytes, BytesMut};
@@ -12,17 +13,19 @@ use ringleader_wire::peer::{self, AnyFrame, Payload, PeerFrame};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Note {
-    /// The grades of the sender. A node sends them regularly, so they also show that it runs.
+    /// The sender's health levels. A node sends them regularly, so they also show that it is
+    /// running.
     Fitness(Fitness),
-    /// Asks for a [`Note::Pong`] by the same detour. A ping that comes directly says that its sender hears nothing from the receiver.
+    /// Asks for a [`Note::Pong`] through the same relay. A ping that arrives directly means that
+    /// its sender is receiving nothing from the recipient.
     Ping,
     Pong,
     /// Asks for a [`Note::Echoed`] with the same number, to measure the round trip.
     Echo(u32),
     Echoed(u32),
-    /// Asks the receiver to pass an encoded frame on to this node.
+    /// Asks the receiver to pass an encoded frame on to the given node.
     Relay(NodeId, Bytes),
-    /// An encoded frame that the sender passes on for this process.
+    /// An encoded frame that the sender is relaying on behalf of the given node and incarnation.
     Relayed(NodeId, Incarnation, Bytes),
 }
 
@@ -91,7 +94,7 @@ mod tests {
     use crate::limits::CALL_BYTES_MAX;
     use crate::space::Notice;
 
-    /// The payload of a note after it has crossed a link.
+    /// Returns the payload of a note after it has been encoded for a link and decoded again.
     fn sent(note: &Note) -> Bytes {
         let Note::Relay(_, encoded) = Note::relay(NodeId(1), &note.frame()) else { unreachable!() };
         let Some(PeerFrame::Message(_, Payload(bytes))) = unwrap(&encoded) else {
