@@ -1,8 +1,10 @@
 //! A limit on the memory that reading a request builds for maps, lists, sets and paths.
 //!
-//! A map of one entry is four bytes when packed and a node of a B-tree in memory, so that a limit on
-//! bytes alone lets a client ask for gigabytes. Texts and bytes take what they take on the wire, and
-//! are not counted. Serde hands no context down: what is left is kept by the thread.
+//! A map with one entry takes four bytes when packed, but a whole B-tree node in memory. A limit on
+//! the request's size alone would therefore let a client make the server allocate gigabytes.
+//! Strings and binary values take as much memory as they take on the wire, so they are not counted.
+//! Serde cannot pass context to nested deserializers, so the remaining budget is kept in a
+//! thread-local.
 
 use crate::AttributeValue;
 use crate::packed::{Container, PackedSink, Scalar};
@@ -10,11 +12,11 @@ use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use std::cell::Cell;
 
 thread_local! {
-    /// Nothing outside [`within`].
+    /// The budget of the current [`within`] call, or `None` outside of such a call.
     static ACCOUNT: Cell<Option<Account>> = const { Cell::new(None) };
 }
 
-/// In bytes.
+/// A memory budget and the amount of it that has been spent, in bytes.
 #[derive(Clone, Copy)]
 struct Account {
     limit: usize,
@@ -29,18 +31,21 @@ pub struct Exceeded {
     pub limit: usize,
 }
 
-/// An entry of a map, or a member of a set: nodes of a B-tree may be less than half full.
+/// The bytes charged for a map entry or a set member. The factor allows for B-tree nodes that are
+/// less than half full.
 const ENTRY_SIZE: usize = 3 * size_of::<(String, AttributeValue)>();
 /// The first node of a B-tree, which has room for eleven entries.
 pub const NODE_SIZE: usize = 4 * ENTRY_SIZE;
-/// An element of a vector that doubles, while its old memory is still there.
+/// The bytes charged for a vector element. While a vector doubles, its old and new allocations both
+/// exist, which is three times the size of its elements.
 pub const ELEMENT_SIZE: usize = 3 * size_of::<AttributeValue>();
 
-/// Runs `read`, which fails rather than build more than `limit` bytes of structure. For requests of
-/// clients; never for commands of a log, which must be applied.
+/// Runs `read` with a memory budget, so that it fails rather than allocate more than `limit` bytes
+/// for maps, lists, sets and paths. Use this for client requests only, never for log commands,
+/// which must always be applied.
 ///
 /// # Errors
-/// When it came to that, whatever `read` made of the failure.
+/// When `read` exceeded the budget, even if it handled that failure itself.
 pub fn within<T>(limit: usize, read: impl FnOnce() -> T) -> Result<T, Exceeded> {
     /// Lifts the limit, also when `read` panics.
     struct Restore(Option<Account>);
@@ -54,10 +59,10 @@ pub fn within<T>(limit: usize, read: impl FnOnce() -> T) -> Result<T, Exceeded> 
     take(0).map(|()| found)
 }
 
-/// Takes from the memory budget, if there is one, the bytes that are about to be built.
+/// Charges `bytes` that are about to be allocated to the memory budget, if there is one.
 ///
 /// # Errors
-/// When fewer are left, and from then on.
+/// When the budget is exceeded. All later calls under the same budget fail too.
 #[inline]
 pub fn take(bytes: usize) -> Result<(), Exceeded> {
     let Some(Account { limit, spent }) = ACCOUNT.get() else { return Ok(()) };
@@ -66,12 +71,13 @@ pub fn take(bytes: usize) -> Result<(), Exceeded> {
     if spent <= limit { Ok(()) } else { Err(Exceeded { limit }) }
 }
 
-/// [`take`] while deserializing; the size is worked out only if there is an memory budget.
+/// Calls [`take`] from a deserializer. The size is computed only if a memory budget is set.
 pub(crate) fn spend<E: Error>(size: impl FnOnce() -> usize) -> Result<(), E> {
     if ACCOUNT.get().is_none() { Ok(()) } else { take(size()).map_err(E::custom) }
 }
 
-/// An upper bound of the bytes that a map or a set of so many entries takes beside their texts.
+/// Returns an upper bound on the memory of a map or set with this many entries, excluding the
+/// contents of its strings.
 #[must_use]
 pub const fn of_map(entries: usize) -> usize {
     match entries {
@@ -81,7 +87,7 @@ pub const fn of_map(entries: usize) -> usize {
     }
 }
 
-/// An upper bound of the bytes that a copy of a value takes, its texts included.
+/// Returns an upper bound on the memory that a copy of `value` takes, including its strings.
 #[must_use]
 pub fn of_copy(value: &AttributeValue) -> usize {
     use AttributeValue::{B, Bool, Bs, L, M, N, Ns, Null, S, Ss};
@@ -98,12 +104,13 @@ pub fn of_copy(value: &AttributeValue) -> usize {
     }
 }
 
-/// What the maps, lists and sets of one operation's expressions may take, with a copy of a value for each
-/// use of it. Replicas decode a command on the thread that sends heartbeats. The largest value that an
-/// item can hold, a list of 80,000 maps, fits once.
+/// The most memory that the maps, lists and sets in one operation's expressions may take, counting
+/// a copy of a value for each use. The limit exists because replicas decode a command on the thread
+/// that sends heartbeats. It leaves room for one copy of the largest value that an item can hold, a
+/// list of 80,000 maps.
 pub const EXPRESSION_STRUCTURE_MAX: usize = 90_000 * (NODE_SIZE + ELEMENT_SIZE);
 
-/// What deserializing a value takes from the memory budget.
+/// Returns the bytes that deserializing `value` charges to the memory budget.
 #[must_use]
 pub fn of_structure(value: &AttributeValue) -> usize {
     use AttributeValue::{B, Bool, Bs, L, M, N, Ns, Null, S, Ss};
@@ -143,7 +150,7 @@ pub(crate) fn sequence<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer.deserialize_seq(Counted(Vec::new()))
 }
 
-/// An upper bound of what the structure of packed values takes once they are unpacked.
+/// An upper bound on the memory that the maps, lists and sets of packed values take once unpacked.
 pub(crate) struct Footprint(pub(crate) usize);
 
 impl PackedSink for Footprint {

@@ -1,4 +1,4 @@
-//! Batches: several reads or several writes in one request, each on its own.
+//! Batches: several reads or several writes in one request, each executed independently.
 
 use crate::capacity::{ReturnCapacity, ReturnMetrics};
 use crate::{Item, PackedItem, Projection, TableName};
@@ -10,26 +10,27 @@ use std::collections::BTreeMap;
 pub struct BatchGet {
     /// What to read of each table.
     pub tables: BTreeMap<TableName, KeysAndAttributes>,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
-    /// What the request called tables that it did not call by their name. Only for the answer.
+    /// The ARNs of the tables that the request identified by ARN instead of by name. Used only to
+    /// build the response.
     #[serde(skip)]
     pub called: Called,
 }
 
-/// Tables that a request named by their resource names.
+/// Maps a table's name to the ARN by which the request identified the table.
 pub type Called = BTreeMap<TableName, String>;
 
 /// Which items of a table to read, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeysAndAttributes {
-    /// The key attributes of each item, each once.
+    /// The key attributes of each item, without duplicates.
     pub keys: Vec<Item>,
     /// Whether the reads must see every write that was acknowledged before them.
     pub consistent_read: bool,
-    /// Which parts of the items are wanted; all without one.
+    /// The parts of the items to return. `None` returns whole items.
     pub projection: Option<Projection>,
-    /// The projection as the request wrote it, to repeat it for the keys that were not read.
+    /// The projection as the request wrote it. The response repeats it with any unprocessed keys.
     pub written: WrittenProjection,
 }
 
@@ -49,11 +50,12 @@ pub struct WrittenProjection {
 pub struct BatchWrite {
     /// What to write to each table.
     pub tables: BTreeMap<TableName, Vec<BatchedWrite>>,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
-    /// Whether the answer tells the sizes of item collections.
+    /// Whether the response reports the sizes of item collections.
     pub metrics: ReturnMetrics,
-    /// What the request called tables that it did not call by their name. Only for the answer.
+    /// The ARNs of the tables that the request identified by ARN instead of by name. Used only to
+    /// build the response.
     #[serde(skip)]
     pub called: Called,
 }

@@ -1,9 +1,10 @@
-//! What a request costs: the arithmetic of capacity units, and the account that an answer shows.
+//! Consumed capacity: how capacity units are calculated, and how a response reports them.
 //!
-//! A write costs a unit per begun KB of the larger of the old and the new item, a strongly
-//! consistent read a unit per begun 4 KB, an eventually consistent read half of that, an operation
-//! of a transaction twice that of a plain one. Units are counted in halves, so that sums are exact.
-//! Source: developer guide, "`DynamoDB` read and write operations".
+//! A write costs one unit per KB, rounded up, of the larger of the old and the new item. A strongly
+//! consistent read costs one unit per 4 KB, rounded up, and an eventually consistent read costs
+//! half of that. An operation in a transaction costs twice as much as a plain one. Units are
+//! counted in halves, so that sums are exact. Source: developer guide, "`DynamoDB` read and write
+//! operations".
 
 use crate::{IndexName, TableName};
 use core::ops::{Add, AddAssign};
@@ -15,7 +16,7 @@ pub const WRITE_UNIT_BYTES: usize = 1_024;
 /// Bytes of items that one read unit pays for.
 pub const READ_UNIT_BYTES: usize = 4_096;
 
-/// Capacity units, exact to the half.
+/// A number of capacity units, stored as an exact count of half units.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -23,7 +24,7 @@ pub struct Units {
     halves: u64,
 }
 
-/// Which guarantee a request pays for.
+/// The rate at which a request is charged, which depends on its consistency guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Price {
     /// An eventually consistent read.
@@ -35,10 +36,10 @@ pub enum Price {
 }
 
 impl Units {
-    /// Nothing.
+    /// Zero units.
     pub const ZERO: Self = Self { halves: 0 };
 
-    /// So many halves of a unit.
+    /// Creates a value from a number of half units.
     #[must_use]
     pub fn halves(halves: u64) -> Self {
         Self { halves }
@@ -61,23 +62,24 @@ impl Units {
         }
     }
 
-    /// What reading costs. `bytes` is the size of one item, or of all items that a page of a query
-    /// or scan looked at together; looking at nothing costs as much as at one byte.
+    /// Returns the cost of a read. `bytes` is the size of one item, or the total size of the items
+    /// that one page of a query or scan examined. A read that finds nothing costs as much as a read
+    /// of one byte.
     #[must_use]
     pub fn read(bytes: usize, price: Price) -> Self {
         Self::of(bytes, READ_UNIT_BYTES, price)
     }
 
-    /// What writing costs, for the larger of the item before and the item after; a write that finds
-    /// and leaves nothing costs as much as one byte.
+    /// Returns the cost of a write, based on the larger of the old and the new item. If neither
+    /// exists, the cost is that of writing one byte.
     #[must_use]
     pub fn write(before: Option<usize>, after: Option<usize>, price: Price) -> Self {
         Self::of(before.max(after).unwrap_or(0), WRITE_UNIT_BYTES, price)
     }
 
-    /// What a change of an index entry costs: nothing if the entry stays as it is or does not
-    /// exist, one write for a new, a removed or a changed entry, two if its key changed (the old
-    /// entry is removed and the new one is put).
+    /// Returns the cost of changing an index entry. An unchanged or absent entry costs nothing. A
+    /// new, removed or modified entry costs one write. An entry whose key changed costs two writes,
+    /// because the old entry is removed and the new one is put.
     #[must_use]
     pub fn index_write(
         before: Option<usize>,
@@ -98,9 +100,9 @@ impl Units {
 /// What a write does to an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum IndexChange {
-    /// Nothing: no entry before and after, or the same.
+    /// The entry is unchanged, or exists neither before nor after the write.
     None,
-    /// The entry is new, gone, or has other content under the same key.
+    /// The entry is added, removed, or modified under the same key.
     InPlace,
     /// The entry is now under another key.
     Moved,
@@ -120,27 +122,27 @@ impl AddAssign for Units {
     }
 }
 
-/// How much of the account a request wants to see.
+/// How much detail about consumed capacity a request asks for.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum ReturnCapacity {
-    /// Nothing.
+    /// No report.
     #[default]
     None,
-    /// The sum.
+    /// Only the total.
     Total,
     /// The sum, the table's part and each index's part.
     Indexes,
 }
 
-/// Whether a write wants to know how large the item collection is that it wrote to.
+/// Whether a write asks for the size of the item collection that it wrote to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ReturnMetrics {
-    /// It does not.
+    /// Do not report the size.
     #[default]
     None,
-    /// It does. Only tables with a local secondary index have an answer.
+    /// Report the size. This has an effect only on tables with a local secondary index.
     Size,
 }
 
@@ -149,19 +151,21 @@ pub enum ReturnMetrics {
 pub struct Consumed {
     /// The table.
     pub table: TableName,
-    /// Read or written.
+    /// Whether the units are reported as read units or write units.
     pub kind: ConsumedKind,
     /// The table's own part.
     pub units: Units,
-    /// The part of each local secondary index that had one.
+    /// The units consumed by each local secondary index that consumed any.
     pub local: BTreeMap<IndexName, Units>,
-    /// The part of each global secondary index that had one.
+    /// The units consumed by each global secondary index that consumed any.
     pub global: BTreeMap<IndexName, Units>,
-    /// Whether the answer tells these parts, and not only their sum.
+    /// Whether the response lists the units of the table and of each index, and not only their
+    /// total.
     pub by_index: bool,
 }
 
-/// Whether units are for reading or writing; only transactions tell it.
+/// Whether units were consumed by reading or by writing. Only responses to transactions report
+/// this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ConsumedKind {
     /// Not reported.
@@ -173,7 +177,8 @@ pub enum ConsumedKind {
 }
 
 impl Consumed {
-    /// An account of the table alone, if the request wants one.
+    /// Returns a report that covers the table but no index, or `None` if the request asks for no
+    /// report.
     #[must_use]
     pub fn new(
         table: &TableName,
@@ -215,7 +220,7 @@ impl Consumed {
 pub struct ItemCollection {
     /// The partition key attribute and its value.
     pub key: crate::Item,
-    /// Its bytes, estimated.
+    /// The estimated size of the collection in bytes.
     pub bytes: u64,
 }
 

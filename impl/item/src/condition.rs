@@ -1,12 +1,14 @@
 //! Condition expressions and what they mean for an item.
 //!
-//! A condition is a *program in postfix order*, not a tree of boxes: evaluation, drop and decoding
-//! then need no recursion, so no expression and no peer can exhaust a stack, and a log entry's
-//! condition is checked by one pass over its steps.
+//! A condition is stored as a *program in postfix order* rather than as a tree. Evaluating,
+//! dropping and decoding it therefore need no recursion, so neither a client's expression nor a
+//! peer's message can overflow the stack. A condition in a log entry is validated in one pass over
+//! its steps.
 //!
-//! Meaning, as on `DynamoDB`: `=` holds between equal values of one type; `<>` is its negation, so
-//! it holds where an attribute is absent; the order comparisons hold only between two values of
-//! one type among S, N and B. An absent item is an item without attributes.
+//! The semantics are those of `DynamoDB`. `=` holds between equal values of the same type. `<>` is
+//! its negation, so it also holds if an attribute is absent. The order comparisons hold only
+//! between two values of the same type, which must be S, N or B. An absent item is treated as an
+//! item without attributes.
 
 use crate::limits::CONDITION_STEPS_MAX;
 use crate::{AttributeValue, Item, PackedItem, Semantics};
@@ -15,12 +17,14 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes above which it pays to find out which attributes a condition does not have to unpack.
+/// The item size in bytes above which it is worth working out which attributes a condition need not
+/// unpack.
 const LARGE_ITEM_SIZE: usize = 1_024;
 
 /// A condition on an item.
 ///
-/// Invariant: running the steps over an empty stack never pops an empty one and leaves one value.
+/// Invariant: if the steps are run on an empty stack, no step lacks an operand, and exactly one
+/// value remains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "UncheckedCondition")]
 pub struct Condition {
@@ -32,11 +36,11 @@ pub struct Condition {
 pub enum Step {
     /// Pushes whether the predicate holds.
     Test(Predicate),
-    /// Negates the top.
+    /// Negates the value on top of the stack.
     Not,
-    /// Replaces the two on top by their conjunction.
+    /// Replaces the top two values with their conjunction.
     And,
-    /// Replaces the two on top by their disjunction.
+    /// Replaces the top two values with their disjunction.
     Or,
 }
 
@@ -49,37 +53,38 @@ pub enum Predicate {
     NotExists(Path),
     /// `left comparator right`
     Compare {
-        /// What stands left of the comparator.
+        /// The left operand.
         left: Operand,
         /// How the two are compared.
         comparator: Comparator,
-        /// What stands right of the comparator.
+        /// The right operand.
         right: Operand,
     },
     /// `attribute_type(path, type)`
     HasType {
-        /// Where to look.
+        /// The path of the attribute to test.
         path: Path,
         /// The type's name, see [`AttributeValue::type_name`].
         type_name: String,
     },
-    /// `begins_with(operand, prefix)`, for texts and bytes
+    /// `begins_with(operand, prefix)`, for strings and binary values
     BeginsWith {
-        /// What may begin.
+        /// The value whose beginning is tested.
         operand: Operand,
         /// The prefix.
         prefix: Operand,
     },
-    /// `contains(container, content)`: a part of a text or of bytes, an element of a set or a list
+    /// `contains(container, content)`: tests for a substring of a string or binary value, or for an
+    /// element of a set or list
     Contains {
-        /// What may contain.
+        /// The value to search in.
         container: Operand,
-        /// What it may contain.
+        /// The substring or element to search for.
         content: Operand,
     },
     /// `operand BETWEEN low AND high`, both included
     Between {
-        /// What is compared.
+        /// The value to test.
         operand: Operand,
         /// The lower bound.
         low: Operand,
@@ -88,7 +93,7 @@ pub enum Predicate {
     },
     /// `operand IN (candidate, ..)`
     In {
-        /// What is compared.
+        /// The value to test.
         operand: Operand,
         /// The values to compare with.
         #[serde(deserialize_with = "crate::allowance::sequence")]
@@ -96,7 +101,7 @@ pub enum Predicate {
     },
 }
 
-/// A comparison sign.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Comparator {
     /// `=`
@@ -116,11 +121,12 @@ pub enum Comparator {
 /// A side of a comparison.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operand {
-    /// What the item holds at a path.
+    /// The item's value at a path.
     Path(Path),
     /// A value that the request gives.
     Value(AttributeValue),
-    /// `size(path)`: UTF-16 code units of a text, bytes of bytes, elements of a set, a list or a map.
+    /// `size(path)`: the number of UTF-16 code units in a string, of bytes in a binary value, or of
+    /// elements in a set, list or map.
     Size(Path),
 }
 
@@ -129,7 +135,7 @@ pub enum Operand {
 pub struct Path {
     /// The top-level attribute.
     pub root: String,
-    /// The way down from there.
+    /// The map keys and list indexes below that attribute.
     #[serde(deserialize_with = "crate::allowance::sequence")]
     pub elements: Vec<PathElement>,
 }
@@ -143,7 +149,7 @@ pub enum PathElement {
     Index(u32),
 }
 
-/// Why steps are not a condition.
+/// The reason why a sequence of steps is not a valid condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConditionError {
     /// More steps than any accepted expression has.
@@ -154,7 +160,7 @@ pub enum ConditionError {
     Unbalanced,
 }
 
-/// A condition as it arrives, before its steps are counted.
+/// A deserialized condition whose steps have not been validated yet.
 #[derive(Deserialize)]
 struct UncheckedCondition {
     #[serde(deserialize_with = "crate::allowance::sequence")]
@@ -196,18 +202,19 @@ impl Condition {
         &self.steps
     }
 
-    /// Whether the condition holds for what is stored under a key; unpacks only what it looks at.
+    /// Returns whether the condition holds for a stored item, or for an absent one. Unpacks only
+    /// the attributes that the condition reads.
     #[must_use]
     pub fn holds_packed(&self, stored: Option<&PackedItem>) -> bool {
         self.holds_packed_under(Semantics::default(), stored)
     }
 
-    /// [`Condition::holds_packed`] by the rules of a version.
+    /// Like [`Condition::holds_packed`], but follows the given version of the semantics.
     #[must_use]
     pub fn holds_packed_under(&self, semantics: Semantics, stored: Option<&PackedItem>) -> bool {
         let item = match (stored, self.steps.as_slice()) {
             (None, _) => Item::new(),
-            // Whether a large attribute exists is known without unpacking it.
+            // An attribute that is tested only for existence need not be unpacked.
             (Some(stored), _) if stored.size() > LARGE_ITEM_SIZE => {
                 let is_existence = |test: &&Predicate| matches!(test, Predicate::Exists(path) | Predicate::NotExists(path) if path.elements.is_empty());
                 let read =
@@ -222,7 +229,7 @@ impl Condition {
                 }
                 item
             }
-            // Most conditions are one test, for which a set is not worth building.
+            // Most conditions consist of one test, and then a set of names is not worth building.
             (Some(stored), [Step::Test(only)]) if !matches!(only, Predicate::In { .. }) => {
                 stored.unpack_only(&|name| self.roots().any(|root| root == name))
             }
@@ -234,19 +241,20 @@ impl Condition {
         self.evaluate(Evaluation::new(&item, semantics))
     }
 
-    /// Bytes of the names and values in it.
+    /// Returns the total size in bytes of the names and values in the condition.
     #[must_use]
     pub fn size(&self) -> usize {
         self.values().map(AttributeValue::size).chain(self.paths().map(Path::size)).sum()
     }
 
-    /// The values in it, once for each use.
+    /// Returns the literal values in the condition, once for each use.
     pub fn values(&self) -> impl Iterator<Item = &AttributeValue> {
         let operands = self.tests().flat_map(|predicate| predicate.parts().1);
         operands.filter_map(|it| if let Operand::Value(value) = it { Some(value) } else { None })
     }
 
-    /// How many of its tests may have to go through a whole attribute, however short the condition is.
+    /// Returns the number of tests that may have to scan a whole attribute, and can therefore be
+    /// expensive even in a short condition.
     #[must_use]
     pub fn scans(&self) -> usize {
         let scans = |predicate: &&Predicate| {
@@ -272,7 +280,8 @@ impl Condition {
         })
     }
 
-    /// Whether the condition holds for an item, or for none.
+    /// Returns whether the condition holds for an item, or for an absent item if `stored` is
+    /// `None`.
     #[must_use]
     pub fn holds(&self, stored: Option<&Item>) -> bool {
         self.evaluate(Evaluation::new(stored.unwrap_or(&Item::new()), Semantics::default()))
@@ -307,7 +316,7 @@ impl Predicate {
         path.into_iter().chain(operands.filter_map(Operand::path))
     }
 
-    /// The path that it tests directly, if any, and its operands.
+    /// Returns the path that the predicate tests directly, if any, and the predicate's operands.
     fn parts(&self) -> (Option<&Path>, impl Iterator<Item = &Operand>) {
         let none: &[Operand] = &[];
         let (path, operands, candidates) = match self {
@@ -334,10 +343,10 @@ impl Predicate {
 struct Evaluation<'a> {
     item: &'a Item,
     semantics: Semantics,
-    /// Which pairs of paths hold equal values. Without it, 4 KB of expression could compare two large
-    /// attributes thousands of times.
+    /// Cached results of comparing the values at two paths. Without this cache, a 4 KB expression
+    /// could compare two large attributes thousands of times.
     equal: BTreeMap<(&'a Path, &'a Path), bool>,
-    /// The sizes found so far, for the same reason.
+    /// Cached results of `size(path)`, so that a large attribute is measured only once.
     sizes: BTreeMap<&'a Path, Option<u64>>,
 }
 
@@ -403,7 +412,7 @@ impl<'a> Evaluation<'a> {
 }
 
 impl Comparator {
-    /// The sign as it is written.
+    /// Returns the operator as it is written in an expression.
     #[must_use]
     pub fn sign(self) -> &'static str {
         match self {
@@ -497,13 +506,13 @@ impl Path {
         Self { root: name.to_owned(), elements: Vec::new() }
     }
 
-    /// Bytes of the names in it.
+    /// Returns the total size in bytes of the path's names, plus four for each list index.
     pub(crate) fn size(&self) -> usize {
         let size = |it: &PathElement| if let PathElement::Name(name) = it { name.len() } else { 4 };
         self.root.len() + self.elements.iter().map(size).sum::<usize>()
     }
 
-    /// What an item holds at this path.
+    /// Returns the item's value at this path, if there is one.
     #[must_use]
     pub fn resolve<'a>(&self, item: &'a Item) -> Option<&'a AttributeValue> {
         self.elements.iter().try_fold(item.get(&self.root)?, |value, element| {

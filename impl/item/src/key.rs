@@ -8,7 +8,8 @@
 //! | .. | partition key: its form with `00` written as `00 FF`, ended by `00 00` |
 //! | .. | sort key's form, if the table has one |
 //!
-//! The form of S is its UTF-8 bytes, of B its bytes, of N the order-preserving form of [`Number`].
+//! The *form* of a key value is its order-preserving encoding: the UTF-8 bytes for S, the bytes
+//! themselves for B, and the key form of [`Number`] for N.
 
 use crate::limits::{PARTITION_KEY_SIZE_MAX, SORT_KEY_SIZE_MAX};
 use crate::packed::Scalar;
@@ -52,7 +53,7 @@ pub struct KeyAttribute {
 /// Which attributes form the primary key of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeySchema {
-    /// The HASH attribute: it decides the token.
+    /// The HASH attribute, which determines the token.
     pub partition: KeyAttribute,
     /// The RANGE attribute: it orders the items of one partition key.
     pub sort: Option<KeyAttribute>,
@@ -63,21 +64,22 @@ pub struct KeySchema {
 pub struct Token(pub [u8; 16]);
 
 impl Token {
-    /// The token of a partition key's form.
+    /// Returns the token of an encoded partition key.
     #[must_use]
     pub fn of(partition_key_form: &[u8]) -> Self {
         Self(Md5::digest(partition_key_form).into())
     }
 }
 
-/// An item's place inside its table, in the order-preserving encoding.
+/// An item's primary key, encoded so that byte order is the order of the table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     bytes: Vec<u8>,
 }
 
-/// Why attributes do not form a key under a schema. Display is the text `DynamoDB` answers with,
-/// hence the capital letters; they are part of its API.
+/// The reason why attributes do not form a valid key for a schema. The `Display` texts are
+/// `DynamoDB`'s own messages, which are part of its API. That is why they start with a capital
+/// letter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum KeyError {
     /// An item to put lacks a key attribute.
@@ -96,10 +98,10 @@ pub enum KeyError {
         /// The type in the item.
         actual: String,
     },
-    /// A key to get or delete has other attributes than the schema, or of other types.
+    /// The key of a get or delete differs from the schema in its attribute names or types.
     #[error("The provided key element does not match the schema")]
     Schema,
-    /// A key attribute is an empty text or empty bytes.
+    /// A key attribute is an empty string or an empty binary value.
     #[error(
         "One or more parameter values are not valid. The AttributeValue for a key attribute cannot \
          contain an empty {kind} value. Key: {name}"
@@ -116,7 +118,7 @@ pub enum KeyError {
          limit of{PARTITION_KEY_SIZE_MAX} bytes"
     )]
     PartitionKeyTooLong,
-    /// An attribute that is a key of an index has another type.
+    /// An index key attribute has the wrong type.
     #[error(
         "One or more parameter values were invalid: Type mismatch for Index Key {name} \
          Expected: {expected} Actual: {actual} IndexName: {index}"
@@ -131,7 +133,7 @@ pub enum KeyError {
         /// The index.
         index: IndexName,
     },
-    /// An attribute that is a key of an index is an empty text or empty bytes.
+    /// An index key attribute is an empty string or an empty binary value.
     #[error(
         "One or more parameter values are not valid. A value specified for a secondary index key \
          is not supported. The AttributeValue for a key attribute cannot contain an empty {kind} \
@@ -176,7 +178,8 @@ impl KeySchema {
         })
     }
 
-    /// The key that a request names: exactly the key attributes.
+    /// Returns the key that a request specifies. `attributes` must contain exactly the key
+    /// attributes.
     ///
     /// # Errors
     /// When there are other attributes, or one has another type, is empty or too long.
@@ -212,8 +215,8 @@ impl KeySchema {
 }
 
 impl KeyAttribute {
-    /// The order-preserving form of a value of this attribute; `None` if the value has another type
-    /// or is empty.
+    /// Returns the order-preserving encoding of a value of this attribute, or `None` if the value
+    /// has the wrong type or is empty.
     #[must_use]
     pub fn form(&self, value: &AttributeValue) -> Option<Vec<u8>> {
         KeyValue::new(value, self.kind)?.form(self).ok().map(Cow::into_owned)
@@ -247,7 +250,7 @@ impl<'v> KeyValue<'v> {
         }
     }
 
-    /// A value as it lies in a packed item.
+    /// Converts a value from a packed item. Returns `None` if it has the wrong type.
     fn packed(value: Scalar<'v>, kind: KeyKind) -> Option<Self> {
         match (value, kind) {
             (Scalar::S(text), KeyKind::S) => Some(Self::Text(text.into())),
@@ -273,7 +276,7 @@ impl<'v> KeyValue<'v> {
     }
 }
 
-/// Checks the value of an index key attribute, and returns the length of its form.
+/// Validates the value of an index key attribute, and returns its encoded length.
 pub(crate) fn check_index_value(
     value: &AttributeValue,
     attribute: &KeyAttribute,
@@ -294,13 +297,15 @@ pub(crate) fn check_index_value(
     }
 }
 
-/// Appends token and partition key: what all keys of one partition key begin with.
+/// Appends the token and the partition key. Together they are the common prefix of all keys with
+/// this partition key.
 pub(crate) fn push_partition(out: &mut Vec<u8>, form: &[u8]) {
     out.extend_from_slice(&Token::of(form).0);
     push_terminated(out, form);
 }
 
-/// Appends bytes so that whatever follows does not disturb their order.
+/// Appends `form`, escaped and terminated, so that the bytes appended after it cannot change its
+/// sort order.
 pub(crate) fn push_terminated(out: &mut Vec<u8>, form: &[u8]) {
     for (at, part) in form.split(|byte| *byte == 0).enumerate() {
         if at > 0 {
@@ -312,7 +317,7 @@ pub(crate) fn push_terminated(out: &mut Vec<u8>, form: &[u8]) {
 }
 
 impl Key {
-    /// Encodes a key from the forms of its parts.
+    /// Builds a key from the encoded values of its partition key and sort key.
     fn encode(partition: &[u8], sort: Option<&[u8]>) -> Self {
         let sort = sort.unwrap_or_default();
         let mut bytes = Vec::with_capacity(16 + partition.len() + 2 + sort.len());

@@ -1,4 +1,4 @@
-//! The key of a table or an index, and where an item lies under it.
+//! The key attributes of a table or an index, and the encoded keys under which it stores items.
 //!
 //! An index keeps its entries in the order of their keys, byte by byte, like a table:
 //!
@@ -33,7 +33,8 @@ pub struct KeyLayout<'d> {
 }
 
 impl TableDefinition {
-    /// The layout of the table itself, or of the index of this name if there is one.
+    /// Returns the layout of the named index, or of the table itself if `index` is `None`. Returns
+    /// `None` if there is no such index.
     #[must_use]
     pub fn layout<'d>(
         &'d self,
@@ -79,7 +80,8 @@ impl TableDefinition {
     /// Checks those index key attributes of an item that `is_written` selects.
     ///
     /// # Errors
-    /// With the first one that has another type than its key, or is empty or too long.
+    /// When one of these attributes has the wrong type, is empty or is too long. The first is
+    /// reported.
     pub fn check_written_index_keys(
         &self,
         options: &TableOptions,
@@ -126,13 +128,13 @@ impl<'d> KeyLayout<'d> {
         }
     }
 
-    /// Whether it is that of a table, a local index or a global index.
+    /// Returns whether this is the layout of a table, a local index or a global index.
     #[must_use]
     pub fn kind(self) -> SourceKind {
         self.kind
     }
 
-    /// Which attributes it holds beside its key and the table's.
+    /// Returns which attributes the index holds besides its own key and the table's key.
     #[must_use]
     pub fn projection(self) -> &'d IndexProjection {
         self.projection
@@ -157,13 +159,14 @@ impl<'d> KeyLayout<'d> {
         !self.more_partition.is_empty() || !self.more_sort.is_empty()
     }
 
-    /// The names of its own key attributes and of the table's.
+    /// Returns the names of this layout's key attributes, followed by those of the table.
     fn key_names(self) -> impl Iterator<Item = &'d str> {
         let all = self.attributes().chain(Self::of_table(self.table_key).attributes());
         all.map(|attribute| attribute.name.as_str())
     }
 
-    /// The attributes that it holds by name: keys and included attributes.
+    /// Returns the attributes that the layout lists by name: the key attributes and the included
+    /// ones.
     pub fn named_attributes(self) -> impl Iterator<Item = &'d str> {
         let included: &[String] = match self.projection {
             IndexProjection::Include(names) => names,
@@ -172,21 +175,23 @@ impl<'d> KeyLayout<'d> {
         self.key_names().chain(included.iter().map(String::as_str))
     }
 
-    /// Whether it holds an attribute.
+    /// Returns whether the table or index holds this attribute.
     #[must_use]
     pub fn holds(self, attribute: &str) -> bool {
         *self.projection == IndexProjection::All
             || self.named_attributes().any(|name| name == attribute)
     }
 
-    /// The named attributes of an item: all that an index holds, unless it projects everything.
+    /// Returns the item's key attributes and included attributes. An index holds nothing else,
+    /// unless it projects all attributes.
     fn named_part(self, item: &Item) -> Item {
         let copy = |name: &str| Some((name.to_owned(), item.get(name)?.clone()));
         self.named_attributes().filter_map(copy).collect()
     }
 
-    /// Where an item lies, given its key in the table. `None` if a key attribute is missing, empty or
-    /// of another type: indexes are sparse.
+    /// Returns the encoded key of an item in this table or index, given the item's key in the
+    /// table. Returns `None` if an index key attribute is missing, empty or of the wrong type,
+    /// because a sparse index leaves such items out.
     #[must_use]
     pub fn place(self, item: &Item, key: &Key) -> Option<Vec<u8>> {
         let mut place = Vec::new();
@@ -212,13 +217,14 @@ impl<'d> KeyLayout<'d> {
             && self.sort().map(length).sum::<usize>() <= SORT_KEY_SIZE_MAX
     }
 
-    /// The key attributes by which a reader finds the next page: its own and the table's.
+    /// Returns the attributes of `item` that serve as a pagination key: this layout's key
+    /// attributes and the table's.
     #[must_use]
     pub fn position(self, item: &PackedItem) -> Item {
         item.unpack_only(&|name| self.key_names().any(|wanted| wanted == name))
     }
 
-    /// The place of the item that an exclusive start key names.
+    /// Returns the encoded key that an exclusive start key refers to.
     pub(crate) fn start(self, start: &Item) -> Result<Vec<u8>, ReadError> {
         let mut names: Vec<_> = self.key_names().collect();
         names.sort_unstable();
@@ -234,7 +240,7 @@ impl<'d> KeyLayout<'d> {
     }
 }
 
-/// The form of a partition key, from those of its attributes.
+/// Combines the encoded values of a partition key's attributes into the encoded partition key.
 pub(crate) fn partition_form(mut forms: Vec<Vec<u8>>) -> Vec<u8> {
     if forms.len() == 1 {
         return forms.swap_remove(0);
@@ -246,15 +252,16 @@ pub(crate) fn partition_form(mut forms: Vec<Vec<u8>>) -> Vec<u8> {
     joined
 }
 
-/// The same for an index whose key has one attribute of each kind.
+/// Counterparts of the `KeyLayout` methods, for an index with one partition attribute and at most
+/// one sort attribute.
 impl Source<'_> {
     fn layout<'l>(&'l self, table_key: &'l KeySchema) -> KeyLayout<'l> {
         let own = KeyLayout::of_table(&self.key_schema);
         KeyLayout { kind: self.kind, projection: self.projection, table_key, ..own }
     }
 
-    /// What an index holds of an item: `None` if the item lacks a key attribute of the index
-    /// (indexes are sparse). `table_key` is the schema of the table below.
+    /// Returns the index entry for an item, or `None` if the item lacks a key attribute of the
+    /// index (indexes are sparse). `table_key` is the key schema of the base table.
     #[must_use]
     pub fn entry(&self, item: &Item, table_key: &KeySchema) -> Option<Item> {
         let layout = self.layout(table_key);
@@ -263,21 +270,22 @@ impl Source<'_> {
         has_key.then(|| if is_whole { item.clone() } else { layout.named_part(item) })
     }
 
-    /// The place of an item's entry in an index, given the item's key in its table; `None` if the
-    /// item lacks a key attribute of the index. For the table itself this is the key.
+    /// Returns the encoded key of an item's index entry, or `None` if the item lacks a key
+    /// attribute of the index. For the table itself, this is the item's primary key.
     #[must_use]
     pub fn place(&self, item: &PackedItem, table_key: &KeySchema) -> Option<Vec<u8>> {
         let layout = self.layout(table_key);
         layout.place(&layout.position(item), &table_key.key_of_item(item).ok()?)
     }
 
-    /// The key attributes by which a reader finds the next page: the index's and the table's.
+    /// Returns the attributes of `item` that serve as a pagination key: the index's key attributes
+    /// and the table's.
     #[must_use]
     pub fn position(&self, item: &PackedItem, table_key: &KeySchema) -> Item {
         self.layout(table_key).position(item)
     }
 
-    /// The place of the item that `start` names.
+    /// Returns the encoded key that the exclusive start key `start` refers to.
     ///
     /// # Errors
     /// When `start` is not exactly the key attributes of index and table, with valid values.

@@ -1,5 +1,5 @@
-//! Items as `DynamoDB` knows them: values, exact numbers, keys, conditions, and the vocabulary in
-//! which the API tells the table what to do. Pure: no JSON, no clock, no I/O.
+//! The `DynamoDB` data model: items, values, exact numbers, keys and conditions, and the operations
+//! that the API layer passes to a table. This crate is pure: it uses no JSON, no clock and no I/O.
 //!
 //! Modules in reading order:
 //!

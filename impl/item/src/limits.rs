@@ -6,7 +6,8 @@ pub const ITEM_SIZE_MAX: usize = 409_600;
 pub const PARTITION_KEY_SIZE_MAX: usize = 2_048;
 /// Largest sort key value in bytes.
 pub const SORT_KEY_SIZE_MAX: usize = 1_024;
-/// Levels of an attribute, at most: each list and map is one, and so is what the innermost holds.
+/// Maximum nesting depth of an attribute. Each list or map counts as one level, and so does the
+/// innermost value.
 pub const NESTING_MAX: usize = 32;
 /// Significant digits of a number.
 pub const DIGITS_MAX: u32 = 38;
@@ -16,18 +17,19 @@ pub const MAGNITUDE_MAX: i64 = 125;
 pub const MAGNITUDE_MIN: i64 = -130;
 /// Longest expression text in bytes.
 pub const EXPRESSION_SIZE_MAX: usize = 4_096;
-/// Bytes of all placeholders of an expression with what they stand for.
+/// Maximum total size in bytes of an expression's placeholders and the names and values they stand
+/// for.
 pub const SUBSTITUTIONS_SIZE_MAX: usize = 2 * 1_048_576;
 /// Operators and functions in one expression, at most.
 pub const OPERATORS_MAX: usize = 300;
-/// Steps of a condition program: each operator and each function is one.
+/// Maximum number of steps in a condition program. Each operator and each function is one step.
 pub const CONDITION_STEPS_MAX: usize = OPERATORS_MAX;
 /// Operands of one IN, at most.
 pub const IN_OPERANDS_MAX: usize = 100;
 /// Names and indexes in one document path, at most.
 pub const PATH_LENGTH_MAX: usize = NESTING_MAX;
-/// Parts of one projection and of one update, at most: each needs two bytes of an expression. A
-/// legacy list of attributes is held to the same bound.
+/// Maximum number of paths in one projection or update. Each path takes at least two bytes of the
+/// expression. The same limit applies to a legacy list of attributes.
 pub const PATHS_MAX: usize = EXPRESSION_SIZE_MAX / 2;
 /// Bytes of items that one page of a query or a scan looks at, before filter and projection.
 pub const PAGE_SIZE_MAX: usize = 1_048_576;
@@ -47,17 +49,19 @@ pub const TRANSACTION_SIZE_MAX: usize = 4 * 1_048_576;
 pub const LOCAL_INDEXES_MAX: usize = 5;
 /// Global secondary indexes of a table.
 pub const GLOBAL_INDEXES_MAX: usize = 20;
-/// Attributes that all indexes of a table include by name, together.
+/// Maximum number of attributes that a table's indexes project by name, summed over all indexes.
 pub const INCLUDED_ATTRIBUTES_MAX: usize = 100;
-/// Partition attributes of a global index, and likewise its sort attributes.
+/// Maximum number of partition attributes of a global index. The same limit applies to its sort
+/// attributes.
 pub const KEY_ATTRIBUTES_MAX: usize = 4;
 /// Tags of a table.
 pub const TAGS_MAX: usize = 50;
-/// Ours: bytes of memory for the maps, lists, sets and paths of one native request. It stays
-/// below the 1 MiB that any frame may take.
+/// Maximum memory in bytes for the maps, lists, sets and paths of one native request. This limit is
+/// Ringleader's own. It is below the 1 MiB that any frame may take.
 pub const STRUCTURE_SIZE_MAX: usize = 768 * 1_024;
-/// Ours: the same for a request over HTTP, with a copy of what a placeholder stands for wherever it is
-/// used. A list of 80,000 maps, as large as an item, fits as a placeholder that is used once.
+/// Maximum memory in bytes for the maps, lists, sets and paths of one HTTP request, counting a copy
+/// of a placeholder's value for each use. This limit is Ringleader's own. It leaves room for one
+/// use of a placeholder that holds a list of 80,000 maps, which is as large as an item.
 pub const HTTP_STRUCTURE_SIZE_MAX: usize = 512 * 1_048_576;
 /// Shortest table name.
 pub const TABLE_NAME_LENGTH_MIN: usize = 3;

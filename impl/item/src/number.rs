@@ -1,7 +1,8 @@
-//! Exact decimal numbers of up to 38 significant digits, from 1e-130 to 9.99..e125 and their
-//! negatives, and zero. A number is kept normalised, so equality is equality of the fields.
+//! Exact decimal numbers with up to 38 significant digits. A number is zero or has a magnitude from
+//! 1e-130 to 9.99..e125. Numbers are kept normalized, so two numbers are equal exactly if their
+//! fields are.
 //!
-//! The key form orders as the numbers do, byte by byte:
+//! The *key form* encodes a number so that byte order equals numeric order:
 //!
 //! | bytes | negative | zero | positive |
 //! |---|---|---|---|
@@ -51,7 +52,7 @@ impl Number {
     /// Reads a decimal in plain or scientific notation.
     ///
     /// # Errors
-    /// When the text is no decimal, or has more digits or a larger or smaller magnitude than kept.
+    /// When the text is not a decimal number, has too many digits, or is out of range.
     pub fn parse(text: &str) -> Result<Self, NumberError> {
         if text.is_empty() {
             return Err(NumberError::Empty);
@@ -60,7 +61,7 @@ impl Number {
         parts.normalise()
     }
 
-    /// Builds a number from parts as a decoder finds them; `None` unless they are the normal form.
+    /// Builds a number from decoded parts. Returns `None` unless the parts are in normal form.
     #[must_use]
     pub fn from_parts(negative: bool, exponent: i16, mantissa: u128) -> Option<Self> {
         let number = Self { negative, exponent, mantissa };
@@ -98,14 +99,15 @@ impl Number {
         }
     }
 
-    /// Bytes this number counts in an item's size: one per pair of digits aligned at the decimal
-    /// point, one for the exponent, one for a minus sign.
+    /// Returns the bytes that this number adds to an item's size: one per pair of digits (pairs are
+    /// aligned at the decimal point), one for the exponent, and one for a minus sign.
     #[must_use]
     pub fn size(&self) -> usize {
         if self.mantissa == 0 {
             return 1;
         }
-        // One digit more if the last digit is the second of its pair, then whole pairs.
+        // An odd exponent leaves the last pair half full, so count a padding digit. Then round up
+        // to whole pairs.
         let digits = digit_count(self.mantissa) + u32::from(self.exponent % 2 != 0);
         digits.div_ceil(2) as usize + 1 + usize::from(self.negative)
     }
@@ -113,7 +115,7 @@ impl Number {
     /// The exact sum.
     ///
     /// # Errors
-    /// When it has more digits or a larger or smaller magnitude than kept.
+    /// When the sum has too many digits or is out of range.
     pub fn plus(self, other: Self) -> Result<Self, NumberError> {
         if self.mantissa == 0 {
             return Ok(other);
@@ -186,7 +188,8 @@ impl Number {
     }
 }
 
-/// Most mantissas fit in half of their type, for which a processor can divide.
+/// Counts the decimal digits of a mantissa. Uses 64-bit arithmetic if the mantissa fits, as most
+/// do, because processors can divide 64-bit numbers directly.
 fn digit_count(mantissa: u128) -> u32 {
     let log = match u64::try_from(mantissa) {
         Ok(short) => short.checked_ilog10(),
@@ -195,7 +198,8 @@ fn digit_count(mantissa: u128) -> u32 {
     log.map_or(0, |log| log + 1)
 }
 
-/// Likewise.
+/// Returns whether the last decimal digit is zero. Uses the faster 64-bit division if the mantissa
+/// fits.
 fn ends_with_zero(mantissa: u128) -> bool {
     match u64::try_from(mantissa) {
         Ok(short) => short.is_multiple_of(10),
@@ -203,7 +207,8 @@ fn ends_with_zero(mantissa: u128) -> bool {
     }
 }
 
-/// The place of the first of so many digits, the last of which has this exponent.
+/// Returns the exponent of a number's first digit, given the exponent of its last digit and its
+/// number of digits.
 fn magnitude(exponent: i16, digits: u32) -> i64 {
     i64::from(exponent) + i64::from(digits) - 1
 }
@@ -247,7 +252,8 @@ impl<'a> Parts<'a> {
         }
         let digits = integer.len() + fraction.len();
         if digits == 0 {
-            // A zero has no magnitude, but the service holds its written exponent to the same bounds.
+            // Zero has no magnitude, but `DynamoDB` applies the same bounds to its written
+            // exponent.
             return match self.exponent {
                 it if it - length(self.fraction) > MAGNITUDE_MAX => Err(NumberError::Overflow),
                 it if it < MAGNITUDE_MIN => Err(NumberError::Underflow),
@@ -285,8 +291,8 @@ fn strip_sign(text: &str) -> (bool, &str) {
     }
 }
 
-/// An exponent beyond ten digits saturates: every text that needs more is out of range anyway, or
-/// would have to be longer than a request can be.
+/// Parses an exponent, saturating beyond ten digits. A number with such an exponent is out of range
+/// anyway, unless its text is longer than any request can be.
 fn parse_exponent(text: &str) -> Option<i64> {
     const SATURATED: i64 = 10_000_000_000;
     let (negative, digits) = strip_sign(text);
@@ -340,9 +346,9 @@ impl From<i64> for Number {
     }
 }
 
-/// The canonical text: plain notation, exponents expanded, no needless zero.
+/// Formatting in canonical form: plain notation, without an exponent or redundant zeros.
 impl Number {
-    /// Appends the number as text: what `Display` writes, for less.
+    /// Writes the same text as `Display`, but with less overhead.
     ///
     /// # Errors
     /// When `out` fails.
@@ -378,10 +384,12 @@ impl fmt::Display for Number {
     }
 }
 
-/// The digits of a mantissa, without an allocation: answers print many numbers.
+/// Formats the digits of a mantissa into `room`. This avoids an allocation, because responses
+/// contain many numbers.
 fn digits_of(mantissa: u128, room: &mut [u8; DIGITS_MAX as usize]) -> &str {
     let (mut rest, mut start) = (mantissa, room.len());
-    // Division by a constant is quick for 64 bits, and most numbers have no more.
+    // Division by a constant is fast for 64 bits, and most numbers fit. Use 128 bits only until the
+    // rest fits.
     while rest > u128::from(u64::MAX) {
         start -= 1;
         room[start] = digit(rest % 10);

@@ -1,5 +1,5 @@
-//! What a request asks of the items of a table, and why a table refuses: the words the API and the
-//! table share.
+//! Operations on single items, and the reasons why a table refuses a request. The API layer and the
+//! table share these types.
 
 use crate::capacity::{ReturnCapacity, ReturnMetrics};
 use crate::key::KeyError;
@@ -9,20 +9,20 @@ use crate::update::UpdateError;
 use crate::{Condition, IndexName, Item, PackedItem, Projection, TableName, UpdateProgram};
 use serde::{Deserialize, Serialize};
 
-/// Whether an answer carries the item as it was before.
+/// Whether a response includes the item as it was before the write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ReturnOld {
-    /// It does not.
+    /// The response does not include the item.
     #[default]
     None,
-    /// It carries the whole item, if there was one.
+    /// The response includes the whole old item, if there was one.
     AllOld,
 }
 
-/// What the answer to an update carries.
+/// The attributes that the response to an update includes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ReturnValues {
-    /// Nothing.
+    /// No attributes.
     #[default]
     None,
     /// The item as it was.
@@ -44,9 +44,9 @@ pub struct Get {
     pub key: Item,
     /// Whether the read must see every write that was acknowledged before it.
     pub consistent_read: bool,
-    /// Which parts of the item are wanted; all of it without one.
+    /// The parts of the item to return. `None` returns the whole item.
     pub projection: Option<Projection>,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
 }
 
@@ -58,7 +58,7 @@ impl Get {
         Self { table, key, consistent_read: true, projection: None, capacity }
     }
 
-    /// The wanted parts of what is stored under the key.
+    /// Applies the request's projection, if it has one, to the stored item.
     #[must_use]
     pub fn project(&self, stored: Option<PackedItem>) -> Option<PackedItem> {
         match &self.projection {
@@ -75,15 +75,15 @@ pub struct Put {
     pub table: TableName,
     /// The new item.
     pub item: PackedItem,
-    /// What must hold for the stored item.
+    /// The condition that the stored item must satisfy.
     pub condition: Option<Condition>,
-    /// Whether success tells the replaced item.
+    /// Whether a successful put returns the replaced item.
     pub return_values: ReturnOld,
-    /// Whether a failed condition tells the stored item.
+    /// Whether the error for a failed condition includes the stored item.
     pub return_values_on_failure: ReturnOld,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
-    /// Whether the answer tells the size of the item collection.
+    /// Whether the response reports the size of the item collection.
     pub metrics: ReturnMetrics,
 }
 
@@ -94,54 +94,54 @@ pub struct Delete {
     pub table: TableName,
     /// The key attributes.
     pub key: Item,
-    /// What must hold for the stored item.
+    /// The condition that the stored item must satisfy.
     pub condition: Option<Condition>,
-    /// Whether success tells the removed item.
+    /// Whether a successful delete returns the removed item.
     pub return_values: ReturnOld,
-    /// Whether a failed condition tells the stored item.
+    /// Whether the error for a failed condition includes the stored item.
     pub return_values_on_failure: ReturnOld,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
-    /// Whether the answer tells the size of the item collection.
+    /// Whether the response reports the size of the item collection.
     pub metrics: ReturnMetrics,
 }
 
-/// Changes the item with a key, or makes it, if the condition holds.
+/// Updates the item with a given key, or creates it, if the condition holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
     /// The table.
     pub table: TableName,
     /// The key attributes.
     pub key: Item,
-    /// What to change. Without any action the item is made if it is not there.
+    /// The changes to make. An update without actions still creates the item if it is absent.
     pub update: UpdateProgram,
-    /// What must hold for the stored item.
+    /// The condition that the stored item must satisfy.
     pub condition: Option<Condition>,
-    /// What success tells.
+    /// The attributes that a successful update returns.
     pub return_values: ReturnValues,
-    /// Whether a failed condition tells the stored item.
+    /// Whether the error for a failed condition includes the stored item.
     pub return_values_on_failure: ReturnOld,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
-    /// Whether the answer tells the size of the item collection.
+    /// Whether the response reports the size of the item collection.
     pub metrics: ReturnMetrics,
 }
 
-/// Demands a condition on an item and changes nothing: a part of a transaction.
+/// A part of a transaction that checks a condition on an item without changing the item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConditionCheck {
     /// The table.
     pub table: TableName,
     /// The key attributes.
     pub key: Item,
-    /// What must hold for the stored item.
+    /// The condition that the stored item must satisfy.
     pub condition: Condition,
-    /// Whether a failed condition tells the stored item.
+    /// Whether the error for a failed condition includes the stored item.
     pub return_values_on_failure: ReturnOld,
 }
 
 impl Put {
-    /// A put without condition that tells nothing.
+    /// Creates an unconditional put that returns no values.
     #[must_use]
     pub fn new(table: TableName, item: PackedItem) -> Self {
         Self {
@@ -157,7 +157,7 @@ impl Put {
 }
 
 impl Delete {
-    /// A delete without condition that tells nothing.
+    /// Creates an unconditional delete that returns no values.
     #[must_use]
     pub fn new(table: TableName, key: Item) -> Self {
         Self {
@@ -172,8 +172,8 @@ impl Delete {
     }
 }
 
-/// Why a table refuses a request. Each is certain to have had no effect. New ones are added at the
-/// end: the order is the wire form.
+/// The reason why a table refuses a request. A refused request is guaranteed to have had no effect.
+/// Add new variants at the end, because their order is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// No table has this name.
@@ -194,32 +194,33 @@ pub enum Refusal {
     /// The update cannot be done on the stored item.
     #[error(transparent)]
     Update(#[from] UpdateError),
-    /// The table cannot be read like that.
+    /// The query or scan is not valid for this table.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// The table is being made, changed or removed.
+    /// The table is being created, updated or deleted.
     #[error("table {0} is being made, changed or removed")]
     TableBusy(TableName),
-    /// The table must not be removed.
+    /// The table has deletion protection enabled.
     #[error("table {0} is protected against deletion")]
     DeletionProtected(TableName),
-    /// A table's definition cannot be changed like that.
+    /// The requested change to the table's definition is not allowed.
     #[error(transparent)]
     Change(#[from] TableChangeError),
-    /// A part of a transaction failed, so nothing was done: a reason for each part, in order.
+    /// A part of a transaction failed, so no part took effect. Holds one reason for each part, in
+    /// order.
     #[error("the transaction is cancelled")]
     TransactionCancelled(Vec<CancellationReason>),
     /// A transaction with the same token is not finished.
     #[error("a transaction with this token is in progress")]
     TransactionInProgress,
-    /// A transaction with the same token asked for something else.
+    /// A different transaction has already used the same token.
     #[error("another transaction used this token")]
     TokenReused,
     /// The items of one partition key, indexes included, exceed what a table with local secondary
     /// indexes may hold.
     #[error("the item collection is too large")]
     ItemCollectionTooLarge,
-    /// The API has it and this server has not.
+    /// The request uses a feature of the API that this server does not implement.
     #[error("{0} is not supported yet")]
     NotSupported(String),
     /// A batch names an item twice.
@@ -228,20 +229,21 @@ pub enum Refusal {
     /// Two parts of a transaction work on one item.
     #[error("two parts of a transaction work on one item")]
     DuplicateParts,
-    /// The items of a transaction are too large together.
+    /// The total size of a transaction's items is too large.
     #[error("the items of the transaction are too large together")]
     TransactionTooLarge,
 }
 
-/// Why a table refuses a request: a [`Refusal`], or a reason that it has no variant for. Each is certain
-/// to have had no effect. New ones are added at the end: the order is the wire form.
+/// The reason why a table refuses a request: a [`Refusal`], or a reason for which that type has no
+/// variant. A rejected request is guaranteed to have had no effect. Add new variants at the end,
+/// because their order is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejection {
     /// One of the refusals.
     #[error(transparent)]
     Refused(Refusal),
-    /// A validation error, with the text to answer.
+    /// A validation error, with the message for the client.
     #[error("{0}")]
     Invalid(String),
     /// Global indexes are so far behind that writes must wait for them.
@@ -250,8 +252,9 @@ pub enum Rejection {
     /// A transaction over several groups has locked the item.
     #[error("Transaction is ongoing for the item")]
     Locked,
-    /// The table waits for its backups before it is deleted, and takes no more writes. Unlike
-    /// [`Refusal::TableNotFound`] from a partition, it does not mean that the sender's map is stale.
+    /// The table is about to be deleted once its backups are complete, and accepts no more writes.
+    /// Unlike [`Refusal::TableNotFound`] from a partition, this does not mean that the sender's map
+    /// is stale.
     #[error("table {0} is being deleted")]
     TableFrozen(TableName),
 }
@@ -268,7 +271,8 @@ impl From<ReadError> for Rejection {
     }
 }
 
-/// Why a table's definition cannot be changed. Display is the text `DynamoDB` answers with.
+/// The reason why a table's definition cannot be changed. The `Display` texts are `DynamoDB`'s own
+/// messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum TableChangeError {
     /// The table has an index of that name.
@@ -290,7 +294,7 @@ pub enum TableChangeError {
          that your attribute has the same type as previously defined. Attribute: {0}"
     )]
     AttributeType(String),
-    /// The throughput asked for is the present one.
+    /// The requested throughput equals the current throughput.
     #[error(
         "The provisioned throughput for the table will not change. The requested value equals the \
          current value. Current ReadCapacityUnits provisioned for the table: {read_units}. Requested \
@@ -299,48 +303,49 @@ pub enum TableChangeError {
          Developer Guide for current limits and how to request higher limits."
     )]
     SameThroughput {
-        /// Present and asked for.
+        /// The current and requested read units.
         read_units: u64,
-        /// Present and asked for.
+        /// The current and requested write units.
         write_units: u64,
     },
-    /// Throughput for what is billed on demand.
+    /// The request specifies provisioned throughput together with on-demand billing.
     #[error(
         "One or more parameter values were invalid: Neither ReadCapacityUnits nor WriteCapacityUnits \
          can be specified when BillingMode is PAY_PER_REQUEST"
     )]
     ThroughputOnDemand,
-    /// No throughput for a new index of a table with provisioned throughput.
+    /// The request specifies no throughput for a new index, although the table has provisioned
+    /// throughput.
     #[error(
         "One or more parameter values were invalid: ReadCapacityUnits and WriteCapacityUnits must \
          both be specified for index: {0}"
     )]
     IndexThroughputMissing(IndexName),
-    /// Expiry is on, or on with this attribute, already.
+    /// Time to live is already enabled.
     #[error("TimeToLive is already enabled")]
     TimeToLiveEnabled,
-    /// Expiry is off already.
+    /// Time to live is already disabled.
     #[error("TimeToLive is already disabled")]
     TimeToLiveDisabled,
-    /// Expiry is on with another attribute.
+    /// Time to live is enabled with a different attribute.
     #[error("TimeToLive is active on a different AttributeName: current AttributeName is {0}")]
     TimeToLiveAttribute(String),
     /// A table would have more tags than it can have.
     #[error("Too many tags: a resource has {} at most", crate::limits::TAGS_MAX)]
     TooManyTags,
-    /// One request is to make or remove several global secondary indexes.
+    /// The request creates or deletes more than one global secondary index.
     #[error(
         "Subscriber limit exceeded: Only 1 online index can be created or deleted simultaneously per \
          table"
     )]
     OneIndexAtATime,
-    /// Throughput for an index of a table that is billed on demand.
+    /// The request specifies throughput for an index of a table that is billed on demand.
     #[error(
         "One or more parameter values were invalid: Neither ReadCapacityUnits nor WriteCapacityUnits \
          can be specified for index: {0} when BillingMode is PAY_PER_REQUEST"
     )]
     IndexThroughputOnDemand(IndexName),
-    /// Expiry was changed, and the table has not followed yet.
+    /// An earlier change of the time to live has not taken effect yet.
     #[error("Time to live has been modified multiple times within a fixed interval")]
     TimeToLiveChanging,
 }

@@ -25,7 +25,7 @@ const WARM_ON_DEMAND: Throughput = Throughput { read_units: 12_000, write_units:
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The settings of a table beside its description. The default is a table that has none.
+/// The settings of a table that are not part of its description. By default, none of them is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableOptions {
@@ -48,14 +48,15 @@ pub struct TableOptions {
     /// Where the first items came from, if the table was restored or imported.
     #[doc(hidden)]
     pub origin: Option<Box<Origin>>,
-    /// Its resource policies and its encryption.
+    /// The table's resource policies and encryption setting.
     #[doc(hidden)]
     pub security: Security,
-    /// Its other regions, if it is a global table.
+    /// The table's replicas in other regions, if it is a global table.
     #[doc(hidden)]
     pub replication: Option<Box<Replication>>,
-    /// Orders the table among the tables of its name. In the command that creates a table it names only the era, and
-    /// the home group chooses the number. It needs feature level 8.
+    /// Orders this table among all tables that have had the same name. The command that creates a
+    /// table specifies only the era, and the home group chooses the number. Requires feature
+    /// level 8.
     #[doc(hidden)]
     pub generation: Option<Generation>,
 }
@@ -67,7 +68,7 @@ pub struct TableOptions {
 pub struct Origin {
     /// Whether items are still being loaded. Clients cannot use the table meanwhile.
     pub is_loading: bool,
-    /// The table that was restored. An import has none.
+    /// The ARN of the table that was restored, or `None` for an import.
     pub table_arn: Option<String>,
     /// The backup that was restored.
     pub backup_arn: Option<String>,
@@ -75,7 +76,7 @@ pub struct Origin {
     pub unix_ms: u64,
 }
 
-/// The settings of a global index beside its definition.
+/// The settings of a global index that are not part of its definition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct IndexOptions {
@@ -95,17 +96,17 @@ pub struct IndexOptions {
 pub struct Capacity {
     /// `OnDemandThroughput`: the maximum request units.
     pub on_demand: Rates,
-    /// `WarmThroughput`, where it was set or has been higher than it would be by default.
+    /// `WarmThroughput`, if it was set explicitly or has ever been above the default.
     pub warm: Rates,
     /// When provisioned throughput last rose, in milliseconds since 1970.
     pub increased_unix_ms: Option<u64>,
-    /// When it last fell.
+    /// When provisioned throughput last fell, in milliseconds since 1970.
     pub decreased_unix_ms: Option<u64>,
-    /// How often it fell on the UTC day of the last decrease.
+    /// The number of decreases on the UTC day of the last decrease.
     pub decreases: u64,
 }
 
-/// A rate of reads and one of writes, each of which may be unset.
+/// A read rate and a write rate, each of which may be unset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Rates {
@@ -193,7 +194,7 @@ impl Capacity {
 }
 
 impl TableOptions {
-    /// Whether it has a setting that nodes below feature level 3 do not know.
+    /// Returns whether any setting is used that nodes below feature level 3 do not support.
     #[must_use]
     pub fn needs_level_3(&self) -> bool {
         self.stream.is_some() || !self.added_indexes.is_empty()
@@ -232,9 +233,9 @@ pub struct TableChange {
     pub indexes: BTreeMap<IndexName, IndexOptions>,
     /// The request's `AttributeDefinitions`, which must agree with the table's.
     pub attributes: Vec<KeyAttribute>,
-    /// What becomes of the stream.
+    /// The change to the stream, if any.
     pub stream: Option<StreamChange>,
-    /// What becomes of its encryption or of a resource policy.
+    /// The change to the encryption setting or to a resource policy, if any.
     #[doc(hidden)]
     pub security: Option<SecurityChange>,
 }
@@ -269,7 +270,7 @@ impl TableChange {
         .into()
     }
 
-    /// Whether [`TableChange::update`] alone does not express it.
+    /// Returns whether the request changes any setting outside of [`TableChange::update`].
     #[must_use]
     pub fn has_options(&self) -> bool {
         self.capacity != Capacity::default()

@@ -1,7 +1,8 @@
-//! The one stored form of an item: in a request to the leader, in the log, in the tree.
+//! The packed form of an item. The same encoding is used in requests to the leader, in the log and
+//! in the storage tree.
 //!
-//! Canonical: one item has one packing, and bytes that are not the packing of an item are refused.
-//! So replicas hold equal bytes for equal items, and comparing items may compare bytes.
+//! The encoding is canonical: each item has exactly one packing, and any other bytes are rejected.
+//! Replicas therefore hold equal bytes for equal items, and items can be compared by their bytes.
 //!
 //! | bytes | item |
 //! |---|---|
@@ -19,8 +20,9 @@
 //! | 7 | L | varint count; values |
 //! | 8, 9, 10 | SS, NS, BS | varint count, at least 1; ascending elements: text, number, bytes |
 //!
-//! Text and bytes are a varint length and that many bytes; a varint is LEB128, shortest form; a
-//! number is a byte (0, or 1 if negative), its exponent as a zigzag varint, its mantissa as a varint.
+//! A text or a byte string is a varint length followed by that many bytes. A varint is LEB128 in
+//! its shortest form. A number is a sign byte (1 if negative, otherwise 0), its exponent as a
+//! zigzag varint, and its mantissa as a varint.
 
 mod attributes;
 
@@ -51,15 +53,16 @@ const TAG_BS: u8 = 10;
 
 /// An item in its stored form.
 ///
-/// Invariant: the bytes are the packing of some item; every constructor checks or packs.
+/// Invariant: the bytes are a valid packing. Every constructor either validates the bytes or packs
+/// an item itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PackedItem {
     bytes: Vec<u8>,
-    /// As [`Item::size`] counts it. Known from the bytes.
+    /// The item's size as [`Item::size`] counts it, cached from the bytes.
     size: usize,
 }
 
-/// Why bytes are not a packed item, and at which byte that shows.
+/// The reason why bytes are not a valid packed item, and the offset at which that was detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a packed item: {flaw} at byte {offset}")]
 pub struct PackedError {
@@ -112,16 +115,18 @@ impl PackedItem {
     /// Accepts bytes from a log, a tree or a peer if they are a packed item.
     ///
     /// # Errors
-    /// When they are not, with the first byte at which that shows.
+    /// When the bytes are not a valid packed item. The error gives the offset at which that was
+    /// detected.
     pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, PackedError> {
         let size = Self::size_of(&bytes)?;
         Ok(Self { bytes, size })
     }
 
-    /// The size of the item that these bytes are the packing of, as [`Item::size`] counts it.
+    /// Validates packed bytes and returns the size of their item, as [`Item::size`] counts it.
     ///
     /// # Errors
-    /// When they are no packed item, with the first byte at which that shows.
+    /// When the bytes are not a valid packed item. The error gives the offset at which that was
+    /// detected.
     pub fn size_of(bytes: &[u8]) -> Result<usize, PackedError> {
         let (mut reader, mut size) = (Reader::start(bytes)?, 0);
         reader.entries(0, &mut |name, reader, depth| {
@@ -150,7 +155,7 @@ impl PackedItem {
         self.unpack_only(&|_| true)
     }
 
-    /// The item without the attributes that are not wanted.
+    /// Unpacks only the top-level attributes that `wanted` selects.
     #[must_use]
     pub fn unpack_only(&self, wanted: &dyn Fn(&str) -> bool) -> Item {
         let mut attributes = BTreeMap::new();
@@ -177,8 +182,8 @@ impl PackedItem {
         found.expect("the bytes were checked when this was built")
     }
 
-    /// One top-level attribute as it lies in the bytes, if it is a text, a number or bytes: what keys
-    /// consist of.
+    /// Returns a top-level attribute without copying it, if it has a key type: string, number or
+    /// binary.
     ///
     /// # Panics
     /// Never: the bytes were checked when this was built.
@@ -201,7 +206,7 @@ impl PackedItem {
         self.size
     }
 
-    /// Tells a sink what the item holds, in the order of its bytes, without building it.
+    /// Passes the item's contents to `sink`, in stored order, without unpacking the item.
     ///
     /// # Panics
     /// Never: the bytes were checked when this was built.
@@ -210,12 +215,14 @@ impl PackedItem {
         told.expect("the bytes were checked when this was built");
     }
 
-    /// Tells a sink what stored bytes hold, in one pass: for a caller that only passes them on. Whether texts
-    /// are UTF-8 the sink finds out, which looks at them anyway; the order of names and elements is not
-    /// looked at.
+    /// Passes the contents of stored bytes to `sink` in a single pass, for callers that only
+    /// forward them. This skips two checks. Strings are not checked for valid UTF-8, which is left
+    /// to the sink because it reads them anyway. The order of names and set members is not checked
+    /// at all.
     ///
     /// # Errors
-    /// When they are no packed item; the sink may have heard a part by then.
+    /// When the bytes are not a packed item. The sink may already have received part of the
+    /// contents.
     pub fn tell_stored(bytes: &[u8], sink: &mut impl PackedSink) -> Result<(), PackedError> {
         let mut reader = Reader::start(bytes)?;
         reader.tell_entries(0, sink)?;
@@ -259,20 +266,20 @@ pub enum Container {
     Bs,
 }
 
-/// Hears what a packed item holds.
+/// A visitor that receives the contents of a packed item.
 pub trait PackedSink {
-    /// An attribute or an entry of a map, a text like that of [`Scalar::S`]; its value comes next. `first`
-    /// in its map or item.
+    /// Receives the name of an attribute or a map entry, whose value follows. Like [`Scalar::S`],
+    /// the name is not validated. `first` is true for the first name of an item or map.
     fn name(&mut self, name: &[u8], first: bool);
-    /// An element of a list; its value comes next.
+    /// Announces a list element, whose value follows.
     fn element(&mut self, first: bool);
-    /// A value that holds no others.
+    /// Receives a value that contains no other values.
     fn scalar(&mut self, scalar: Scalar<'_>);
-    /// A member of a set.
+    /// Receives a member of a set.
     fn member(&mut self, scalar: Scalar<'_>, first: bool);
-    /// A value that holds others, which come next.
+    /// Announces a map, list or set, whose contents follow.
     fn begin(&mut self, container: Container);
-    /// The end of what it holds.
+    /// Announces the end of a map, list or set.
     fn end(&mut self, container: Container);
 }
 
@@ -361,7 +368,8 @@ fn push_head(out: &mut Vec<u8>, tag: u8, count: usize) {
     push_varint(out, count as u128);
 }
 
-/// What to do with each entry of a map: its name, the reader before its value, the value's depth.
+/// A callback for each entry of a map. It receives the entry's name, the reader positioned at the
+/// value, and the value's depth.
 type EachEntry<'e> =
     dyn for<'r, 'a> FnMut(&'a str, &'r mut Reader<'a>, usize) -> Result<(), PackedError> + 'e;
 
@@ -409,7 +417,7 @@ impl<'a> Reader<'a> {
         for shift in (0..u128::BITS).step_by(7) {
             let byte = self.byte()?;
             let bits = u128::from(byte & 0x7F);
-            // Only of the last byte not all bits fit.
+            // Only the last possible byte can carry bits that do not fit in a `u128`.
             if shift + 7 > u128::BITS && bits >> (u128::BITS - shift) != 0 {
                 return self.fail(Flaw::Varint);
             }
@@ -422,7 +430,8 @@ impl<'a> Reader<'a> {
         self.fail(Flaw::Varint)
     }
 
-    /// A count of things of at least one byte each, so never above the bytes that are left.
+    /// Reads a count of elements. Each element takes at least one byte, so a count above the
+    /// remaining length is an error.
     fn count(&mut self) -> Result<usize, PackedError> {
         let count = self.varint()?;
         match usize::try_from(count) {
@@ -443,7 +452,8 @@ impl<'a> Reader<'a> {
         core::str::from_utf8(slice).or_else(|_| self.fail(Flaw::Utf8))
     }
 
-    /// The same for who needs no `str`: most text is ASCII, which is found out much faster.
+    /// Reads and validates a string, for callers that need no `str`. Checks for ASCII first,
+    /// because that is much faster and most text is ASCII.
     fn text_bytes(&mut self) -> Result<&'a [u8], PackedError> {
         let slice = self.slice()?;
         let is_text = slice.is_ascii() || core::str::from_utf8(slice).is_ok();
@@ -478,10 +488,10 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Goes to the value of an entry. False if there is none of this name.
+    /// Advances to the value of the entry named `wanted`. Returns false if there is no such entry.
     fn seek(&mut self, wanted: &str) -> Result<bool, PackedError> {
         for _ in 0..self.count()? {
-            // Texts are in the order of their bytes.
+            // Names are sorted by their bytes, so the search can stop at the first greater name.
             match self.slice()?.cmp(wanted.as_bytes()) {
                 Ordering::Less => self.skip_value(0)?,
                 Ordering::Equal => return Ok(true),
@@ -516,8 +526,8 @@ impl<'a> Reader<'a> {
         if depth < NESTING_MAX { Ok(depth + 1) } else { self.fail(Flaw::Nesting) }
     }
 
-    /// Checks a value without building it; accepts exactly what [`Reader::value`] accepts. Returns
-    /// the bytes that it counts, as [`AttributeValue::size`] does.
+    /// Validates a value without building it, and returns its size as [`AttributeValue::size`]
+    /// counts it. Accepts exactly what [`Reader::value`] accepts.
     fn skip_value(&mut self, depth: usize) -> Result<usize, PackedError> {
         match self.byte()? {
             TAG_S => self.text_bytes().map(<[u8]>::len),
@@ -567,7 +577,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Tells a value.
+    /// Passes the next value to `sink`.
     fn tell(&mut self, depth: usize, sink: &mut impl PackedSink) -> Result<(), PackedError> {
         match self.byte()? {
             TAG_S => sink.scalar(Scalar::S(self.slice()?)),
@@ -680,8 +690,8 @@ impl<'de> Deserialize<'de> for PackedItem {
     }
 }
 
-/// A single value (in a condition) travels as version, tag and content: a derived form would let
-/// a peer nest values until the reader's stack ends.
+/// A single value, such as one in a condition, is serialized as version, tag and content. A derived
+/// implementation would let a peer nest values until the reader's stack overflows.
 impl Serialize for AttributeValue {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut bytes = vec![VERSION];
@@ -695,7 +705,8 @@ impl<'de> Deserialize<'de> for AttributeValue {
         let bytes = deserializer.deserialize_bytes(BytesVisitor)?;
         allowance::spend(|| {
             let mut footprint = Footprint(0);
-            // A flaw is reported below, where no more is built than was counted up to it.
+            // Ignore errors here. Decoding below reports them, and builds no more than was counted
+            // up to the error.
             let _ = Reader::start(&bytes).and_then(|mut reader| reader.tell(0, &mut footprint));
             footprint.0
         })?;
@@ -724,7 +735,8 @@ impl<'de> Deserialize<'de> for Item {
     }
 }
 
-/// Asked for as bytes that are there, not as a buffer: `bincode` would fill that with zeros first.
+/// Deserializes a byte string. Callers request borrowed bytes rather than an owned buffer, because
+/// `bincode` would first fill such a buffer with zeros.
 struct BytesVisitor;
 
 impl Visitor<'_> for BytesVisitor {

@@ -1,8 +1,8 @@
 //! Projections: which parts of an item a reader wants.
 //!
-//! The parts come back in their place: `a.b` of an item gives a map `a` that holds only `b`, and
-//! `l[5]` a list `l` that holds only that element. A path that leads nowhere adds nothing, not even
-//! the maps on its way.
+//! The selected parts keep their structure. Projecting `a.b` gives a map `a` that holds only `b`,
+//! and projecting `l[5]` gives a list `l` that holds only that element. A path that does not exist
+//! in the item adds nothing to the result, not even its enclosing maps.
 
 use crate::allowance::{self, NODE_SIZE};
 use crate::limits::{PATH_LENGTH_MAX, PATHS_MAX};
@@ -34,10 +34,10 @@ enum Part {
 /// Why paths cannot be projected together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProjectionError {
-    /// One path is the other, or leads to a place inside it.
+    /// The two paths are equal, or one is a prefix of the other.
     #[error("two paths overlap")]
     Overlap,
-    /// One path takes a place for a map and the other for a list.
+    /// One path treats a value as a map, and the other treats it as a list.
     #[error("two paths conflict")]
     Conflict,
     /// More paths, or longer ones, than any accepted expression has.
@@ -59,14 +59,14 @@ impl From<Projection> for Vec<Path> {
     }
 }
 
-/// The first two paths that cannot stand together, and why.
+/// Returns the first two paths that overlap or conflict, and which of the two errors applies.
 #[must_use]
 pub fn first_clash(paths: &[Path]) -> Option<(&Path, &Path, ProjectionError)> {
     let (first, second, error) = clash(&paths.iter().collect::<Vec<_>>())?;
     Some((&paths[first], &paths[second], error))
 }
 
-/// How two paths stand to each other.
+/// Returns whether two paths overlap or conflict, or `None` if they are independent.
 #[must_use]
 pub fn relation(left: &Path, right: &Path) -> Option<ProjectionError> {
     if left.root != right.root {
@@ -84,7 +84,7 @@ pub fn relation(left: &Path, right: &Path) -> Option<ProjectionError> {
 }
 
 impl Projection {
-    /// Keeps what these paths lead to.
+    /// Creates a projection that keeps the values at these paths.
     ///
     /// # Errors
     /// When two paths overlap or conflict.
@@ -100,7 +100,7 @@ impl Projection {
         Ok(Self { parts: group(all), paths: paths.to_vec() })
     }
 
-    /// The top-level attributes of which something is kept, each once.
+    /// Returns the top-level attributes that are kept in whole or in part, without duplicates.
     pub fn roots(&self) -> impl Iterator<Item = &str> {
         self.parts.keys().map(String::as_str)
     }
@@ -111,7 +111,8 @@ impl Projection {
         &self.paths
     }
 
-    /// The wanted parts of a stored item; unpacks only what it keeps something of.
+    /// Applies the projection to a stored item. Unpacks only the attributes that the projection
+    /// names.
     #[must_use]
     pub fn apply_packed(&self, item: &PackedItem) -> PackedItem {
         PackedItem::pack(&self.apply(&item.unpack_only(&|name| self.parts.contains_key(name))))
@@ -124,12 +125,13 @@ impl Projection {
         if self.parts.len() <= item.len() {
             return self.parts.iter().filter_map(keep).collect();
         }
-        // A page may hold thousands of small items, and a projection thousands of paths.
+        // Iterate over the item, which is the smaller side. A page may hold thousands of small
+        // items, and a projection thousands of paths.
         item.iter().filter_map(|(name, _)| keep(self.parts.get_key_value(name)?)).collect()
     }
 }
 
-/// Paths that do not overlap, grouped by where they lead first.
+/// Groups paths by their first element. The paths must not overlap.
 fn group<K: Ord + Clone>(paths: Vec<(&K, &[PathElement])>) -> BTreeMap<K, Part> {
     let mut groups: BTreeMap<K, Vec<&[PathElement]>> = BTreeMap::new();
     for (first, rest) in paths {
@@ -139,8 +141,8 @@ fn group<K: Ord + Clone>(paths: Vec<(&K, &[PathElement])>) -> BTreeMap<K, Part> 
 }
 
 impl Part {
-    /// Invariant of the callers: no path is empty unless it is the only one, and all first
-    /// elements are of one kind.
+    /// Builds the part that keeps these paths. Callers guarantee that an empty path occurs only on
+    /// its own, and that the first elements are either all names or all indexes.
     fn new(paths: &[&[PathElement]]) -> Self {
         let (mut names, mut indexes) = (Vec::new(), Vec::new());
         for path in paths {
@@ -156,7 +158,7 @@ impl Part {
         Self::List(group(indexes.iter().map(|(index, rest)| (index, *rest)).collect()))
     }
 
-    /// What there is of a value; `None` if no wanted path leads anywhere.
+    /// Returns the selected parts of `value`, or `None` if none of the selected paths exists in it.
     fn of(&self, value: &AttributeValue) -> Option<AttributeValue> {
         match (self, value) {
             (Self::Whole, value) => Some(value.clone()),

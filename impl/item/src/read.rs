@@ -24,21 +24,22 @@ pub struct Query {
     pub table: TableName,
     /// The index to read; none for the table itself.
     pub index: Option<IndexName>,
-    /// Which keys.
+    /// The key condition, which selects the keys to read.
     pub condition: KeyCondition,
     /// Which of the items found are returned.
     pub filter: Option<Condition>,
-    /// What is returned of each.
+    /// The attributes to return for each item.
     pub select: Select,
-    /// How many items to look at, at least 1; as many as a page holds without one.
+    /// The maximum number of items to examine, at least 1. `None` examines as many as fit in a
+    /// page.
     pub limit: Option<u32>,
     /// Whether sort keys ascend.
     pub forward: bool,
     /// Whether the read must see every write that was acknowledged before it.
     pub consistent_read: bool,
-    /// The key of the last item of the page before.
+    /// The key of the last item of the previous page.
     pub start: Option<Item>,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
 }
 
@@ -51,30 +52,31 @@ pub struct Scan {
     pub index: Option<IndexName>,
     /// Which of the items found are returned.
     pub filter: Option<Condition>,
-    /// What is returned of each.
+    /// The attributes to return for each item.
     pub select: Select,
-    /// How many items to look at, at least 1; as many as a page holds without one.
+    /// The maximum number of items to examine, at least 1. `None` examines as many as fit in a
+    /// page.
     pub limit: Option<u32>,
-    /// The part to read; all without one.
+    /// The segment to read in a parallel scan. `None` reads everything.
     pub segment: Option<Segment>,
     /// Whether the read must see every write that was acknowledged before it.
     pub consistent_read: bool,
-    /// The key of the last item of the page before.
+    /// The key of the last item of the previous page.
     pub start: Option<Item>,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
 }
 
-/// What is returned of the items found.
+/// The attributes that a query or scan returns for each item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Select {
-    /// The whole item, whatever an index holds of it.
+    /// The whole item, even if the index holds only a part of it.
     AllAttributes,
     /// All that the index holds.
     AllProjected,
-    /// These parts.
+    /// The parts that this projection selects.
     Parts(Projection),
-    /// Only how many there are.
+    /// No attributes, only the number of items.
     Count,
 }
 
@@ -82,9 +84,9 @@ pub enum Select {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "(u32, u32)", into = "(u32, u32)")]
 pub struct Segment {
-    /// Which part: below `total`.
+    /// The segment's number, which is less than `total`.
     pub number: u32,
-    /// How many parts, 1 to 1,000,000.
+    /// The number of segments, from 1 to 1,000,000.
     pub total: u32,
 }
 
@@ -112,8 +114,8 @@ pub struct SegmentError {
 }
 
 impl Segment {
-    /// The tokens of this part, as big-endian numbers. All parts together are all tokens, each in
-    /// exactly one part.
+    /// Returns the tokens of this segment, as big-endian numbers. Every token belongs to exactly
+    /// one segment.
     ///
     /// # Panics
     /// When the number is not below the total.
@@ -154,15 +156,16 @@ pub enum KeyTest {
     BeginsWith(AttributeValue),
 }
 
-/// Which keys a query reads: a test on the partition key, and maybe one on the sort key. Which
-/// attribute is which is the table's to say.
+/// The keys that a query reads: a test on the partition key, and optionally one on the sort key.
+/// The table's schema determines which attribute is which.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyCondition {
-    /// Attributes and what is asked of them.
+    /// The test for each attribute, by attribute name.
     pub tests: BTreeMap<String, KeyTest>,
 }
 
-/// Why a table cannot be read as asked. Display is the text `DynamoDB` answers with.
+/// The reason why a query or scan is not valid for a table. The `Display` texts are `DynamoDB`'s
+/// own messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ReadError {
     /// The table has no such index.
@@ -171,16 +174,16 @@ pub enum ReadError {
     /// The index does not show all items yet.
     #[error("Cannot read from backfilling global secondary index: {0}")]
     Backfilling(IndexName),
-    /// A global index is eventually consistent.
+    /// A consistent read was requested from a global index, which is only eventually consistent.
     #[error("Consistent reads are not supported on global secondary indexes")]
     ConsistentGlobal,
-    /// A global index cannot tell what it does not hold.
+    /// All attributes were requested from a global index that does not project all of them.
     #[error(
         "One or more parameter values were invalid: Select type ALL_ATTRIBUTES is not supported for \
          global secondary index {0} because its projection type is not ALL"
     )]
     NotAllProjected(IndexName),
-    /// A global index cannot tell what it does not hold.
+    /// Attributes were requested from a global index that does not project them.
     #[error(
         "One or more parameter values were invalid: Global secondary index {index} does not project \
          [{attributes}]"
@@ -188,13 +191,13 @@ pub enum ReadError {
     NotProjected {
         /// The index.
         index: IndexName,
-        /// The attributes, with commas.
+        /// The missing attributes, separated by commas.
         attributes: String,
     },
-    /// The key condition says nothing of a key attribute.
+    /// The key condition has no test for a required key attribute.
     #[error("Query condition missed key schema element: {0}")]
     KeyMissed(String),
-    /// The partition key is tested for something else than equality.
+    /// The test on the partition key is not an equality test.
     #[error("Query key condition not supported")]
     KeyConditionNotSupported,
     /// The condition's value is of another type than the key.
@@ -230,18 +233,18 @@ pub enum ReadError {
         "Filter Expression can only contain non-primary key attributes: Primary key attribute: {0}"
     )]
     FilterOnKey(String),
-    /// The start is not a key of what is read.
+    /// The start key is not a key of the table or index that is read.
     #[error("The provided starting key is invalid")]
     Start,
-    /// The start has other attributes than the key, or of other types.
+    /// The start key differs from the schema in its attribute names or types.
     #[error(
         "The provided starting key is invalid: The provided key element does not match the schema"
     )]
     StartSchema,
-    /// The start is a key that the condition excludes.
+    /// The start key does not satisfy the key condition.
     #[error("The provided starting key is outside query boundaries based on provided conditions")]
     StartOutside,
-    /// The start is a key of another segment.
+    /// The start key belongs to another segment.
     #[error(
         "The provided starting key is invalid: Invalid ExclusiveStartKey. Please use \
          ExclusiveStartKey with correct Segment. TotalSegments: {total} Segment: {number}"
@@ -249,27 +252,27 @@ pub enum ReadError {
     StartSegment {
         /// The segment that was asked for.
         number: u32,
-        /// Of how many.
+        /// The total number of segments.
         total: u32,
     },
 }
 
-/// The keys that a query reads, by the forms of their parts.
+/// The range of keys that a query reads, in terms of encoded key values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
-    /// The form of the partition key.
+    /// The encoded partition key.
     pub partition: Vec<u8>,
-    /// Where the forms of the sort key begin.
+    /// The lower bound of the encoded sort key.
     pub low: Bound<Vec<u8>>,
-    /// Where they end.
+    /// The upper bound of the encoded sort key.
     pub high: Bound<Vec<u8>>,
 }
 
-/// Where in an ordered store to read.
+/// A range of keys in an ordered store.
 pub type StoreRange = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
 impl KeyRange {
-    /// Whether a sort key's form lies within.
+    /// Returns whether an encoded sort key lies within the range.
     #[must_use]
     pub fn contains(&self, sort: &[u8]) -> bool {
         let above = match &self.low {
@@ -313,7 +316,8 @@ impl KeyRange {
         self.in_index_after(&[])
     }
 
-    /// The same, where the bounds are those of the sort attribute that follows the `leading` ones.
+    /// Returns the range of index entries for a sort key of several attributes. `leading` fixes the
+    /// values of the first attributes, and the bounds apply to the next one.
     fn in_index_after(&self, leading: &[Vec<u8>]) -> StoreRange {
         let mut partition = Vec::new();
         push_partition(&mut partition, &self.partition);
@@ -339,8 +343,9 @@ impl KeyRange {
     }
 }
 
-/// The first bytes after everything that continues bytes ending in `00 00`: what was escaped
-/// continues with `00 FF`.
+/// Returns an exclusive upper bound for all keys that start with `bytes`, which must end in the
+/// terminator `00 00`. Changing it to `00 01` stays below any longer value, because an escaped zero
+/// is `00 FF`.
 fn past_terminator(mut bytes: Vec<u8>) -> Vec<u8> {
     let last = bytes.last_mut().expect("terminated bytes end in two zeros");
     debug_assert_eq!(*last, 0);
@@ -348,7 +353,8 @@ fn past_terminator(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// The first bytes after everything that begins with a prefix; none if there are no such bytes.
+/// Returns the exclusive upper bound for all byte strings that start with `prefix`. There is no
+/// bound if the prefix consists only of `FF` bytes.
 fn successor(prefix: &[u8]) -> Bound<Vec<u8>> {
     let kept = prefix.iter().rposition(|byte| *byte != 0xFF);
     kept.map_or(Bound::Unbounded, |at| {
@@ -359,7 +365,7 @@ fn successor(prefix: &[u8]) -> Bound<Vec<u8>> {
 }
 
 impl KeyCondition {
-    /// The keys that hold under a schema.
+    /// Returns the range of keys that satisfy the condition under `schema`.
     ///
     /// # Errors
     /// When the tests do not fit the schema.
@@ -368,8 +374,9 @@ impl KeyCondition {
         Ok(range)
     }
 
-    /// The keys that hold under a layout: the forms of the sort attributes that are tested for equality
-    /// before the last tested one, and the range of that one.
+    /// Returns the keys that satisfy the condition under `layout`. The result is the range of the
+    /// last tested sort attribute, and the encoded values of the sort attributes before it, which
+    /// must be tested for equality.
     fn select(&self, layout: KeyLayout<'_>) -> Result<(KeyRange, Vec<Vec<u8>>), Rejection> {
         if self.tests.len() > 2 && !layout.is_composite() {
             return Err(Rejection::Invalid(format!(
@@ -429,7 +436,7 @@ impl KeyCondition {
 }
 
 impl KeyTest {
-    /// The forms of the sort keys that pass.
+    /// Returns the range of encoded sort keys that pass the test.
     fn bounds(&self, sort: &KeyAttribute) -> Result<StoreRange, ReadError> {
         let form = |value: &AttributeValue| form(sort, value, "rangekey", SORT_KEY_SIZE_MAX);
         Ok(match self {
@@ -443,7 +450,8 @@ impl KeyTest {
             Self::GreaterOrEqual(value) => (Bound::Included(form(value)?), Bound::Unbounded),
             Self::Between { low, high } => {
                 let (low, high) = (form(low)?, form(high)?);
-                // Nothing lies between reversed bounds, and a range must not be reversed.
+                // Reversed bounds match nothing. Return an empty range, because a range must not be
+                // reversed.
                 let reversed = high < low;
                 let end =
                     if reversed { Bound::Excluded(low.clone()) } else { Bound::Included(high) };
@@ -480,7 +488,7 @@ fn form(
 /// A page of a query or a scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
-    /// What is returned of the items; nothing if only their number was asked for.
+    /// The returned items, or `None` if only their count was requested.
     pub items: Option<Vec<PackedItem>>,
     /// How many items passed the filter.
     pub count: u64,

@@ -1,9 +1,10 @@
-//! Versions of what an operation computes.
+//! Versions of the semantics of operations.
 //!
-//! Replaying a log must give the results that were acknowledged. So a correction of what a write
-//! computes applies only to commands of a later version, and the earlier behaviour stays.
+//! Replaying a log must reproduce the results that were acknowledged. A fix that changes the result
+//! of a write therefore applies only to commands of a later version, and earlier commands keep the
+//! earlier behavior.
 
-/// Which rules an operation is evaluated by.
+/// The version of the rules by which an operation is evaluated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Semantics {

@@ -6,17 +6,17 @@ use serde::{Deserialize, Serialize};
 /// How long a stream keeps a record, in milliseconds.
 pub const RETENTION_MS: u64 = 24 * 3_600_000;
 
-/// What the records of a stream show of an item, beside its key.
+/// The images of an item that a stream's records contain, in addition to its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StreamView {
-    /// Nothing.
+    /// No image, only the key.
     KeysOnly,
     /// The item after the change.
     NewImage,
     /// The item before the change.
     OldImage,
-    /// Both.
+    /// The item both before and after the change.
     NewAndOldImages,
 }
 
@@ -25,7 +25,7 @@ impl StreamView {
     pub const ALL: [Self; 4] =
         [Self::KeysOnly, Self::NewImage, Self::OldImage, Self::NewAndOldImages];
 
-    /// Its `StreamViewType`.
+    /// Returns the view's `StreamViewType` name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -36,7 +36,7 @@ impl StreamView {
         }
     }
 
-    /// The view with a `StreamViewType`.
+    /// Returns the view with this `StreamViewType` name, if there is one.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|view| view.name() == name)
@@ -59,22 +59,23 @@ impl StreamView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Stream {
-    /// What its records show.
+    /// The images that the stream's records contain.
     pub view: StreamView,
-    /// When it was enabled, in milliseconds since 1970. No two streams of one table name share a label.
+    /// When the stream was enabled, in milliseconds since 1970. The label is unique among the
+    /// streams of a table name.
     pub label: u64,
-    /// When it was disabled, or its table deleted.
+    /// When the stream was disabled or its table was deleted.
     pub disabled_unix_ms: Option<u64>,
 }
 
 impl Stream {
-    /// An enabled stream. The table that gets it chooses its label.
+    /// Creates an enabled stream. Its label is assigned later, when it is added to a table.
     #[must_use]
     pub fn new(view: StreamView) -> Self {
         Self { view, label: 0, disabled_unix_ms: None }
     }
 
-    /// Whether it gets new records.
+    /// Returns whether the stream still receives new records.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.disabled_unix_ms.is_none()
@@ -91,7 +92,7 @@ pub enum StreamChange {
     Disable,
 }
 
-/// A stream with what must be known of its table, which it can outlive.
+/// A stream together with a copy of its table's details, because a stream can outlive its table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StreamDetails {
@@ -119,9 +120,10 @@ impl StreamDetails {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AddedIndex {
-    /// Tells it from earlier indexes of the same name. It is never 0.
+    /// A number that distinguishes the index from earlier indexes with the same name. It is
+    /// never 0.
     pub serial: u64,
-    /// The version of the table's schema from which it is active; none during its backfill.
+    /// The schema version at which the index became active, or `None` during its backfill.
     pub active_since: Option<u64>,
 }
 
@@ -141,7 +143,8 @@ pub enum Cause {
     Client,
     /// The item's time to live was over.
     Expiry,
-    /// The item did not change: this global index is new and needs its entry, which is the new image.
+    /// The item did not change, but this new global index needs an entry for it. The record's new
+    /// image is that entry.
     Backfill(IndexName),
     /// A transaction over several groups wrote the item. All its records carry the same id and commit
     /// time, so a restore can take all of them or none.
@@ -157,12 +160,12 @@ pub enum Cause {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ChangeRecord {
-    /// Rises with every change of the item.
+    /// A sequence number that increases with every change of the item.
     pub sequence: u64,
-    /// Milliseconds since 1970. It never falls for an item, and is the same for the changes that one log
-    /// entry makes in a table.
+    /// The time of the change, in milliseconds since 1970. It never decreases for an item. All
+    /// changes that one log entry makes to a table have the same time.
     pub unix_ms: u64,
-    /// Why it was written.
+    /// The reason why the record was written.
     pub cause: Cause,
     /// The item before, unless the change created it.
     pub old: Option<PackedItem>,

@@ -19,7 +19,7 @@ pub struct TableName(String);
 #[serde(try_from = "Text")]
 pub struct IndexName(String);
 
-/// Any text. Asked for as one that is there, of which one copy is made.
+/// An unvalidated name. It is deserialized from a borrowed string, so that it is copied only once.
 struct Text(String);
 
 impl<'de> Deserialize<'de> for Text {
@@ -68,7 +68,7 @@ impl TableName {
         checked(name.into()).map(Self)
     }
 
-    /// Whether a byte may stand in a table name.
+    /// Returns whether a byte is allowed in a table name.
     #[must_use]
     pub fn allows(byte: u8) -> bool {
         byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-')
@@ -145,7 +145,7 @@ impl fmt::Debug for TableId {
     }
 }
 
-/// Read and write units a second that are paid for, each at least 1.
+/// Provisioned read and write units per second, each at least 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Throughput {
     /// Read capacity units a second.
@@ -159,7 +159,7 @@ pub struct Throughput {
 pub enum BillingMode {
     /// On demand.
     PayPerRequest,
-    /// So many units a second.
+    /// A provisioned number of units per second.
     Provisioned {
         /// Read capacity units a second, at least 1.
         read_units: u64,
@@ -168,24 +168,24 @@ pub enum BillingMode {
     },
 }
 
-/// Which storage class a table is billed for. Recorded and shown.
+/// The storage class that a table is billed for. It is only recorded and reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TableClass {
-    /// The usual one.
+    /// The default class.
     #[default]
     Standard,
-    /// Cheaper to store, dearer to read.
+    /// A class with cheaper storage and more expensive reads.
     InfrequentAccess,
 }
 
-/// Which attributes an index holds beside its own key and the table's.
+/// The attributes that an index holds in addition to its own key and the table's key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum IndexProjection {
-    /// All of them.
+    /// All attributes.
     All,
-    /// None.
+    /// No other attributes.
     KeysOnly,
-    /// These.
+    /// The listed attributes.
     Include(Vec<String>),
 }
 
@@ -197,7 +197,7 @@ pub struct LocalIndex {
     pub name: IndexName,
     /// Its sort key; its partition key is the table's.
     pub sort: KeyAttribute,
-    /// What it holds.
+    /// The attributes that the index holds.
     pub projection: IndexProjection,
 }
 
@@ -208,7 +208,7 @@ pub struct GlobalIndex {
     pub name: IndexName,
     /// Its key.
     pub key_schema: KeySchema,
-    /// What it holds.
+    /// The attributes that the index holds.
     pub projection: IndexProjection,
     /// Its throughput; none for a table that is billed on demand.
     pub throughput: Option<Throughput>,
@@ -217,17 +217,17 @@ pub struct GlobalIndex {
 /// What a user defines when creating a table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableDefinition {
-    /// The name under which requests find it.
+    /// The table's name.
     pub name: TableName,
     /// Its primary key.
     pub key_schema: KeySchema,
-    /// How it is billed.
+    /// The table's billing mode.
     pub billing: BillingMode,
-    /// Its local secondary indexes, names distinct from each other and from the global ones.
+    /// The local secondary indexes. Names are unique across local and global indexes.
     pub local_indexes: Vec<LocalIndex>,
     /// Its global secondary indexes.
     pub global_indexes: Vec<GlobalIndex>,
-    /// How its storage is billed.
+    /// The table's storage class.
     pub class: TableClass,
     /// Whether `DeleteTable` is refused.
     pub deletion_protection: bool,
@@ -251,7 +251,7 @@ impl TableDefinition {
         }
     }
 
-    /// The table itself, or one of its indexes, as something that can be read.
+    /// Returns the named index, or the table itself if `index` is `None`, as a source for reads.
     #[must_use]
     pub fn source(&self, index: Option<&IndexName>) -> Option<Source<'_>> {
         let Some(name) = index else {
@@ -283,24 +283,24 @@ impl TableDefinition {
         local.chain(self.global_indexes.iter().map(|index| &index.name))
     }
 
-    /// Whether an item may be stored: where it has an attribute that is a key of an index, the
-    /// attribute must have the key's type and must not be empty or too long.
+    /// Checks an item's index key attributes. Each one that is present must have the key's type,
+    /// and must not be empty or too long.
     ///
     /// # Errors
-    /// With the first index whose key the item cannot be under.
+    /// When an attribute is not valid for an index. The first such index is reported.
     pub fn check_index_keys(&self, item: &PackedItem) -> Result<(), KeyError> {
         self.check_written_index_keys(&TableOptions::default(), item, &|_| true)
     }
 }
 
-/// Something that a query or a scan reads.
+/// A table or an index that a query or scan reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source<'d> {
-    /// What it is.
+    /// Whether this is a table, a local index or a global index.
     pub kind: SourceKind,
-    /// Its key.
+    /// The key schema of the table or index.
     pub key_schema: KeySchema,
-    /// Which attributes it holds.
+    /// The attributes that the table or index holds.
     pub projection: &'d IndexProjection,
 }
 
@@ -324,14 +324,15 @@ pub struct TableDescription {
     pub id: TableId,
     /// When its creation was proposed, in milliseconds since 1970.
     pub created_unix_ms: u64,
-    /// The attribute that tells when an item expires, in seconds since 1970; none if items stay.
+    /// The attribute that holds an item's expiry time in seconds since 1970, or `None` if items do
+    /// not expire.
     pub expiry_attribute: Option<String>,
 }
 
-/// Where a table or an index is in its life.
+/// The lifecycle state of a table or an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TableStatus {
-    /// Being made; an index is being filled.
+    /// Being created or, for an index, backfilled.
     Creating,
     /// Being changed.
     Updating,
@@ -342,30 +343,31 @@ pub enum TableStatus {
     Active,
 }
 
-/// How much a table or an index holds.
+/// The status and size of a table or an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Extent {
-    /// Whether it is ready.
+    /// The lifecycle state.
     pub status: TableStatus,
-    /// How many items it holds.
+    /// The number of items.
     pub items: u64,
-    /// How many bytes these items count.
+    /// The total size of the items in bytes.
     pub bytes: u64,
 }
 
-/// What is returned of a table: its record, and how much it holds.
+/// A table's catalog record together with its status and size, as reported to clients.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableReport {
     /// The record of the catalog.
     pub description: TableDescription,
-    /// What the table holds.
+    /// The table's status and size.
     pub extent: Extent,
-    /// What each index holds. An index that is missing here counts as empty and ready.
+    /// The status and size of each index. An index that is missing here counts as empty and active.
     pub indexes: BTreeMap<IndexName, Extent>,
 }
 
 impl TableReport {
-    /// What the answer to its creation tells of a table.
+    /// Returns the report for a `CreateTable` response, in which the table and its indexes are
+    /// still being created.
     #[must_use]
     pub fn creating(description: TableDescription) -> Self {
         let extent = Extent { status: TableStatus::Creating, ..Extent::default() };
@@ -381,15 +383,16 @@ impl From<TableDescription> for TableReport {
     }
 }
 
-/// Changes a table. Each part is independent; at least one is there.
+/// Changes a table. The changes are independent of each other, and at least one is present.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateTable {
     /// The table.
     pub table: TableName,
-    /// How it is to be billed.
+    /// The new billing mode.
     pub billing: Option<BillingMode>,
-    /// Whether the request names throughput and no billing mode: the table must have that already.
-    /// For who passes the request on; a log holds nothing of it.
+    /// Whether the request specifies throughput but no billing mode, in which case the table must
+    /// already be in provisioned mode. Only the code that forwards the request uses this flag. It
+    /// is not stored in the log.
     #[serde(skip)]
     pub keeps_mode: bool,
     /// Its new storage class.
@@ -403,16 +406,16 @@ pub struct UpdateTable {
 /// A change of a global secondary index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IndexUpdate {
-    /// Makes one.
+    /// Creates an index.
     Create(GlobalIndex),
-    /// Changes how one is billed.
+    /// Changes an index's provisioned throughput.
     Update {
-        /// Which one.
+        /// The index's name.
         name: IndexName,
         /// Its new throughput.
         throughput: Throughput,
     },
-    /// Removes one.
+    /// Deletes an index.
     Delete(IndexName),
 }
 
@@ -421,7 +424,7 @@ pub enum IndexUpdate {
 pub struct ListTables {
     /// The list begins after this name, which need not exist.
     pub start: Option<TableName>,
-    /// How many names to tell, 1 to 100.
+    /// The maximum number of names to return, from 1 to 100.
     pub limit: u8,
 }
 
@@ -439,7 +442,7 @@ pub struct TagTable {
 pub struct UntagTable {
     /// The table.
     pub table: TableName,
-    /// Which tags.
+    /// The keys of the tags to remove.
     pub keys: Vec<String>,
 }
 
@@ -450,6 +453,6 @@ pub struct UpdateTimeToLive {
     pub table: TableName,
     /// On or off.
     pub enabled: bool,
-    /// The attribute that tells when an item expires.
+    /// The attribute that holds an item's expiry time.
     pub attribute: String,
 }

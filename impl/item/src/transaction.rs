@@ -1,4 +1,4 @@
-//! Transactions: several operations that happen at once or not at all.
+//! Transactions: several operations that take effect atomically or not at all.
 
 use crate::capacity::{ReturnCapacity, ReturnMetrics};
 use crate::operation::{ConditionCheck, Delete, Get, Put, Update};
@@ -8,21 +8,21 @@ use serde::{Deserialize, Serialize};
 /// Writes all or nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactWrite {
-    /// 1 to 100 operations, each on another item.
+    /// The 1 to 100 operations, each on a different item.
     pub parts: Vec<TransactPart>,
-    /// Makes the same request, sent again within ten minutes, have no second effect: 1 to 36
-    /// characters.
+    /// An idempotency token of 1 to 36 characters. Repeating the request with the same token within
+    /// ten minutes has no further effect.
     pub token: Option<String>,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
-    /// Whether the answer tells the sizes of item collections.
+    /// Whether the response reports the sizes of item collections.
     pub metrics: ReturnMetrics,
 }
 
-/// One operation of a [`TransactWrite`]. What it would tell on success is not asked for.
+/// One operation of a [`TransactWrite`]. It returns no values on success.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransactPart {
-    /// Demands a condition.
+    /// Checks a condition without writing.
     Check(ConditionCheck),
     /// Stores an item.
     Put(Put),
@@ -44,7 +44,7 @@ impl TransactPart {
         }
     }
 
-    /// The key attributes, unless it is a put, which has them in its item.
+    /// Returns the key attributes, or `None` for a put, whose key is part of its item.
     #[must_use]
     pub fn key(&self) -> Option<&Item> {
         match self {
@@ -59,27 +59,27 @@ impl TransactPart {
 /// Reads several items as they are at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactGet {
-    /// 1 to 100 reads; what each says about consistency and capacity does not count.
+    /// The 1 to 100 reads. Their own consistency and capacity settings are ignored.
     pub gets: Vec<Get>,
-    /// Whether the answer tells what it cost.
+    /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
 }
 
-/// What one part of a cancelled transaction has to do with it.
+/// The reason, if any, why one part of a transaction caused its cancellation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CancellationReason {
-    /// Nothing.
+    /// This part did not cause the cancellation.
     None,
-    /// Its condition does not hold.
+    /// The part's condition does not hold.
     ConditionalCheckFailed {
         /// The stored item, if the part asked for it and there is one.
         item: Option<PackedItem>,
     },
-    /// Its item collection would be too large.
+    /// The part's item collection would become too large.
     ItemCollectionSizeLimitExceeded,
-    /// Another transaction works on its item.
+    /// Another transaction is in progress on the part's item.
     TransactionConflict,
-    /// It cannot be done on this item or table; the text says why.
+    /// The part is not valid for this item or table. The string says why.
     ValidationError(String),
 }
 

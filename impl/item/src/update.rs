@@ -1,13 +1,16 @@
 //! Update expressions and their evaluation on an item.
 //!
-//! Every value is computed from the item as it was before the update, then all places change at
-//! once. The value of a SET is a *program in postfix order*, as conditions are: no expression and no
-//! peer can exhaust a stack.
+//! Every value is computed from the item as it was before the update, and then all changes are
+//! applied at once. Like a condition, the value of a SET is a *program in postfix order*, so
+//! neither a client's expression nor a peer's message can overflow the stack.
 //!
-//! Meaning, as on `DynamoDB`: a SET beyond the end of a list appends to it, several appends in the
-//! order of their indexes; a REMOVE in a list closes the gap; ADD makes the number or the set if the
-//! attribute is absent; DELETE of a set's last element removes the attribute; a place inside a map
-//! or list that does not exist is an error.
+//! The semantics are those of `DynamoDB`:
+//!
+//! - SET beyond the end of a list appends to the list. Several appends are made in index order.
+//! - REMOVE of a list element closes the gap.
+//! - ADD creates the number or set if the attribute is absent.
+//! - DELETE of a set's last element removes the attribute.
+//! - A path into a map or list that does not exist is an error.
 
 use crate::condition::{Path, PathElement};
 use crate::limits::{ITEM_SIZE_MAX, NESTING_MAX, OPERATORS_MAX, PATH_LENGTH_MAX, PATHS_MAX};
@@ -18,14 +21,15 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes of values that one update may copy. A short expression can name a large attribute hundreds of
-/// times; it is refused before the copies are made. A list that is appended to counts twice.
+/// The most bytes of values that one update may copy. A short expression can refer to a large
+/// attribute hundreds of times, and this limit rejects it before the copies are made. A list that
+/// is appended to counts twice.
 const COPIED_SIZE_MAX: usize = 4 * ITEM_SIZE_MAX;
 
-/// What to change in an item.
+/// The validated actions of an update expression.
 ///
-/// Invariant: the places do not overlap, every value's steps leave one value, ADD has a number or a
-/// set and DELETE a set.
+/// Invariant: the target paths do not overlap, the steps of each SET leave exactly one value, ADD
+/// has a number or a set, and DELETE has a set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Action>", into = "Vec<Action>")]
 pub struct UpdateProgram {
@@ -37,26 +41,26 @@ pub struct UpdateProgram {
 pub enum Action {
     /// `SET path = value`
     Set {
-        /// The place.
+        /// The path to set.
         path: Path,
         /// How to compute the value.
         value: Vec<ValueStep>,
     },
     /// `REMOVE path`
     Remove {
-        /// The place.
+        /// The path to remove.
         path: Path,
     },
     /// `ADD path :value`
     Add {
-        /// The place.
+        /// The path of the number or set to add to.
         path: Path,
-        /// A number to add, or a set to unite with.
+        /// A number to add, or a set of elements to insert.
         value: AttributeValue,
     },
     /// `DELETE path :value`
     Delete {
-        /// The place.
+        /// The path of the set to delete from.
         path: Path,
         /// A set of elements to remove.
         value: AttributeValue,
@@ -66,13 +70,14 @@ pub enum Action {
 /// One step of computing a value; values live on a stack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ValueStep {
-    /// Pushes what the item holds at a path.
+    /// Pushes the item's value at a path.
     Path(Path),
     /// Pushes a value that the request gives.
     Value(AttributeValue),
-    /// `if_not_exists(path, top)`: replaces the top by what the item holds at the path, if anything.
+    /// `if_not_exists(path, top)`: replaces the top value with the item's value at the path, if
+    /// there is one.
     IfNotExists(Path),
-    /// `list_append(below, top)`: replaces the two on top by their concatenation.
+    /// `list_append(below, top)`: replaces the top two values with their concatenation.
     ListAppend,
     /// `below + top`
     Plus,
@@ -80,7 +85,7 @@ pub enum ValueStep {
     Minus,
 }
 
-/// Why actions are not an update.
+/// The reason why a list of actions is not a valid update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProgramError {
     /// More actions or steps than any accepted expression has.
@@ -89,30 +94,31 @@ pub enum ProgramError {
          more than {PATH_LENGTH_MAX} elements"
     )]
     TooLong,
-    /// Two places overlap or conflict.
+    /// The paths of two actions overlap or conflict.
     #[error("the places {0} and {1} of an update cannot stand together")]
     Places(usize, usize, ProjectionError),
     /// A step lacks an operand, or operands are left over.
     #[error("the steps of a value do not form one expression")]
     Unbalanced,
-    /// ADD or DELETE with a value of a type that they do not know.
+    /// An ADD or DELETE has a value of a type that it does not support.
     #[error("a value of a wrong type")]
     Type,
 }
 
-/// Why an update cannot be done. Display is the text `DynamoDB` answers with.
+/// The reason why an update cannot be applied to an item. The `Display` texts are `DynamoDB`'s own
+/// messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum UpdateError {
     /// A value is computed from an attribute that is absent.
     #[error("The provided expression refers to an attribute that does not exist in the item")]
     Absent,
-    /// A value is computed from, or combined with, one of another type.
+    /// An operand has the wrong type for its operation.
     #[error("An operand in the update expression has an incorrect data type")]
     Type,
-    /// A place's map or list does not exist.
+    /// The map or list that encloses a target path does not exist.
     #[error("The document path provided in the update expression is invalid for update")]
     Place,
-    /// The place is a key attribute.
+    /// A target path is a key attribute.
     #[error(
         "One or more parameter values were invalid: Cannot update attribute {0}. This attribute is \
          part of the key"
@@ -168,7 +174,7 @@ impl From<UpdateProgram> for Vec<Action> {
 }
 
 impl Action {
-    /// Where it changes the item.
+    /// Returns the path that the action changes.
     #[must_use]
     pub fn path(&self) -> &Path {
         match self {
@@ -244,7 +250,7 @@ impl UpdateProgram {
         &self.actions
     }
 
-    /// Bytes of the names and values in it.
+    /// Returns the total size in bytes of the names and values in the update.
     #[must_use]
     pub fn size(&self) -> usize {
         let of_step = |step: &ValueStep| match step {
@@ -260,7 +266,7 @@ impl UpdateProgram {
         self.actions.iter().map(|action| action.path().size() + of_action(action)).sum()
     }
 
-    /// The values in it, once for each use.
+    /// Returns the literal values in the update, once for each use.
     pub fn values(&self) -> impl Iterator<Item = &AttributeValue> {
         self.actions.iter().flat_map(|action| {
             let (steps, own): (&[ValueStep], _) = match action {
@@ -275,14 +281,15 @@ impl UpdateProgram {
         })
     }
 
-    /// Whether it only takes away, so that it leaves no item where there was none.
+    /// Returns whether the update consists only of REMOVE and DELETE actions. Such an update does
+    /// not create an absent item.
     #[must_use]
     pub fn only_removes(&self) -> bool {
         let removes = |it: &Action| matches!(it, Action::Remove { .. } | Action::Delete { .. });
         !self.actions.is_empty() && self.actions.iter().all(removes)
     }
 
-    /// Whether a table with this key may run it: key attributes cannot be updated.
+    /// Checks that the update changes no key attribute of `schema`.
     ///
     /// # Errors
     /// With the first key attribute that it would change.
@@ -297,19 +304,20 @@ impl UpdateProgram {
         }
     }
 
-    /// The item after the update, given the one before; without one it starts as its key.
+    /// Returns the item after the update. If there is no old item, the update starts from the key
+    /// attributes.
     ///
     /// # Errors
-    /// When a value cannot be computed, a place does not exist, or the result is too large or too
-    /// deep.
+    /// When a value cannot be computed, a target path is invalid, or the result is too large or
+    /// nested too deeply.
     pub fn apply(&self, before: Option<&Item>, key: &Item) -> Result<Item, UpdateError> {
         self.apply_under(Semantics::default(), before, key)
     }
 
-    /// [`UpdateProgram::apply`] by the rules of a version.
+    /// Like [`UpdateProgram::apply`], but follows the given version of the semantics.
     ///
     /// # Errors
-    /// The same.
+    /// In the same cases as `apply`.
     pub fn apply_under(
         &self,
         semantics: Semantics,
@@ -320,7 +328,8 @@ impl UpdateProgram {
             let actions = self.actions.iter().collect();
             return Self::run(actions, before.unwrap_or(&Item::new()), before.unwrap_or(key), None);
         }
-        // Nothing can be removed from an item that does not exist, wherever the path leads.
+        // If the item does not exist, skip REMOVE actions, so that not even a nested path is an
+        // error.
         let applies = |it: &&Action| before.is_some() || !matches!(it, Action::Remove { .. });
         let old = before.unwrap_or(key);
         let actions = self.actions.iter().filter(applies).collect();
@@ -330,10 +339,11 @@ impl UpdateProgram {
         })
     }
 
-    /// [`UpdateProgram::apply_under`] for a stored item. It unpacks only the attributes that it names.
+    /// Like [`UpdateProgram::apply_under`], but for a stored item. Unpacks only the attributes that
+    /// the update names.
     ///
     /// # Errors
-    /// The same.
+    /// In the same cases as `apply`.
     pub fn apply_packed(
         &self,
         semantics: Semantics,
@@ -374,8 +384,9 @@ impl UpdateProgram {
         mut room: Option<usize>,
     ) -> Result<Item, UpdateError> {
         let mut after = start.clone();
-        // Places in the order of their indexes, so that appends to a list come in that order; what
-        // is removed last, and from the back, moves no place that is still to come.
+        // Sort by path, so that appends to a list happen in index order. Removals are done last and
+        // back to front, so that they do not shift an element that another action has yet to
+        // change.
         actions.sort_by_key(|action| action.path());
         for action in &actions {
             let (path, value) = match action {
@@ -388,7 +399,7 @@ impl UpdateProgram {
                     },
                     None => (path, None),
                 },
-                // Its place is one of the item before, not one that another action appends.
+                // The path refers to the old item, not to an element that another action appends.
                 Action::Remove { path } => (path, None),
             };
             let place = Place::find(&mut after, path)?;
@@ -422,18 +433,21 @@ impl UpdateProgram {
         Ok(after)
     }
 
-    /// The updated parts of an item, of the one before or the one after.
+    /// Returns the parts of `item` at the update's target paths. `item` may be the old or the new
+    /// item.
     #[must_use]
     pub fn updated_parts(&self, item: &Item) -> Item {
         let paths: Vec<Path> = self.actions.iter().map(|action| action.path().clone()).collect();
-        // The places of an update fit a projection: both have the same rules.
+        // The target paths always form a valid projection, because both follow the same rules.
         Projection::new(&paths).map(|parts| parts.apply(item)).unwrap_or_default()
     }
 }
 
-/// Two paths that cannot stand together, as `(earlier, later)`; of several pairs the one whose later
-/// path comes first. Sorting brings such paths side by side: all paths between a path and one inside
-/// it are inside it as well.
+/// Finds two paths that overlap or conflict, and returns their positions as `(earlier, later)`.
+/// Among several pairs, it picks the one whose later path comes first.
+///
+/// Comparing neighbors in sorted order is enough, because every path that sorts between a path and
+/// one of its extensions is also an extension of that path.
 pub(crate) fn clash(paths: &[&Path]) -> Option<(usize, usize, ProjectionError)> {
     let mut order: Vec<usize> = (0..paths.len()).collect();
     order.sort_by_key(|&at| (paths[at], at));
@@ -446,7 +460,7 @@ pub(crate) fn clash(paths: &[&Path]) -> Option<(usize, usize, ProjectionError)> 
         .min_by_key(|&(first, second, _)| (second, first))
 }
 
-/// Lists and maps inside each other.
+/// Returns the nesting depth of the lists and maps in `value`.
 fn depth(value: &AttributeValue) -> usize {
     match value {
         AttributeValue::M(map) => 1 + map.values().map(depth).max().unwrap_or(0),
@@ -498,7 +512,7 @@ fn evaluate(
     Ok(value.into_owned())
 }
 
-/// Takes the size of a value that is about to be copied from what an update may still copy.
+/// Deducts the size of a value that is about to be copied from the update's remaining copy budget.
 fn charge(room: &mut Option<usize>, value: &AttributeValue) -> Result<(), UpdateError> {
     if let Some(room) = room {
         *room = room.checked_sub(value.size()).ok_or(UpdateError::TooLarge)?;
@@ -532,7 +546,7 @@ fn combine<'a>(
     Ok(Cow::Owned(value))
 }
 
-/// What ADD leaves.
+/// Returns the result of an ADD action.
 fn sum(old: Option<&AttributeValue>, more: &AttributeValue) -> Result<AttributeValue, UpdateError> {
     use AttributeValue::{Bs, N, Ns, Ss};
     let Some(old) = old else { return Ok(more.clone()) };
@@ -545,7 +559,7 @@ fn sum(old: Option<&AttributeValue>, more: &AttributeValue) -> Result<AttributeV
     })
 }
 
-/// What DELETE leaves, if anything.
+/// Returns the result of a DELETE action, or `None` if the set becomes empty.
 fn difference(
     old: &AttributeValue,
     less: &AttributeValue,
@@ -567,7 +581,7 @@ fn difference(
     })
 }
 
-/// Where a path leads in an item that is being changed.
+/// The map entry or list element that a path refers to in an item that is being changed.
 enum Place<'i> {
     Entry(&'i mut BTreeMap<String, AttributeValue>, &'i str),
     Element(&'i mut Vec<AttributeValue>, usize),

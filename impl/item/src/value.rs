@@ -1,4 +1,4 @@
-//! Attribute values and items, and how many bytes an item counts.
+//! Attribute values and items, and how their sizes are counted.
 
 use crate::Number;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,8 @@ impl AttributeValue {
         }
     }
 
-    /// Bytes this value counts in an item's size: lists and maps cost 3 and one per element.
+    /// Returns the bytes that this value adds to an item's size. A list or map adds an overhead of
+    /// 3 bytes, plus 1 per element.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
@@ -114,7 +115,8 @@ impl Item {
         self.attributes.iter().map(|(name, value)| (name.as_str(), value))
     }
 
-    /// Bytes of names and values, which the limit of 409,600 bytes counts.
+    /// Returns the total size in bytes of the names and values. The limit of 409,600 bytes applies
+    /// to this size.
     #[must_use]
     pub fn size(&self) -> usize {
         attributes_size(&self.attributes)

@@ -12,8 +12,8 @@ use ringleader_wire::{Command, codec};
 /// The first byte of the entry.
 pub(crate) const TAG: u8 = 0x81;
 
-/// The entry that proposes this identity. The first id that is applied stays and the level never falls,
-/// so the entry may be proposed any number of times, by any node.
+/// Returns the log entry that proposes `identity`. The first cluster id that is applied is kept,
+/// and the level never falls, so any node may propose the entry any number of times.
 #[must_use]
 pub fn raise(identity: Identity) -> Command {
     [&[TAG][..], &encoded(identity)].concat().into()
@@ -23,7 +23,7 @@ fn encoded(identity: Identity) -> Vec<u8> {
     codec::encode(&identity, COMMAND_LENGTH_MAX).expect("an identity is a few bytes long")
 }
 
-/// What the applied entries have recorded.
+/// Returns the identity that the applied entries have recorded.
 pub(crate) fn recorded<E: Engine>(tables: &Tables<E>) -> Result<Identity, StateError> {
     match tables.cluster_record().map_err(state_error::<E>)? {
         None => Ok(Identity::new(None, FeatureLevel::FIRST)),
@@ -31,7 +31,7 @@ pub(crate) fn recorded<E: Engine>(tables: &Tables<E>) -> Result<Identity, StateE
     }
 }
 
-/// Applies the entry `index`, given without its first byte.
+/// Applies the entry at `index`. `content` is the entry without its tag byte.
 pub(crate) fn apply<E: Engine>(
     tables: &mut Tables<E>,
     index: LogIndex,

@@ -1,5 +1,5 @@
-//! The requests of the tables as bytes, in the version that a feature level allows, and their results from
-//! bytes of any version.
+//! Encodes table requests in the version that a feature level allows, and decodes results of any
+//! version.
 
 use crate::entry::{CommandAnswer, ReadAnswer};
 use ringleader_core::session_token::Position;
@@ -21,14 +21,16 @@ pub const VERSION_2_TAG: u8 = 0x82;
 /// The first byte of a version 3 command or query.
 pub const VERSION_3_TAG: u8 = 0x83;
 
-/// The first byte of a version 3 query that also asks for the replica's positions in some tables. No log entry has it,
-/// so it needs no feature level: an earlier release answers that it does not understand.
+/// The first byte of a version 3 query that also asks for the replica's positions in some tables.
+/// It never appears in the log, so it needs no feature level. An earlier release simply answers
+/// that it does not understand the query.
 pub(crate) const POSITIONED_TAG: u8 = 0x86;
 
-/// The first byte of a version 3 command that follows the length of a doubted gap in time. It needs feature level 7.
+/// The first byte of a version 3 command that is preceded by the length of a clock jump in its
+/// hold-down period. Requires feature level 7.
 const DOUBTED_TAG: u8 = 0x87;
 
-/// A command without an effect, at every feature level.
+/// A command that has no effect and is valid at every feature level.
 pub const NO_OP: v1::Command = v1::Command::Follow { limit: 0 };
 
 /// Why a request cannot be sent.
@@ -38,7 +40,7 @@ pub enum EncodeError {
     /// The cluster has not reached this level.
     #[error("the request needs feature level {0}")]
     NeedsLevel(FeatureLevel),
-    /// It does not fit in a log entry.
+    /// The request does not fit in a log entry.
     #[error(transparent)]
     TooLong(#[from] codec::EncodeError),
 }
@@ -50,7 +52,7 @@ impl From<NeedsVersion> for EncodeError {
     }
 }
 
-/// Why the bytes that a replica has returned hold no result.
+/// The reason why a replica's response contains no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoResult {
@@ -60,7 +62,7 @@ pub enum NoResult {
     /// The request was evaluated, but its result is longer than a node may send.
     #[error("the result is too long")]
     TooLong,
-    /// The bytes are not a result of the tables that this release knows.
+    /// The bytes are not a table result that this release can decode.
     #[error("the result cannot be decoded")]
     Malformed,
 }
@@ -114,7 +116,8 @@ fn needs_level_5(operation: &Operation) -> bool {
         || matches!(operation, Operation::UpdateTable(change) if change.security.is_some())
 }
 
-/// The log entry of a command for a cluster at `level`. Below level 3 it has no session.
+/// Encodes a command as a log entry for a cluster at `level`. Below level 3, the command's session
+/// is dropped.
 ///
 /// # Errors
 /// When the level is too low for the operation, or the entry is too long.
@@ -136,7 +139,7 @@ pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, En
     {
         return Err(EncodeError::NeedsLevel(FeatureLevel::EIGHTH));
     }
-    // Only transactions have tokens, which are all that the gap affects.
+    // A clock jump affects only request tokens, and only transactions have those.
     let tells_gap = command.doubted_gap_ms > 0
         && matches!(command.operation, Operation::Transact { .. } | Operation::TwoPhase(_));
     Ok(if level >= FeatureLevel::SEVENTH && tells_gap {
@@ -150,7 +153,7 @@ pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, En
     })
 }
 
-/// The query of a read for a cluster at `level`.
+/// Encodes a read as a query for a cluster at `level`.
 ///
 /// # Errors
 /// As [`encode_command`].
@@ -164,7 +167,7 @@ pub fn encode_read(read: &Read, level: FeatureLevel) -> Result<Bytes, EncodeErro
     })
 }
 
-/// The query of a read whose result comes with the replica's position in each of these tables.
+/// Encodes a read as a query that also asks for the replica's position in each of `tables`.
 ///
 /// # Errors
 /// When it is too long.
@@ -177,7 +180,7 @@ fn decode<Wire: DeserializeOwned + Into<T>, T>(bytes: &[u8]) -> Result<T, Decode
     codec::decode(bytes, COMMAND_LENGTH_MAX).map(Wire::into)
 }
 
-/// The command in a log entry of any version.
+/// Decodes the command in a log entry of any version.
 ///
 /// # Errors
 /// When the entry is not a command of the tables that this release knows.
@@ -195,7 +198,8 @@ pub fn decode_command(entry: &[u8]) -> Result<Command, DecodeError> {
     }
 }
 
-/// The read in a query of any version, and the tables in which it asks for positions.
+/// Decodes a query of any version. Returns the read, and the tables for which the query asks for
+/// positions.
 pub(crate) fn decode_read(query: &[u8]) -> Result<(VersionedRead, Vec<TableName>), DecodeError> {
     let read = match query {
         [POSITIONED_TAG, content @ ..] => {
@@ -209,10 +213,10 @@ pub(crate) fn decode_read(query: &[u8]) -> Result<(VersionedRead, Vec<TableName>
     Ok((read?, Vec::new()))
 }
 
-/// The answer to a command, which may be a rejection or a redirect.
+/// Decodes the answer to a command, which may be a rejection or a redirect.
 ///
 /// # Errors
-/// When the bytes hold none.
+/// When the bytes contain no answer.
 pub fn decode_answer(bytes: &[u8]) -> Result<Answer, NoResult> {
     match codec::decode(bytes, ANSWER_LENGTH_MAX) {
         Ok(CommandAnswer::Applied(answer)) => Ok(answer.into()),
@@ -224,15 +228,15 @@ pub fn decode_answer(bytes: &[u8]) -> Result<Answer, NoResult> {
     }
 }
 
-/// The result of a read, which may be a rejection or a redirect.
+/// Decodes the result of a read, which may be a rejection or a redirect.
 ///
 /// # Errors
-/// When the bytes hold none.
+/// When the bytes contain no result.
 pub fn decode_found(bytes: &[u8]) -> Result<Found, NoResult> {
     decode_positioned(bytes).map(|it| it.0)
 }
 
-/// The same with the positions that the query has asked for.
+/// Decodes the result of a read, together with the positions that the query asked for.
 ///
 /// # Errors
 /// As [`decode_found`].

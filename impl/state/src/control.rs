@@ -1,10 +1,14 @@
-//! The control plane on a host: its log entry, the observation of local replicas, and the translation of
-//! steps into calls of the host. The server and the simulator both use these.
+//! Connects the control plane to a host. This module defines the control plane's log entry, builds
+//! reports on local replicas, and translates steps into calls on the host. The server and the
+//! simulator both use it.
 //!
-//! A node runs an [`Agent`]: it passes it the result of [`observe`] for each replica, sends its reports to
-//! the leader of the control group, and makes the [`call_for`] each step that it gets. That leader
-//! [`load`]s the state, runs a [`Planner`](ringleader_core::control::Planner), and writes the [`entry`] of
-//! each plan before it sends the plan's orders.
+//! Each node runs an [`Agent`]. The node passes the result of [`observe`] for each replica to the
+//! agent, and sends the agent's reports to the leader of the control group. For each step that it
+//! receives, it makes the call that [`call_for`] returns.
+//!
+//! The leader of the control group [`load`]s the state and runs a
+//! [`Planner`](ringleader_core::control::Planner). It writes the [`entry`] of each plan before it
+//! sends the plan's orders.
 
 use crate::codec::{VERSION_3_TAG, encode, no_op};
 use crate::entry::{CommandAnswer, decoded, state_error};
@@ -31,7 +35,7 @@ use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 /// The first byte of the entry.
 pub(crate) const TAG: u8 = 0x84;
 
-/// The entry of the control group's log that makes an update.
+/// Encodes an update as an entry for the control group's log.
 ///
 /// # Errors
 /// When it is too long.
@@ -46,7 +50,7 @@ pub fn took_effect(answer: &Command) -> bool {
     matches!(answer, Ok(CommandAnswer::Control { took_effect: true }))
 }
 
-/// The entry of group 0 that creates the control group. It takes effect once.
+/// Returns the entry for group 0 that creates the control group. It takes effect only once.
 ///
 /// # Errors
 /// When it is too long.
@@ -54,7 +58,7 @@ pub fn birth_entry(birth: Birth, now_unix_ms: u64) -> Result<Command, EncodeErro
     partition_entry(partition::Operation::CreateGroup { birth }, now_unix_ms)
 }
 
-/// The entry of an operation on partitions.
+/// Encodes a partition operation as a log entry.
 #[doc(hidden)]
 pub fn partition_entry(
     operation: partition::Operation,
@@ -67,7 +71,7 @@ fn record(bytes: &[u8]) -> Result<Record, StateError> {
     codec::decode(bytes, COMMAND_LENGTH_MAX).map_err(StateError::new)
 }
 
-/// Applies the entry `index`, given without its first byte.
+/// Applies the entry at `index`. `content` is the entry without its tag byte.
 pub(crate) fn apply<E: Engine>(
     tables: &mut Tables<E>,
     index: LogIndex,
@@ -89,7 +93,7 @@ pub(crate) fn apply<E: Engine>(
     Ok(CommandAnswer::Control { took_effect })
 }
 
-/// Everything that a replica of the control group has applied.
+/// Loads the control plane's state from a replica of the control group.
 ///
 /// # Errors
 /// When a read is pending, the store fails, or a record is damaged.
@@ -108,14 +112,14 @@ pub fn source_of(extent: &Extent) -> Option<Source> {
     Some(Source::new(TableId(extent.table), index))
 }
 
-/// The report of a local replica. It asks for no fork: see [`advise`].
+/// Builds the report on a local replica. The report requests no fork, which is left to [`advise`].
 #[must_use]
 pub fn observe(host: &Host<NodeState>, group: GroupId) -> Option<ReplicaReport> {
     let replica = host.replica(group)?;
     let roster = host.roster(group).map_or(0, |it| it.version);
     let mut report = ReplicaReport::of(group, roster, replica.group());
     let Some(leader) = &mut report.leader else { return Some(report) };
-    // While a snapshot is installed, the state says nothing about the tables.
+    // The tables cannot be read while a snapshot is being installed.
     let Some(state) = replica.readable_eventually() else {
         leader.is_settled = false;
         return Some(report);
@@ -136,8 +140,9 @@ pub fn observe(host: &Host<NodeState>, group: GroupId) -> Option<ReplicaReport> 
     Some(report)
 }
 
-/// Notes in a holding of a leader's report whether it should fork. `is_throttled` counts as high load. If
-/// a read is pending, the next call has the answer.
+/// Records in one of a leader's range reports whether the range should be split or detached.
+/// `is_throttled` counts as high load. If an engine read is pending, nothing is recorded until the
+/// next call.
 pub fn advise(
     state: &NodeState,
     holding: &mut Holding,
@@ -154,7 +159,8 @@ pub fn advise(
     }
 }
 
-/// What a step asks of the local replica of its group. No call may be forwarded to another node.
+/// The call that a step requires on the local replica of its group. A call must never be forwarded
+/// to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Call {
@@ -171,11 +177,13 @@ pub enum Call {
     Transfer(ReplicaId),
     /// A write whose answer does not matter.
     Write(Command),
-    /// A write. Once it is done, call [`Agent::confirm`] with the revision of the orders.
+    /// A write that must be followed, once it completes, by a call to [`Agent::confirm`] with the
+    /// revision of the orders.
     Confirm(Command),
 }
 
-/// Whether a local storage replica of `parent` may still start `child` with its data.
+/// Returns whether a local storage replica of `parent` may still fork `child` and provide its
+/// initial data.
 fn is_awaited(host: &Host<NodeState>, parent: GroupId, child: GroupId) -> bool {
     host.replica(parent).is_some_and(|replica| {
         let last_child = replica.readable_eventually().and_then(|it| it.tables().last_child());
@@ -184,8 +192,8 @@ fn is_awaited(host: &Host<NodeState>, parent: GroupId, child: GroupId) -> bool {
     })
 }
 
-/// The call for a step of the orders of `revision`, unless the agent fences the step off. Make the calls
-/// in order, and observe the group again after each has ended.
+/// Returns the call for a step from the orders of `revision`, or `None` if the agent fences the
+/// step off. Make the calls in order, and observe the group again after each one completes.
 pub fn call_for(
     agent: &mut Agent,
     host: &Host<NodeState>,

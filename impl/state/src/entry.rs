@@ -13,11 +13,11 @@ use ringleader_wire::{Command, codec};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The result of a query. The order of the variants is the wire form.
+/// The result of a query. The order of the variants is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ReadAnswer {
-    /// What was found, or why it cannot be read.
+    /// The result of a version 1 query, which may be a rejection.
     Found(Box<v1::Found>),
     /// The replica cannot decode the query: it comes from a newer release.
     NotUnderstood,
@@ -27,28 +27,29 @@ pub enum ReadAnswer {
     FoundV2(Box<v2::Found>),
     /// The result of a version 3 query.
     FoundV3(Box<v3::Found>),
-    /// The same with the replica's position in each table that the query has named.
+    /// The result of a version 3 query, with the replica's position in each table that the query
+    /// named.
     #[doc(hidden)]
     Positioned(Box<v3::Found>, Vec<Option<Position>>),
 }
 
-/// The result of a command. The order of the variants is the wire form.
+/// The result of a command. The order of the variants is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum CommandAnswer {
-    /// What applying the command returned.
+    /// The result of a version 1 command.
     Applied(v1::Answer),
     /// The leader skipped the command because it could not decode it. Only the first release does that.
     NotUnderstood,
     /// The command was applied, but its answer is longer than a node may send.
     TooLong,
-    /// What applying a version 2 command returned.
+    /// The result of a version 2 command.
     AppliedV2(v2::Answer),
-    /// What applying a version 3 command returned.
+    /// The result of a version 3 command.
     AppliedV3(v3::Answer),
     /// An update of the control plane was applied.
     Control {
-        /// False if it was planned on another revision.
+        /// False if the update was planned on another revision, and was therefore ignored.
         took_effect: bool,
     },
 }
@@ -56,7 +57,7 @@ pub enum CommandAnswer {
 const SAME_VERSION: &str = "a result can be expressed in the version of its request";
 
 impl ReadAnswer {
-    /// What a query of this version has found.
+    /// Converts the result of a read to the version of its query.
     pub(crate) fn new(version: Version, found: Found) -> Self {
         match version {
             Version::V1 => Self::Found(Box::new(found.try_into().expect(SAME_VERSION))),
@@ -67,7 +68,7 @@ impl ReadAnswer {
 }
 
 impl CommandAnswer {
-    /// The answer to a command of this version.
+    /// Converts an answer to the version of its command.
     pub(crate) fn new(version: Version, answer: Answer) -> Self {
         match version {
             Version::V1 => Self::Applied(answer.try_into().expect(SAME_VERSION)),
@@ -94,7 +95,7 @@ pub(crate) fn unsupported(index: LogIndex, cause: &dyn std::fmt::Display) -> Sta
     StateError::new(Unsupported { index: index.0, cause: cause.to_string() })
 }
 
-/// An error of the tables as a replica understands it: a pending read, or a failure.
+/// Converts a table error to a replica's error, distinguishing a pending read from a failure.
 pub(crate) fn state_error<E: Engine>(error: TableError<E::Error>) -> StateError {
     if Tables::<E>::is_pending(&error) { StateError::pending() } else { StateError::new(error) }
 }
@@ -104,7 +105,7 @@ pub(crate) fn decoded<T: DeserializeOwned>(index: LogIndex, bytes: &[u8]) -> Res
     codec::decode(bytes, COMMAND_LENGTH_MAX).map_err(|error| unsupported(index, &error))
 }
 
-/// Encodes an answer, or `too_long` in its place.
+/// Encodes `answer`, or `too_long` instead if the answer exceeds the length limit.
 pub(crate) fn encoded<T: Serialize>(answer: &T, too_long: &T) -> Command {
     let bytes = codec::encode(answer, ANSWER_LENGTH_MAX)
         .or_else(|_| codec::encode(too_long, ANSWER_LENGTH_MAX));

@@ -11,9 +11,10 @@
 //! | `82` | a [`ringleader_table::wire::v2::Command`] | 2 |
 //! | `83` | a [`ringleader_table::wire::v3::Command`] | 3 |
 //! | `84` | a [`ringleader_core::control::Update`] of the control plane | 3 |
-//! | `87` | the milliseconds of a doubted gap in time, and then a transaction's command of version 3 | 7 |
+//! | `87` | the length in milliseconds of a clock jump that is in its hold-down period, followed by a transaction's version 3 command | 7 |
 //!
-//! A query is a read of version 1, or one of version 2 or 3 after that version's byte.
+//! A query is either a version 1 read, or a version 2 or 3 read preceded by that version's tag
+//! byte.
 //!
 //! * `STATE-1` a replica never skips a committed entry: it stops at one that it cannot decode.
 //! * `STATE-2` the size of an answer never stops a replica.

@@ -1,4 +1,4 @@
-//! The tables behind the [`ReplicatedState`] trait.
+//! Implements the [`ReplicatedState`] trait for the tables.
 
 use crate::entry::{CommandAnswer, ReadAnswer, encoded, state_error, unsupported};
 use crate::{WorkSchedule, cluster, codec, control, restore};
@@ -20,7 +20,8 @@ use ringleader_wire::cluster::Identity;
 pub struct TableState<E = TreeEngine> {
     tables: Tables<E>,
     snapshot_part_bytes: usize,
-    /// The id under which the node's store knows an engine. Other engines cannot fork.
+    /// Returns the id of the engine's view in the node's store. `None` for engines that are not
+    /// such views, which cannot fork.
     view_id: Option<fn(&E) -> u64>,
     schedule: Option<(GroupId, WorkSchedule)>,
 }
@@ -29,7 +30,7 @@ pub struct TableState<E = TreeEngine> {
 pub type NodeState = TableState<View>;
 
 impl NodeState {
-    /// Opens what a view holds.
+    /// Opens the tables stored in `view`.
     ///
     /// # Errors
     /// When a read is pending, the store fails, or a record is damaged.
@@ -40,12 +41,13 @@ impl NodeState {
 }
 
 impl<E: Engine> TableState<E> {
-    /// The state of these tables. It sends snapshots in parts of about `snapshot_part_bytes`.
+    /// Wraps `tables` as a replica's state. Snapshots are sent in parts of about
+    /// `snapshot_part_bytes`.
     pub fn new(tables: Tables<E>, snapshot_part_bytes: usize) -> Self {
         Self { tables, snapshot_part_bytes, view_id: None, schedule: None }
     }
 
-    /// The same state, which notes in `schedule` when `group` has background work.
+    /// Makes the state record in `schedule` when `group` has background work.
     #[must_use]
     pub fn with_schedule(mut self, group: GroupId, schedule: WorkSchedule) -> Self {
         self.schedule = Some((group, schedule));

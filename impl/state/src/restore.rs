@@ -1,4 +1,5 @@
-//! The log entry of a [`Restore`]. A recovery writes it, and so does a new era. This module is no part of the stable interface.
+//! The log entry for a [`Restore`], which is written during a recovery and at the start of a new
+//! era. This module is not part of the stable interface.
 
 use crate::entry::{decoded, state_error};
 use ringleader_core::ids::LogIndex;
@@ -13,7 +14,7 @@ use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 /// The first byte of the entry.
 pub(crate) const TAG: u8 = 0x85;
 
-/// The entry that makes a change.
+/// Encodes a change as a log entry.
 ///
 /// # Errors
 /// When it is too long.
@@ -21,7 +22,7 @@ pub fn entry(change: &Restore, now_unix_ms: u64) -> Result<Command, EncodeError>
     codec::encode(&(TAG, change, now_unix_ms), COMMAND_LENGTH_MAX).map(Into::into)
 }
 
-/// Applies the entry `index`, given without its first byte.
+/// Applies the entry at `index`. `content` is the entry without its tag byte.
 pub(crate) fn apply<E: Engine>(
     tables: &mut Tables<E>,
     index: LogIndex,

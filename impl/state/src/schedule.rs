@@ -1,5 +1,5 @@
-//! Which of a node's groups have background work, and when. States add to the schedule as they apply
-//! entries, so idle groups are not polled.
+//! Tracks which of a node's groups have background work, and when. Each state adds to the schedule
+//! as it applies entries, so idle groups need not be polled.
 
 use ringleader_core::host::GroupId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,8 @@ struct Times {
 }
 
 impl WorkSchedule {
-    /// Notes that a group may have work at a time, in milliseconds since 1970. An earlier note stands.
+    /// Notes that a group may have work at `unix_ms`, in milliseconds since 1970. If an earlier
+    /// time is already noted for the group, that time is kept.
     pub fn note(&self, group: GroupId, unix_ms: u64) {
         let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if times.by_group.get(&group).is_some_and(|noted| *noted <= unix_ms) {
@@ -34,7 +35,7 @@ impl WorkSchedule {
         }
     }
 
-    /// Waits until some group is noted for time 0, which means at once. Only one task may wait.
+    /// Waits until some group has work at time 0, which means immediately. Only one task may wait.
     pub async fn urgent(&self) {
         std::future::poll_fn(|context| {
             let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -47,7 +48,7 @@ impl WorkSchedule {
         .await;
     }
 
-    /// Removes and returns the group whose time has been due the longest.
+    /// Removes and returns the group whose work has been due the longest.
     #[must_use]
     pub fn take_due(&self, now_unix_ms: u64) -> Option<GroupId> {
         let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);

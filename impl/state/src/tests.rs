@@ -1,4 +1,4 @@
-//! The adapter over an engine in memory.
+//! Tests of the adapter on an in-memory engine.
 
 mod versions;
 

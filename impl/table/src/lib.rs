@@ -1,18 +1,19 @@
-//! The state machine that every replica runs over the same log: one committed command in, changes
-//! to an engine and an answer out. Start at [`Tables::execute`] and [`Tables::lookup`].
+//! The table state machine, which every replica runs over the same log. It takes one committed
+//! command at a time, and produces changes to a storage engine and an answer. Start reading at
+//! [`Tables::execute`] and [`Tables::lookup`].
 //!
-//! Everything a command does depends on the command and on what the engine holds, on nothing else:
-//! no clock, no randomness, no configuration (a table's id and creation time come in the command).
-//! Conditions are evaluated here, at apply, by every replica, so a condition sees exactly
-//! the writes before it in the log.
+//! The effect of a command depends only on the command and on the engine's contents. It uses no
+//! clock, no randomness and no configuration. For example, a table's id and creation time come in
+//! the command. Every replica evaluates conditions when it applies the command, so a condition sees
+//! exactly the writes that precede it in the log.
 //!
 //! * `TABLE-1` replicas that applied the same commands hold the same bytes and gave the same answers;
 //! * `TABLE-2` applying an entry a second time has no effect;
 //! * `TABLE-3` a refused command has no effect;
 //! * `TABLE-4` a call that ends with a pending read has no effect, and can be repeated.
 //!
-//! The modules are layers: each uses only those before it in this list. From `changes` to `tables`, each adds the
-//! methods of its subject to [`Tables`].
+//! The modules form layers: each uses only those before it in this list. Each module from `changes`
+//! to `tables` adds the methods for its subject to [`Tables`].
 //!
 //! | module | holds |
 //! |---|---|
@@ -28,7 +29,7 @@
 //! | [`partition`] | detaching and splitting, schema changes across partitions, split advice |
 //! | `backup` | journals, copying and loading items, and the documents of the backup coordinator |
 //! | `global` | the replicas of a global table, and the records that pass between them |
-//! | `check` | comparing replicas, indexes and regions, mending them, and undoing a wrong time |
+//! | `check` | comparing replicas, indexes and regions, repairing them, and undoing the effects of a wrong clock |
 //! | [`tables`] | the entry points: opening, executing, reading, snapshots |
 //! | `compat` | superseded interfaces |
 

@@ -1,4 +1,5 @@
-//! What the replicas of a global table share. It needs feature level 5, and the order of variants is the wire form.
+//! The state that the replicas of a global table share. It requires feature level 5. The order of
+//! enum variants is part of the wire format.
 
 use super::{IndexOptions, Rates};
 use crate::{BillingMode, GlobalIndex, IndexName, StreamView, TableClass, Throughput};
@@ -12,15 +13,17 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Replication {
     /// The replicas.
     pub view: View,
-    /// By name. For each, the last writer wins.
+    /// The shared settings, by name. For each setting, the last writer wins.
     pub settings: BTreeMap<String, (Stamp, Setting)>,
-    /// Whether a client has asked this very region to delete its table. It is not shared.
+    /// Whether a client has asked this region itself to delete its table. This flag is not shared
+    /// with other regions.
     pub is_deleted_here: bool,
-    /// The replicas whose removal this region has authorized. Only those are given up if they are silent.
+    /// The replicas whose removal this region has authorized. Only these replicas are given up on
+    /// if they do not respond.
     pub dismissed: BTreeSet<MemberId>,
 }
 
-/// The value of one such setting.
+/// The value of a setting that all replicas of a global table share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Setting {
     /// The billing mode, and the on-demand maximum.
@@ -35,11 +38,12 @@ pub enum Setting {
     Stream(Option<StreamView>),
     /// `SSESpecification`.
     Encryption(bool),
-    /// A global index without its throughput, unless it is deleted.
+    /// The definition of a global index without its throughput, or `None` if the index was deleted.
     Index(IndexName, Option<Box<(GlobalIndex, IndexOptions)>>),
-    /// Its provisioned throughput, and its on-demand maximum.
+    /// A global index's provisioned throughput and its on-demand maximum.
     IndexThroughput(IndexName, Option<Throughput>, Rates),
-    /// Stamps are ahead of the clocks by the time of this setting's own stamp. It needs feature level 6.
+    /// The offset by which write timestamps run ahead of the clocks. The offset is stored as the
+    /// time of this setting's own stamp. Requires feature level 6.
     Shift,
 }
 
@@ -47,14 +51,15 @@ pub enum Setting {
 const SHIFT: &str = "shift";
 
 impl Replication {
-    /// By how many microseconds the stamps of new writes are ahead of the clocks. Stamps never fall, so after a wrong
-    /// clock has put them ahead, all regions go on from there at the usual rate.
+    /// Returns the number of microseconds by which the timestamps of new writes run ahead of the
+    /// clocks. Timestamps never decrease. So once a wrong clock has pushed them ahead, all regions
+    /// continue from that point at the normal rate.
     #[must_use]
     pub fn shift(&self) -> u64 {
         self.settings.get(SHIFT).map_or(0, |it| it.0.time)
     }
 
-    /// Raises the shift. Where two regions do so at once, the larger one wins.
+    /// Raises the shift. If two regions do so concurrently, the larger shift wins.
     pub fn raise_shift(&mut self, shift: u64) {
         if shift > self.shift() {
             let mut stamp = Stamp::default();
@@ -69,21 +74,21 @@ impl Replication {
         Self { view, settings: BTreeMap::new(), is_deleted_here: false, dismissed: BTreeSet::new() }
     }
 
-    /// All but the settings, for the rules of the core.
+    /// Returns everything except the settings, in the form that the core's membership rules use.
     #[doc(hidden)]
     #[must_use]
     pub fn membership(&self) -> Membership {
         Membership::new(self.view.clone(), self.is_deleted_here, self.dismissed.clone())
     }
 
-    /// These settings with another membership.
+    /// Returns a copy with the same settings and the given membership.
     #[doc(hidden)]
     #[must_use]
     pub fn with(&self, Membership { view, is_deleted_here, dismissed, .. }: Membership) -> Self {
         Self { view, settings: self.settings.clone(), is_deleted_here, dismissed }
     }
 
-    /// Takes in what a peer knows.
+    /// Merges a peer's view and settings into ours. The settings of a removed peer are ignored.
     pub fn merge(&mut self, other: &Self) {
         for (name, setting) in
             other.settings.iter().filter(|_| self.view.state(other.view.own) != State::Removed)

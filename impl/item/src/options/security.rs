@@ -1,4 +1,4 @@
-//! A table's resource policies and its request for encryption. They need feature level 5.
+//! A table's resource policies and its encryption setting. Both require feature level 5.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 pub struct Security {
     /// Whether `SSESpecification` is enabled.
     pub is_encrypted: bool,
-    /// The revision and the text of each policy, by the label of its stream or [`Security::TABLE`].
+    /// The revision and text of each policy. The key is the label of the policy's stream, or
+    /// [`Security::TABLE`] for the table's own policy.
     pub policies: BTreeMap<u64, (u64, String)>,
     /// The latest revision of any policy.
     pub revision: u64,
 }
 
-/// A change of those settings. The order of the variants is the wire form.
+/// A change to a table's security settings. The order of the variants is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SecurityChange {
@@ -23,20 +24,21 @@ pub enum SecurityChange {
     Encryption(bool),
     /// Put or delete a policy.
     Policy {
-        /// The label of its stream, or [`Security::TABLE`].
+        /// The label of the policy's stream, or [`Security::TABLE`] for the table's own policy.
         label: u64,
-        /// Its text.
+        /// The new text of the policy, or `None` to delete it.
         text: Option<String>,
-        /// The revision that it must have now, which is 0 for none.
+        /// The revision that the current policy must have, if any is required. 0 means that there
+        /// must be no policy.
         expected: Option<u64>,
     },
 }
 
 impl Security {
-    /// Stands for the table itself among the labels of its streams.
+    /// The label that denotes the table itself rather than one of its streams.
     pub const TABLE: u64 = 0;
 
-    /// The error of a change that expects another revision.
+    /// The error message for a change whose expected revision does not match.
     pub const OTHER_REVISION: &str =
         "Resource-based policy not found for the provided ExpectedRevisionId";
 
@@ -46,7 +48,7 @@ impl Security {
         *self == Self::default()
     }
 
-    /// Makes a change. A policy that is put again keeps its revision.
+    /// Applies a change. Putting a policy again with the same text keeps its revision.
     ///
     /// # Errors
     /// The message for the client.

@@ -1,7 +1,8 @@
 //! The serialized forms of [`TableOptions`] and [`TableChange`].
 //!
-//! Log entries of feature level 2 hold both, so what later levels added must not change their bytes. It follows
-//! at the end only if it is used, and a bit that level 2 never sets announces it.
+//! Log entries of feature level 2 contain both types, so fields from later levels must not change
+//! that encoding. Such a field is appended only if it is used, and is announced by a flag bit that
+//! level 2 never sets.
 
 use super::{TableChange, TableOptions};
 use serde::de::{Error, SeqAccess, Visitor};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 /// The top-level attributes of a packed item, located once so that many selections are cheap.
 #[derive(Debug)]
 pub struct PackedAttributes<'p> {
-    /// In the order of their names.
+    /// The attributes, sorted by name.
     attributes: Vec<Attribute<'p>>,
 }
 
@@ -19,8 +19,9 @@ struct Attribute<'p> {
 }
 
 impl PackedItem {
-    /// How much work it is to unpack, copy or compare the item: one for each value in it and for each
-    /// 256 bytes, one more for a list, and eight more for a map or a set, which allocates a tree.
+    /// Estimates the work needed to unpack, copy or compare the item. Each value counts 1, and so
+    /// does every 256 bytes. A list counts 1 more. A map or set counts 8 more, because it allocates
+    /// a tree.
     #[must_use]
     pub fn weight(&self) -> usize {
         struct Values(usize);
@@ -45,7 +46,7 @@ impl PackedItem {
         values.0
     }
 
-    /// Its top-level attributes.
+    /// Locates the item's top-level attributes.
     ///
     /// # Panics
     /// Never: the bytes were checked when this was built.
@@ -68,13 +69,13 @@ impl PackedItem {
 }
 
 impl<'p> PackedAttributes<'p> {
-    /// Their names.
+    /// Returns the names of the attributes.
     #[doc(hidden)]
     pub fn into_names(self) -> impl Iterator<Item = &'p str> {
         self.attributes.into_iter().map(|it| it.name)
     }
 
-    /// The item that has only those of the attributes that are named.
+    /// Returns an item that contains only the attributes listed in `names`.
     #[must_use]
     pub fn select<'n>(&self, names: impl Iterator<Item = &'n str>) -> PackedItem {
         let find = |name| self.attributes.binary_search_by_key(&name, |it| it.name).ok();
@@ -82,8 +83,8 @@ impl<'p> PackedAttributes<'p> {
         joined(selected.into_iter().map(|at| &self.attributes[at]))
     }
 
-    /// The item without the attributes that `is_replaced` names, and with those of `new`, all of which
-    /// it must name.
+    /// Returns the item with the attributes that `is_replaced` selects removed, and the attributes
+    /// of `new` added. `is_replaced` must select every attribute of `new`.
     pub(crate) fn replace(
         &self,
         is_replaced: impl Fn(&str) -> bool,
@@ -106,7 +107,7 @@ impl<'p> PackedAttributes<'p> {
     }
 }
 
-/// The item of these attributes, which are in the order of their names.
+/// Builds an item from attributes that are sorted by name.
 fn joined<'a>(attributes: impl ExactSizeIterator<Item = &'a Attribute<'a>>) -> PackedItem {
     let (mut bytes, mut size) = (vec![VERSION], 0);
     push_varint(&mut bytes, attributes.len() as u128);

@@ -7,13 +7,13 @@ use crate::{
 };
 use core::ops::Bound;
 
-/// What a query or a scan means for a table.
+/// The plan for reading one page of a query or scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PagePlan<'d> {
-    /// What to read.
+    /// The layout of the table or index to read.
     pub layout: KeyLayout<'d>,
-    /// Where to read: keys of the table or entries of the index, the start taken into account.
+    /// The range of table keys or index entries to read, narrowed by the start key.
     pub range: StoreRange,
     /// Whether an index entry does not suffice and the item must be read from the table. Only for
     /// local indexes.
@@ -23,9 +23,9 @@ pub struct PagePlan<'d> {
 /// A [`PagePlan`] for a table without [`TableOptions`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadPlan<'d> {
-    /// What to read.
+    /// The table or index to read.
     pub source: Source<'d>,
-    /// Where to read: keys of the table or entries of the index, the start taken into account.
+    /// The range of table keys or index entries to read, narrowed by the start key.
     pub range: StoreRange,
     /// Whether an index entry does not suffice and the item must be read from the table. Only for
     /// local indexes.
@@ -39,7 +39,7 @@ impl<'d> ReadPlan<'d> {
     }
 }
 
-/// The closest [`ReadError`] to why a plan failed.
+/// Converts a planning failure to the closest [`ReadError`].
 pub(super) fn read_error(rejection: Rejection) -> ReadError {
     if let Rejection::Refused(Refusal::Read(error)) = rejection {
         error
@@ -49,7 +49,8 @@ pub(super) fn read_error(rejection: Rejection) -> ReadError {
 }
 
 impl Query {
-    /// Whether the key condition allows nothing after the item with this key. In an index, other items may have the same key.
+    /// Returns whether the key condition rules out every item after the one with this key. Always
+    /// false for an index, where other items may have the same key.
     #[doc(hidden)]
     #[must_use]
     pub fn ends_at(&self, key: &Item) -> bool {
@@ -65,7 +66,7 @@ impl Query {
         self.index.is_none() && tests.len() == key.len() && tests.iter().all(is_last)
     }
 
-    /// Where to read in a table without options.
+    /// Plans the query for a table that has no options.
     ///
     /// # Errors
     /// When the query does not fit the table.
@@ -75,7 +76,7 @@ impl Query {
         Ok(ReadPlan::new(table, self.index.as_ref(), plan))
     }
 
-    /// Where to read.
+    /// Validates the query against the table, and returns the range to read.
     ///
     /// # Errors
     /// When the query does not fit the table.
@@ -113,7 +114,7 @@ impl Query {
 }
 
 impl Scan {
-    /// Where to read in a table without options.
+    /// Plans the scan for a table that has no options.
     ///
     /// # Errors
     /// When the scan does not fit the table.
@@ -123,7 +124,7 @@ impl Scan {
         Ok(ReadPlan::new(table, self.index.as_ref(), plan))
     }
 
-    /// Where to read.
+    /// Validates the scan against the table, and returns the range to read.
     ///
     /// # Errors
     /// When the scan does not fit the table.
@@ -174,7 +175,8 @@ fn layout<'d>(
 }
 
 impl Select {
-    /// Whether returning this of an index entry needs the table's item.
+    /// Returns whether this selection needs attributes that the index lacks, so that the item must
+    /// be fetched from the table.
     fn fetch(&self, layout: KeyLayout<'_>, index: Option<&IndexName>) -> Result<bool, ReadError> {
         let lacking: Vec<&str> = match self {
             Self::Count | Self::AllProjected => return Ok(false),

@@ -1,4 +1,5 @@
-//! Conditions against a twin that evaluates them by recursion and compares values its own way.
+//! Tests conditions against a reference implementation that evaluates them recursively and has its
+//! own comparison of values.
 #![allow(
     clippy::wildcard_enum_match_arm,
     reason = "the twin names what holds, and the rest does not"

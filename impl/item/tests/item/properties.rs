@@ -1,4 +1,5 @@
-//! Properties of numbers, keys and packings, each against a twin that is too simple to be wrong.
+//! Property tests of numbers, keys and packed items, each against a very simple reference
+//! implementation.
 
 use bigdecimal::BigDecimal;
 use proptest::prelude::*;
@@ -105,7 +106,8 @@ proptest! {
         let twin = |(p, s): &(Vec<u8>, Vec<u8>)| (Token::of(p), p.clone(), s.clone());
         let keys = (key(&parts[0]), key(&parts[1]));
         prop_assert_eq!(keys.0.cmp(&keys.1), twin(&parts[0]).cmp(&twin(&parts[1])));
-        // The token alone would hide a wrong escape: compare what follows it as well.
+        // The tokens decide the order, which would hide an escaping bug. So also compare the bytes
+        // after the token.
         let (left, right) = (&keys.0.as_bytes()[16..], &keys.1.as_bytes()[16..]);
         prop_assert_eq!(left.cmp(right), parts[0].cmp(&parts[1]));
     }
@@ -126,8 +128,8 @@ proptest! {
         prop_assert_eq!(read, item);
     }
 
-    /// One wrong byte anywhere gives an error or another item, never a panic, and what is accepted
-    /// is canonical: packing it again gives the same bytes.
+    /// Changing any one byte gives an error or another item, but never a panic. Any bytes that are
+    /// accepted are canonical: packing their item again gives the same bytes.
     #[test]
     fn damaged_packings_are_refused_or_canonical(
         item in item(), at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<bool>(),
@@ -240,7 +242,7 @@ proptest! {
         prop_assert_eq!(a.plus(a.negated()), Ok(Number::ZERO));
     }
 
-    /// Close to each other, where digits cancel and carries run through.
+    /// Adds numbers of similar magnitude, for which digits cancel and carries propagate.
     #[test]
     fn sums_of_like_numbers_are_exact(a in any::<i64>(), b in any::<i64>(), scale in -100_i16..80) {
         let number = |value: i64| {

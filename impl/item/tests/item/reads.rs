@@ -1,4 +1,5 @@
-//! Where queries and scans read: ranges against a filter over all keys, and what a table refuses.
+//! Tests the key ranges of queries and scans against a filter over all keys, and tests which reads
+//! a table refuses.
 
 use proptest::prelude::*;
 use ringleader_item::capacity::ReturnCapacity;
@@ -20,7 +21,7 @@ fn index(name: &str) -> IndexName {
     IndexName::new(name).unwrap()
 }
 
-/// A table `p`, `s` with a local index over `l` and two global ones over `g`.
+/// Returns a table keyed by `p` and `s`, with a local index on `l` and two global indexes on `g`.
 fn table() -> TableDefinition {
     let schema = |partition, sort: Option<KeyAttribute>| KeySchema { partition, sort };
     let global = |name: &str, sort, projection| GlobalIndex {
@@ -277,7 +278,7 @@ fn a_test() -> impl Strategy<Value = KeyTest> {
     ]
 }
 
-/// The test as a condition on the attribute: the twin.
+/// The reference implementation: evaluates the key test as a condition on the attribute.
 fn passes(test: &KeyTest, name: &str, item: &Item) -> bool {
     let attribute = || Operand::Path(Path::attribute(name));
     let compare = |comparator, value: &AttributeValue| Predicate::Compare {
@@ -306,8 +307,8 @@ fn passes(test: &KeyTest, name: &str, item: &Item) -> bool {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
-    /// A range holds exactly the items that pass, in the table and in an index, and the places of
-    /// the items are in the order of their keys.
+    /// A range contains exactly the items that pass the test, both in the table and in an index.
+    /// The items' encoded keys sort in key order.
     #[test]
     fn ranges_hold_what_passes(
         test in a_test(),

@@ -1,5 +1,5 @@
-//! What updates do to items: each rule as a case, then random updates against a twin that rebuilds
-//! the item instead of changing it in place.
+//! Tests what updates do to items: one case for each rule, then random updates against a reference
+//! implementation that rebuilds the item instead of changing it in place.
 #![allow(clippy::option_option, reason = "the twin has three outcomes and stays small")]
 #![allow(clippy::wildcard_enum_match_arm, reason = "a new type would be an error to the twin")]
 
@@ -142,7 +142,7 @@ fn each_clause_changes_what_the_guide_says() {
             "related",
             Some(list(&["B", "c", "d", "e", "z"])),
         ),
-        // The sixth element was not there before the update: nothing to remove.
+        // The element to remove did not exist before the update, so nothing is removed.
         (
             vec![remove("related.6"), set("related.8", "x".into()), set("related.9", "y".into())],
             "related",
@@ -173,7 +173,7 @@ fn values_are_computed_from_the_item_before() {
     ];
     let after = updated(swap).unwrap();
     assert_eq!((after.get("price"), after.get("name")), (Some(&"p".into()), Some(&number("52"))));
-    // Whichever of the two places is changed first.
+    // The swap works regardless of which of the two paths is changed first.
     let swap = vec![
         compute("price", vec![ValueStep::Path(path("colours"))]),
         compute("colours", vec![ValueStep::Path(path("price"))]),
@@ -261,7 +261,7 @@ fn what_is_no_update_is_refused() {
     }
 }
 
-/// A value as an expression tree, which the twin evaluates by recursion.
+/// A value as an expression tree, which the reference implementation evaluates recursively.
 #[derive(Clone, Debug)]
 enum Tree {
     Path(Path),
@@ -307,7 +307,8 @@ impl Tree {
     }
 }
 
-/// What an action does to the value in its place: `None` stands for no value there.
+/// Returns the value at an action's path after the action. The outer `None` is an error, and the
+/// inner `None` means that no value is there.
 fn place_after(
     action: &(Action, Option<Tree>),
     old: Option<&AttributeValue>,
@@ -334,8 +335,8 @@ fn place_after(
 
 type Below<'a> = (&'a [PathElement], &'a (Action, Option<Tree>));
 
-/// The twin: the value after those actions that lead to it or below it, built anew. Outer `None`
-/// is an error, inner `None` no value.
+/// The reference implementation: rebuilds a value, applying the actions that target it or something
+/// inside it. The outer `None` is an error, and the inner `None` means that there is no value.
 fn rebuilt(
     old: Option<&AttributeValue>,
     below: &[Below<'_>],
@@ -406,7 +407,7 @@ fn a_path() -> impl Strategy<Value = Path> {
         ]
     };
     let any = (prop::sample::select(vec!["a", "b", "c"]), prop::collection::vec(element(), 0..3));
-    // Several places in one list are where order matters.
+    // Often generate several paths into the same list, because that is where order matters.
     let listed = ((0_u32..5).prop_map(PathElement::Index), prop::collection::vec(element(), 0..2));
     let listed = listed.prop_map(|(first, rest)| ("a", [vec![first], rest].concat()));
     prop_oneof![any, listed].prop_map(|(root, elements)| Path { root: root.into(), elements })
@@ -476,7 +477,8 @@ fn a_place_is_one_of_the_item_before() {
         root: "a".into(),
         elements: indexes.iter().copied().map(PathElement::Index).collect(),
     };
-    // What is appended becomes a[0], which was not there to remove anything from.
+    // The appended value becomes `a[0]`. It did not exist before the update, so removing from it is
+    // an error.
     let program = UpdateProgram::new(vec![
         Action::Remove { path: path(&[0, 0]) },
         Action::Set { path: path(&[1]), value: vec![ValueStep::Value(empty)] },

@@ -1,5 +1,5 @@
-//! Requests travel between nodes: they survive the way, and bytes that no node sends are refused or
-//! can be carried out, never a panic.
+//! Tests the serialization of requests between nodes. Requests survive a round trip, and arbitrary
+//! bytes are either rejected or can be executed without a panic.
 
 use proptest::prelude::*;
 use ringleader_item::{

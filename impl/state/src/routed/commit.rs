@@ -14,13 +14,13 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub struct Transaction {
     pub(super) id: TransactionId,
-    /// The primary comes first.
+    /// The locations of the transaction's items, with the primary first.
     pub(super) items: Vec<Location>,
     pub(super) token: Option<RequestToken>,
     pub(super) coordinator: Coordinator,
     /// The group in which recovery has found the commit record.
     pub(super) holder: Option<GroupId>,
-    /// The earliest time of the commit, if a part is in a table that is archived.
+    /// The earliest allowed commit time, if a part is in a table that is archived.
     pub(super) earliest_ms: Option<u64>,
 }
 
@@ -31,13 +31,13 @@ fn own_answer<R: Routing>(answer: request::Answer) -> Result<Answer, R::Error> {
     Ok(answer)
 }
 
-/// Where a step for some parts goes.
+/// The group to which a step for some of a transaction's parts is sent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Destination<'t> {
     /// A home group, or a partition of the parts' own table.
     Owner(GroupId),
-    /// The home group of a table whose name the router has cached for another table. A partition of that other
-    /// table knows nothing about this one.
+    /// The table's home group. Used if the router's cached map belongs to another table with the
+    /// same name, whose partitions know nothing about this table.
     Home(&'t TableName, TableId),
 }
 
@@ -49,7 +49,8 @@ impl<'t> Destination<'t> {
         Self::Owner(router.owner(table, None, token_of(key)))
     }
 
-    /// Returns as [`Routing::write`]. A table that is gone answers [`Answer::OtherTable`]: its locks went with it.
+    /// Sends the operation, with the same result as [`Routing::write`]. If the table no longer
+    /// exists, returns [`Answer::OtherTable`], because its locks were deleted with it.
     async fn write<R: Routing>(
         self,
         router: &R,
@@ -67,7 +68,7 @@ impl<'t> Destination<'t> {
     }
 }
 
-/// The table that has a name now.
+/// Returns the id of the table that currently has this name, if there is one.
 async fn table_id<R: Routing>(router: &R, name: &TableName) -> Result<Option<TableId>, R::Error> {
     match router.read(router.home(name), &request::Read::Table(name.clone())).await {
         Ok(Some(request::Found::Table(table))) => Ok(Some(table.description().id)),
@@ -154,8 +155,11 @@ impl Transaction {
         Ok(())
     }
 
-    /// The outcome, the parts that are finished, and the time of a commit. While the primary's table is being
-    /// deleted the error is that it is missing, and a partition that cannot be routed to may hold a commit record.
+    /// Has the primary's group decide the transaction. Returns the decision, the parts that are
+    /// already finished, and the commit time.
+    ///
+    /// While the primary's table is being deleted, this fails with a missing-table error, because a
+    /// partition that can no longer be routed to may hold a commit record.
     async fn decide<R: Routing>(
         &self,
         router: &R,
@@ -168,7 +172,8 @@ impl Transaction {
         };
         let mut answer = self.ask_primary(router, decide.clone()).await?;
         if answer == Answer::OtherTable {
-            // A later table of that name may have answered. Only the home group knows about the primary's.
+            // The answer may have come from a later table with the same name. Only the home group
+            // knows what became of the primary's table.
             let table = &self.items[0].table;
             let of_home =
                 router.write(router.home(table), request::Operation::TwoPhase(decide)).await?;
@@ -184,7 +189,8 @@ impl Transaction {
         }
     }
 
-    /// Deletes the commit record, if that is the next step. After a failure, recovery deletes it.
+    /// Deletes the commit record, if that is the next step. If this fails, recovery deletes the
+    /// record later.
     pub async fn forget(&self, router: &impl Routing) {
         if self.coordinator.step() == Step::Forget {
             let decision = self.coordinator.decision();

@@ -1,7 +1,8 @@
 //! Delivers the change records of a table partition to its global indexes.
 //!
-//! Nothing here is remembered between steps. Each step starts from what the group has committed, and every
-//! command may be repeated, so a step can end anywhere and a deposed leader does no harm.
+//! This module keeps no state between steps. Each step starts from what the group has committed,
+//! and every command is safe to repeat. A step can therefore be interrupted anywhere, and a deposed
+//! leader does no harm.
 
 use super::join::join_all;
 use super::{Failure, Routing};
@@ -11,15 +12,16 @@ use ringleader_item::{TableId, TableName};
 use ringleader_table::changes::{Answer, Batch, Delivery, Found, Operation, Read, Work};
 use ringleader_table::request;
 
-/// Index partitions that one group writes to at the same time.
+/// The maximum number of index partitions that one group writes to concurrently.
 const FAN_OUT_MAX: usize = 32;
 
-/// What the leader of a table partition needs beside a router of type `R`.
+/// The services that the leader of a table partition provides for feeding indexes, in addition to a
+/// router of type `R`.
 pub trait Leader<R: Routing> {
-    /// Has an operation committed in the partition.
+    /// Proposes an operation in the partition, and waits until it is committed.
     fn propose(&self, operation: Operation) -> impl Future<Output = Result<(), R::Error>>;
 
-    /// A strong read at the group that holds the change records of a token.
+    /// Performs a strong read at the group that holds the change records for `token`.
     fn read_log(
         &self,
         table: (&TableName, TableId),
@@ -27,11 +29,12 @@ pub trait Leader<R: Routing> {
         read: Read,
     ) -> impl Future<Output = Result<Found, R::Error>>;
 
-    /// [`Batch::into_deliveries`], which may take long.
+    /// Runs [`Batch::into_deliveries`], which may take a long time.
     fn deliveries(&self, batch: Batch) -> impl Future<Output = Vec<Delivery>>;
 }
 
-/// Does what [`Read::Work`] has found. False if the partition has to wait for something.
+/// Performs the work that [`Read::Work`] returned. Returns false if the partition has to wait for
+/// something.
 ///
 /// # Errors
 /// When a group fails. The step may be repeated.
@@ -53,7 +56,7 @@ pub async fn feed_indexes<R: Routing>(
         }
         leader.propose(Operation::Advance { table: work.table, delivered }).await?;
     }
-    // The home group learns which indexes this partition has backfilled.
+    // Report to the home group which indexes this partition has backfilled.
     for index in work.filled {
         let filled = Operation::Filled { index: index.clone(), range: work.range };
         let answer =
@@ -64,7 +67,8 @@ pub async fn feed_indexes<R: Routing>(
     Ok(takes_over || advances)
 }
 
-/// Lets the right half of a split begin to deliver, if its parent has delivered all that came before.
+/// Lets the right half of a split start delivering, if its parent has delivered all records from
+/// before the split. Returns whether it has started.
 async fn take_over<R: Routing>(
     leader: &impl Leader<R>,
     work: &Work,
@@ -79,7 +83,7 @@ async fn take_over<R: Routing>(
     leader.propose(Operation::TakeOver { table, parent }).await.map(|()| true)
 }
 
-/// Has deliveries applied in every index partition that they concern.
+/// Applies the deliveries in every index partition that they concern.
 async fn deliver<R: Routing>(
     router: &R,
     table: &TableName,
@@ -98,7 +102,8 @@ async fn deliver<R: Routing>(
     Ok(())
 }
 
-/// Delivers to what was one index partition when the map was cached.
+/// Delivers the updates for one index partition of the cached map. If that partition has split
+/// since, continues with the rest of its range.
 async fn deliver_part<R: Routing>(
     router: &R,
     table: &TableName,
@@ -110,7 +115,8 @@ async fn deliver_part<R: Routing>(
         let request::Answer::Changes(Answer::Delivered(owned)) =
             router.write_at(target, &operation).await?
         else {
-            // The index is deleted and this partition will hear of it, or the map is that of an earlier index.
+            // Either the index was deleted and this partition has yet to learn of it, or the cached
+            // map belongs to an earlier index.
             router.check_map(table).await;
             return Err(R::error(Failure::StaleMap(format!("the index {}", part.index.name))));
         };

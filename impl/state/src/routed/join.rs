@@ -2,8 +2,8 @@
 
 use std::task::Poll;
 
-/// Runs futures at the same time, and returns their results in order. Each wake polls all that are unfinished,
-/// so it suits at most a few hundred.
+/// Runs futures concurrently, and returns their results in order. Each wake-up polls all unfinished
+/// futures, so use this for at most a few hundred.
 pub(super) async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let mut all: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();
     std::future::poll_fn(|context| {

@@ -1,7 +1,8 @@
 //! Work that takes requests to several groups: transactions, their recovery, and feeding global indexes.
 //!
-//! These are futures without a runtime, a clock or randomness. They reach groups through [`Routing`], so the
-//! server runs them on tokio and the simulator in virtual time. Any of them may be dropped at any point.
+//! The work is written as futures that use no runtime, clock or randomness. They reach groups
+//! through [`Routing`], so the server can run them on tokio and the simulator in virtual time. Any
+//! of these futures may be dropped at any point.
 //!
 //! | module | holds |
 //! |---|---|
@@ -32,7 +33,7 @@ pub use crate::compat::Router;
 
 use routing::Routing;
 
-/// Why work has failed, if no group has refused it.
+/// A failure of routed work, other than a refusal by a group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Failure {
@@ -42,7 +43,7 @@ pub enum Failure {
     /// The transaction may or may not take effect.
     #[error("the outcome is unknown")]
     OutcomeUnknown,
-    /// The cached map of a table or an index was that of an earlier one with its name.
+    /// The cached partition map belonged to an earlier table or index with the same name.
     #[error("no partition of {0} took the request")]
     StaleMap(String),
 }

@@ -1,5 +1,6 @@
-//! A read transaction that spans groups or has met a lock: it reads all items, and then takes the steps of a
-//! [`Validation`]. Without concurrent writes that is one more round.
+//! Runs a read transaction that spans groups or has encountered a lock. It first reads all items,
+//! and then follows the steps of a [`Validation`]. Without concurrent writes, validation takes one
+//! more round of requests.
 
 use super::join::join_all;
 use super::{Failure, Routing};
@@ -14,15 +15,16 @@ use ringleader_table::request::{self, Read};
 use ringleader_table::two_phase::{Found, ItemState, Location};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Attempts that writes may spoil before the transaction is cancelled. With the router's pauses they outlast the
-/// recovery of a transaction whose coordinator has died.
+/// The number of attempts that may conflict with writes before the transaction is canceled.
+/// Together with the router's back-off, these attempts last longer than the recovery of a
+/// transaction whose coordinator has died.
 const CONFLICTS_MAX: usize = 32;
 
 /// The items of one group, by their positions in the transaction.
 struct Share {
     group: GroupId,
     positions: Vec<usize>,
-    /// The log index at which they were read.
+    /// The log index at which the items were read.
     read_at: u64,
 }
 
@@ -35,10 +37,11 @@ impl Share {
 
 type Items = (Vec<Option<PackedItem>>, Vec<Consumed>);
 
-/// Reads items that were all current at one moment. Returns them, and what they cost in each group.
+/// Reads a set of items that were all current at the same moment. Returns the items, and the
+/// capacity consumed in each group.
 ///
 /// # Errors
-/// When writes spoil every attempt, the items are too large, or a group fails.
+/// When every attempt conflicts with a write, the items are too large, or a group fails.
 pub async fn read_in_two_rounds<R: Routing>(
     router: &R,
     gets: &TransactGet,
@@ -99,7 +102,8 @@ async fn observe<R: Routing>(
     Ok(Some((items, consumed)))
 }
 
-/// The positions of the items that spoil the attempt. `None` if the map was stale.
+/// Validates the first round. Returns the positions of the items that conflict with a write, or
+/// `None` if the map was stale.
 async fn validate<R: Routing>(
     router: &R,
     gets: &TransactGet,
@@ -138,8 +142,8 @@ async fn validate<R: Routing>(
     }
 }
 
-/// The state of each item. Unless `by_item`, or at a leader of an earlier release, one changed or locked item makes
-/// all of its group count as written.
+/// Returns the state of each item. If `by_item` is false, or a leader runs an earlier release, one
+/// changed or locked item makes all items of its group count as written.
 async fn check<R: Routing>(
     router: &R,
     gets: &TransactGet,
@@ -172,7 +176,8 @@ async fn check<R: Routing>(
     Ok(Some(all))
 }
 
-/// False only if the owner of every primary says that it has no commit record.
+/// Returns whether any of these transactions may have committed. Returns false only if the owner of
+/// every primary reports that it has no commit record.
 async fn may_any_be_committed<R: Routing>(
     router: &R,
     writers: BTreeMap<TransactionId, Location>,
@@ -185,10 +190,12 @@ async fn may_any_be_committed<R: Routing>(
     found.is_none_or(|all| all.iter().any(|it| *it != Found::MayBeCommitted(false)))
 }
 
-/// False only if the home group of every table says that its deletion has not begun.
+/// Returns whether any of these tables may be in the process of being deleted. Returns false only
+/// if every table's home group reports that no deletion has begun.
 ///
-/// A commit skips its parts in a table that is being deleted, and then deletes its record. A partition that has yet to learn
-/// of the deletion still has the lock and the old item, so there a missing record does not prove that nothing was committed.
+/// A commit skips its parts in a table that is being deleted, and then deletes its commit record. A
+/// partition that has not yet learned of the deletion still has the lock and the old item. For such
+/// a table, a missing commit record therefore does not prove that the transaction did not commit.
 async fn may_any_be_deleted<R: Routing>(router: &R, tables: BTreeSet<&TableName>) -> bool {
     let reads = tables.into_iter().map(|name| async move {
         let found = router.read(router.home(name), &Read::Table(name.clone())).await;

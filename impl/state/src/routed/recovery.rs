@@ -9,18 +9,19 @@ use ringleader_table::two_phase::Unfinished;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A transaction that stays unfinished for this long is taken over: longer than an election.
+/// The time after which an unfinished transaction is taken over. It is longer than an election
+/// takes.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
-/// Transactions that one group recovers at a time.
+/// The maximum number of transactions that one group recovers concurrently.
 const CONCURRENT_MAX: usize = 32;
 
-/// Since when a leader has seen each unfinished transaction of its group.
+/// The time at which a leader first saw each unfinished transaction of its group.
 #[derive(Debug, Default)]
 pub struct Watch(BTreeMap<TransactionId, Duration>);
 
 impl Watch {
-    /// Takes all unfinished transactions of the group at a time of a monotonic clock, and returns those that
-    /// are to be taken over.
+    /// Returns the transactions that have been unfinished for long enough to be taken over. `all`
+    /// holds every unfinished transaction of the group, and `now` comes from a monotonic clock.
     pub fn stalled(
         &mut self,
         mut all: BTreeMap<TransactionId, Unfinished>,

@@ -1,6 +1,7 @@
-//! What the work of [`super`] needs from a router.
+//! The interface that the work in [`super`] needs from a router.
 //!
-//! The parent does not export the trait: a glob import would make the methods of the released `Router` ambiguous.
+//! The parent module does not re-export the trait, because a glob import would then make the
+//! methods of the released `Router` trait ambiguous.
 
 use super::Failure;
 use ringleader_core::host::GroupId;
@@ -8,14 +9,14 @@ use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{Get, IndexName, Refusal, TableId, TableName};
 use ringleader_table::request::{Answer, Found, Operation, Read};
 
-/// A router: a cached map of partitions, and the way to their groups.
+/// A router, which caches the map of partitions and sends requests to their groups.
 pub trait Routing {
     /// Why a request has failed.
     type Error: From<Refusal>;
     /// The redirects that one request has followed.
     type Retries: Default;
 
-    /// The error for a failure.
+    /// Converts a failure to the router's error type.
     fn error(failure: Failure) -> Self::Error;
 
     /// Whether an error stands for [`Refusal::TableNotFound`].
@@ -27,8 +28,9 @@ pub trait Routing {
     /// The cached owner of a token of a table or of its global index.
     fn owner(&self, table: &TableName, index: Option<&IndexName>, token: Token) -> GroupId;
 
-    /// The table whose partitions the cached owners of a name are. It may be an earlier or a later one than the
-    /// caller means. A router whose tables are never deleted need not say.
+    /// Returns the id of the table whose partitions are cached under this name. That may be an
+    /// earlier or a later table than the one that the caller means. A router whose tables are never
+    /// deleted may return `None`.
     fn cached_table(&self, _table: &TableName) -> Option<TableId> {
         None
     }
@@ -39,22 +41,24 @@ pub trait Routing {
     /// The cached ranges of a global index.
     fn index_ranges(&self, table: &TableName, index: &IndexName) -> Vec<KeyRange>;
 
-    /// Has a group evaluate an operation at most once. `None` if it had no effect because the map was stale.
-    /// A rejection is an error.
+    /// Sends an operation to a group, which evaluates it at most once. Returns `None` if it had no
+    /// effect because the map was stale. A rejection is returned as an error.
     fn write(
         &self,
         group: GroupId,
         operation: Operation,
     ) -> impl Future<Output = Result<Option<Answer>, Self::Error>>;
 
-    /// The same in the group that owns a token of a table or of its global index. It follows redirects.
+    /// Sends an operation to the group that owns a token of a table or of its global index, and
+    /// follows redirects. The operation is evaluated at most once.
     fn write_at(
         &self,
         target: (&TableName, Option<&IndexName>, Token),
         operation: &Operation,
     ) -> impl Future<Output = Result<Answer, Self::Error>>;
 
-    /// A strong read, which waits for locks. Returns as [`Routing::write`].
+    /// Performs a strong read, which waits for locks. A stale map and a rejection are reported as
+    /// by [`Routing::write`].
     fn read(
         &self,
         group: GroupId,
@@ -67,6 +71,6 @@ pub trait Routing {
         retries: &mut Self::Retries,
     ) -> impl Future<Output = Result<(), Self::Error>>;
 
-    /// Forgets the map of a table if its partitions are not the cached ones any more.
+    /// Drops the cached map of a table if it no longer matches the table's partitions.
     fn check_map(&self, table: &TableName) -> impl Future<Output = ()>;
 }

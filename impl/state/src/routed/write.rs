@@ -9,16 +9,18 @@ use ringleader_table::partition::Schema;
 use ringleader_table::two_phase::{self, Answer, Operation};
 use std::collections::BTreeMap;
 
-/// How an attempt has ended, unless it is cancelled or has failed.
+/// The result of an attempt that was not canceled and did not fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Ended {
-    /// It has committed. This is what it cost in each group, and its item collections.
+    /// The transaction committed. Holds the capacity consumed in each group, and the item
+    /// collections.
     Committed(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>),
-    /// A request with its token has committed before. Its parts may still be locked, so read each item strongly
-    /// before answering the client.
+    /// A request with the same token has already committed. Its items may still be locked, so do a
+    /// strong read of each item before answering the client.
     Repeated,
-    /// It had no effect. The next attempt needs fresh schemas, and a number above this one.
+    /// The attempt had no effect. The next attempt needs fresh schemas, and a transaction number
+    /// above this value.
     Again(u64),
 }
 
@@ -26,10 +28,10 @@ pub enum Ended {
 struct Votes<R: Routing> {
     consumed: Vec<Consumed>,
     collections: BTreeMap<TableName, Vec<ItemCollection>>,
-    /// By part. Empty unless a part is cancelled.
+    /// The cancellation reasons, by part. Empty unless a part is canceled.
     reasons: BTreeMap<usize, CancellationReason>,
     is_repeated: bool,
-    /// The next attempt needs a number above this.
+    /// If set, the transaction must be retried with a number above this value.
     again: Option<u64>,
     error: Option<R::Error>,
 }
@@ -40,7 +42,7 @@ impl<R: Routing> Votes<R> {
         Self { consumed, collections, reasons, is_repeated: false, again: None, error: None }
     }
 
-    /// Returns whether the parts are locked.
+    /// Records the answer to a prepare. Returns whether its parts are now locked.
     fn add(&mut self, parts: Parts, answer: Result<Answer, R::Error>) -> bool {
         match answer {
             Ok(
@@ -58,14 +60,14 @@ impl<R: Routing> Votes<R> {
             Ok(Answer::BelowFloor(floor)) => self.again = Some(floor.0),
             Ok(Answer::OtherTable) => self.again = self.again.or(Some(0)),
             Ok(_) => self.error = Some(R::error(Failure::NotUnderstood)),
-            // The primary's group knows the request token, so its error comes first.
+            // The primary's group checks the request token, so its error takes precedence.
             Err(error) if self.error.is_none() || parts.contains(0) => self.error = Some(error),
             Err(_) => {}
         }
         false
     }
 
-    /// What the abort of a transaction with so many parts means.
+    /// Returns the result of an aborted transaction that has `count` parts.
     fn aborted(mut self, count: usize) -> Result<Ended, R::Error> {
         if self.is_repeated {
             return Ok(Ended::Repeated);
@@ -74,7 +76,8 @@ impl<R: Routing> Votes<R> {
             return Err(error);
         }
         if self.again.is_some() || self.reasons.is_empty() {
-            // Without a refusal, recovery has aborted a slow attempt, or the primary's table is gone.
+            // If no part was refused, then recovery aborted a slow attempt or the primary's table
+            // is gone.
             return Ok(Ended::Again(self.again.unwrap_or(0)));
         }
         let reason = |part| self.reasons.remove(&part).unwrap_or(CancellationReason::None);
@@ -83,7 +86,8 @@ impl<R: Routing> Votes<R> {
 }
 
 impl Transaction {
-    /// A new attempt of a request with this fingerprint. `schemas` are those of its tables.
+    /// Starts a new attempt of a request with this fingerprint. `schemas` holds the schemas of the
+    /// request's tables.
     ///
     /// # Errors
     /// When the request is invalid.
@@ -137,7 +141,8 @@ impl Transaction {
         match (self.coordinator.decision(), ended) {
             // Recovery releases the locks that are left.
             (Some(Decision::Abort), _) => votes.aborted(self.items.len()),
-            // A client that hears of a commit must find it in every query and scan, so all parts must be finished.
+            // Once a client is told of a commit, every query and scan must show it, so all parts
+            // must be finished first.
             (Some(_), Ok(())) => Ok(Ended::Committed(votes.consumed, votes.collections)),
             (None, Err(error)) if R::is_table_missing(&error) => Err(error),
             _ => Err(R::error(Failure::OutcomeUnknown)),

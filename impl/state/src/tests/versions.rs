@@ -1,4 +1,4 @@
-//! Requests and results keep the bytes and the meaning of each version.
+//! Tests that requests and results keep the encoding and the meaning of each version.
 
 use super::state;
 use crate::codec::{self, EncodeError, VERSION_2_TAG, VERSION_3_TAG, encode};
@@ -43,7 +43,7 @@ fn a_command_has_the_bytes_of_its_level_and_comes_back_from_them() {
     let (lag, session) = (5_u32, Some(Session::new(8, 9)));
     let mut command = Command::new(Operation::Delete(delete), 7);
     (command.index_lag_ms, command.session) = (lag, session);
-    // Each version adds its fields and the number of its variant `Base`.
+    // Each version prepends its own fields and the index of its `Base` variant.
     let entries = [
         (encode(&old), Version::V1, (0, 0, None)),
         (encode(&(VERSION_2_TAG, 7_u64, lag, 0_u32, &old)), Version::V2, (7, lag, None)),

@@ -1,4 +1,5 @@
-//! Change records and their two readers, a global index and a stream, while the table and the index split.
+//! A model of change records and their two consumers, a global index and a stream, while the table
+//! and the index split.
 //!
 //! An item's color is its key in the index, so a write can move its entry between two index partitions. Every write
 //! gives the item a higher number.
@@ -45,9 +46,9 @@ type Image = Option<(u8, usize)>;
 struct View {
     /// Each item that the group owns.
     items: [Option<Image>; ITEMS],
-    /// For each color that it owns in an active index, the entry of each item.
+    /// The entry of each item, for each color that the group owns in an active index.
     entries: [Option<[Image; ITEMS]>; COLORS],
-    /// The records of its shards, with the item that each concerns.
+    /// The records of the group's shards, each with the item that it concerns.
     records: Vec<(ShardId, usize, [Image; 2])>,
     has_index_work: bool,
     awaits_parent: bool,
@@ -57,7 +58,7 @@ fn index_name() -> IndexName {
     IndexName::new("by-color").unwrap()
 }
 
-/// Which of the three ids an attribute holds.
+/// Returns which of the three ids an attribute holds.
 fn position(item: &PackedItem, attribute: &str) -> usize {
     ids().iter().position(|id| item.get(attribute) == Some((*id).into())).unwrap()
 }
@@ -141,14 +142,14 @@ struct State {
     cluster: cluster::State,
     /// Every image that each item has had.
     histories: [Vec<Image>; ITEMS],
-    /// By color and item: the entry, and the highest number that it has had.
+    /// The index entry and the highest number that it has had, by color and item.
     entries: [[(Image, u8); ITEMS]; COLORS],
     is_out_of_order: bool,
     /// Whether a trim has come after the end of the retention.
     is_expired: bool,
 }
 
-/// What the owner of something shows, if exactly one group does.
+/// Returns the only element of `shown`, or `None` unless exactly one group supplied a value.
 fn only<T>(mut shown: impl Iterator<Item = T>) -> Option<T> {
     shown.next().filter(|_| shown.next().is_none())
 }
@@ -327,7 +328,7 @@ fn cluster(has_stream: bool, has_index: bool) -> Cluster {
     let (mut cluster, mut table) = (Cluster::new(), orders());
     table.options.stream = has_stream.then(|| Stream::new(StreamView::NewAndOldImages));
     table.description.definition.global_indexes.extend(has_index.then(by_color));
-    // One item is older than the partition.
+    // Write one item before the table is detached into its own partition, and one after.
     cluster.prepare([
         create(&table),
         put(0, 1, 0),
@@ -338,7 +339,7 @@ fn cluster(has_stream: bool, has_index: bool) -> Cluster {
     cluster
 }
 
-/// Explores every state, of which there must be so many.
+/// Explores every state, and asserts that their number is `states`.
 fn check(name: &'static str, mut cluster: Cluster, scripts: &[&[Program]], states: usize) {
     cluster.leader_maps = vec![cluster.map()];
     for script in scripts {

@@ -1,8 +1,9 @@
 //! Groups, clients and the background work of leaders: the state and the steps that all models share.
 //!
-//! A step delivers one request and its reply. Any request may be delayed for any time, which also stands for the crash
-//! of its sender. A request that times out may still arrive later. A leader may begin its work at any moment, from what
-//! its group holds then, and may drop it at any point. Every task begins with a map that may be stale.
+//! A step delivers one request and its reply. Any request may be delayed indefinitely, which also
+//! models a crash of its sender. A request that times out may still arrive later. A leader may
+//! begin its work at any moment, based on its group's state at that moment, and may drop the work
+//! at any point. Every task begins with a map that may be stale.
 
 use crate::engine::Forking;
 use crate::group::{Groups, Reply, Request, Version};
@@ -28,7 +29,7 @@ pub(crate) struct State {
     /// Commands that have timed out and are still on their way.
     late: BTreeSet<Call>,
     timeouts: u8,
-    /// Whether a replica that restarts would differ from one that does not.
+    /// Whether a restarted replica would differ from one that kept running.
     pub(crate) diverges: bool,
 }
 
@@ -46,7 +47,7 @@ pub(crate) enum Sender {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// The request at a position of a task arrives, and is answered.
+    /// The task's request at this position arrives and is answered.
     Deliver(Sender, usize, Call),
     TimeOut(Sender, usize, Call),
     ArriveLate(Call),
@@ -61,11 +62,11 @@ impl Action {
     }
 }
 
-/// What a step shows to the properties.
+/// The observations of one step, which the properties check.
 #[derive(Default)]
 pub(crate) struct Event {
     pub(crate) sender: Option<Sender>,
-    /// What a group has evaluated.
+    /// The request that a group evaluated in this step, and its reply.
     pub(crate) evaluated: Option<(Arc<Request>, Arc<Reply>)>,
     pub(crate) outcome: Option<Arc<Outcome>>,
 }
@@ -84,7 +85,7 @@ pub(crate) struct Cluster {
     due: FxHashMap<(GroupId, Version), Arc<[Task]>>,
 }
 
-/// What the leader of a group has to do.
+/// Returns the background work that is due for the leader of a group.
 fn work_of(group: GroupId, tables: &Tables<Forking>) -> Vec<Program> {
     let unfinished = tables.unfinished_transactions().into_iter();
     let mut work: Vec<_> = unfinished.map(|(id, it)| Program::Recover(group, id, it)).collect();
@@ -92,7 +93,7 @@ fn work_of(group: GroupId, tables: &Tables<Forking>) -> Vec<Program> {
         Read::Changes(changes::Read::Work { until_unix_ms: u64::MAX }),
         partition::Read::Unconfirmed(None).into(),
     ];
-    // Of all maintenance, only the removal of a deleted table's locks concerns a property.
+    // The only maintenance that affects a property is the removal of a deleted table's locks.
     if !work.is_empty() && tables.partitions().iter().any(|it| it.is_deleted && !it.is_home) {
         reads.push(Read::Maintenance { now_unix_ms: schema::NOW_UNIX_MS });
     }
@@ -117,7 +118,8 @@ impl Cluster {
         cluster
     }
 
-    /// Moves the initial state past these programs and the work that they cause.
+    /// Runs these programs, and the work that they cause, to completion. The result becomes the
+    /// initial state.
     pub(crate) fn prepare(&mut self, programs: impl IntoIterator<Item = Program>) {
         for program in programs {
             self.add_client([program]);
@@ -132,7 +134,7 @@ impl Cluster {
         }
     }
 
-    /// The map that is right in the initial state.
+    /// Returns an up-to-date map for the initial state.
     pub(crate) fn map(&self) -> Map {
         let mut map = Map::default();
         for (group, version) in &self.initial.groups {
@@ -152,12 +154,12 @@ impl Cluster {
         self.scripts.push(script);
     }
 
-    /// Numbers a read for [`Cluster::probe`].
+    /// Registers a read, and returns its number for use with [`Cluster::probe`].
     pub(crate) fn number(&mut self, read: Read) -> usize {
         self.groups.requests.number(Request::Read(read))
     }
 
-    /// What every group would answer to a read.
+    /// Returns the reply that each group would give to a read.
     pub(crate) fn probe(&mut self, state: &State, read: usize) -> Vec<Arc<Reply>> {
         let reply = |version: &Version| {
             let effect = self.groups.effect(*version, read);
@@ -283,7 +285,7 @@ impl Cluster {
         }
     }
 
-    /// An action as a line of a counterexample.
+    /// Formats an action as a line of a counterexample.
     pub(crate) fn describe(&self, action: &Action) -> String {
         let call = |Call { group, request }| {
             let text = match &*self.groups.requests.get(request) {

@@ -1,8 +1,10 @@
-//! The states of a replication group, numbered, and what each request does to each of them.
+//! Numbers the states of a replication group, and computes the effect of each request on each
+//! state.
 //!
-//! A group is one log, applied to one [`Tables`]. Two states are the same if their engines hold the same bytes. That
-//! relies on `TABLE-1`, so every command also runs on a replica that has just restarted, and the results are
-//! compared. The watches of a read transaction are only in memory, so a watched state is identified by its history.
+//! A group is one log, applied to one [`Tables`]. Two states are the same if their engines hold the
+//! same bytes. This relies on `TABLE-1`, so every command is also run on a freshly restarted
+//! replica, and the results are compared. The watches of a read transaction exist only in memory,
+//! so a state with watches is identified by its history instead.
 
 use crate::engine::Forking;
 use crate::schema;
@@ -59,7 +61,7 @@ impl<T: Debug> Numbered<T> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Version(usize);
 
-/// What a request does to a state.
+/// The effect of a request on a state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Effect {
     pub(crate) next: Version,
@@ -69,7 +71,8 @@ pub(crate) struct Effect {
     pub(crate) diverges: bool,
 }
 
-/// How a state came about. `Tables` cannot be cloned, so a copy is made by repeating this.
+/// The requests that led to a state. `Tables` cannot be cloned, so a copy is made by replaying
+/// them.
 #[derive(Clone, Default)]
 struct History {
     start: Arc<Forking>,

@@ -1,4 +1,5 @@
-//! What a task does. Transactions, recovery and index feeds call the functions that the server calls.
+//! The programs that tasks run. Transactions, recovery and index feeds call the same functions as
+//! the server.
 
 use crate::group::Request;
 use crate::router::{Error, Router};
@@ -15,7 +16,7 @@ use ringleader_table::partition::{self, Child, Schema, SchemaChange};
 use ringleader_table::request::{Answer, Command, Found, Operation, Read, Session};
 use ringleader_table::two_phase::Unfinished;
 
-/// Enough to get from a deleted table, by way of the home group, past two splits.
+/// Enough redirects to get from a deleted table to the home group, and from there past two splits.
 const REDIRECTS_MAX: u8 = 4;
 
 #[derive(Clone, Debug)]
@@ -24,7 +25,8 @@ pub(crate) enum Program {
     Send(GroupId, Request),
     /// A command for the owner of a token.
     Write(TableName, Token, Operation),
-    /// The same in a session with this id. It is resent after a timeout, by the rules of [`Delivery`].
+    /// A command for the owner of a token, in a session with this id. It is resent after a timeout,
+    /// by the rules of [`Delivery`].
     Resend(u128, TableName, Token, Operation),
     /// A strong read.
     Get(Get),
@@ -35,15 +37,15 @@ pub(crate) enum Program {
     },
     Recover(GroupId, TransactionId, Unfinished),
     Feed(GroupId, Box<Work>),
-    /// Takes a schema to every partition, and confirms it in the home group.
+    /// Sends a schema to every partition, and confirms it in the home group.
     SendSchema(Box<SchemaChange>, Vec<Child>),
 }
 
-/// What a client is told.
+/// The result that a client receives.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
     Ended(Ended),
-    /// The numbers in the items that it has read.
+    /// The numbers in the items that the client read.
     Values(Vec<u8>),
     Failed(Error),
 }
@@ -53,7 +55,7 @@ impl Program {
         if let Self::ReadTransaction { attempts, .. } = self { attempts - 1 } else { REDIRECTS_MAX }
     }
 
-    /// Whether its requests may time out.
+    /// Returns whether the program's requests may time out.
     pub(crate) fn is_fallible(&self) -> bool {
         !matches!(self, Self::Send(..) | Self::Write(..) | Self::Get(_) | Self::SendSchema(..))
     }
@@ -110,7 +112,7 @@ impl Program {
     }
 }
 
-/// Sends a command until its group answers.
+/// Resends a command until its group answers. Returns whether the answer is a redirect.
 async fn is_redirected(router: &Router, group: GroupId, command: &Command) -> bool {
     let mut delivery = Delivery::default();
     loop {

@@ -1,7 +1,8 @@
 //! The router of one task. It records each request and waits until the model supplies the reply.
 //!
-//! It treats redirects, missing tables and locks as the server's router does. It adds no sessions: the model evaluates
-//! each request at most once, which is what they guarantee.
+//! The router handles redirects, missing tables and locks as the server's router does. It adds no
+//! sessions, because the model already evaluates each request at most once, which is what sessions
+//! guarantee.
 
 use crate::group::{Reply, Request};
 use crate::schema::{self, HOME};
@@ -34,7 +35,8 @@ impl From<Refusal> for Error {
 
 type Sources = BTreeMap<Option<IndexName>, Owners>;
 
-/// The cached owners of each table and its global indexes. What is missing is in the home group.
+/// The cached owners of each table and its global indexes. Anything without an entry is routed to
+/// the home group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Map(BTreeMap<TableName, (TableId, Sources)>);
 
@@ -81,7 +83,7 @@ impl Router {
         std::future::poll_fn(|_| reply().map_or(Poll::Pending, Poll::Ready)).await
     }
 
-    /// Sends a command, and returns as [`Routing::write`].
+    /// Sends a command, with the same result as [`Routing::write`].
     pub(crate) async fn send(
         &self,
         group: GroupId,
@@ -114,7 +116,8 @@ impl Router {
         }
     }
 
-    /// A partition that lacks its table proves the map stale. Any other rejection is an error.
+    /// Handles a rejection. If a partition does not have the table, the map is stale and is
+    /// dropped. Any other rejection is an error.
     fn rejected<T>(&self, group: GroupId, rejection: Rejection) -> Result<Option<T>, Error> {
         if let Rejection::Refused(Refusal::TableNotFound(table)) = &rejection
             && group != HOME

@@ -98,7 +98,8 @@ pub(crate) fn detach(source: Source, child: u64) -> Program {
     Program::Send(HOME, command(partition::Operation::Detach { source, birth: birth(child) }))
 }
 
-/// Splits a partition whose range has been through so many splits.
+/// Returns a program that splits the partition `parent`, whose range has already been split
+/// `splits` times.
 pub(crate) fn split(
     source: Source,
     (parent, splits): (u64, u64),

@@ -20,7 +20,7 @@ const TABLE: TableId = TableId(1);
 /// The tokens of the items. In the model they are 0, 1 and 2.
 static TOKENS: LazyLock<[Token; 3]> = LazyLock::new(|| [0, 1, 2].map(|item| token(&key(item))));
 
-/// The first token of a range that begins with this one in the model.
+/// Translates the first token of a range in the model to the corresponding real token.
 fn first_of(token: Token) -> Token {
     let before = usize::try_from(token.0).unwrap().checked_sub(1);
     before.map_or(Token(0), |item| Token(TOKENS[item].0 + 1))
@@ -32,7 +32,7 @@ fn id_of(id: ShardId) -> ShardId {
 
 /// The partitions of a table, and a consumer of its stream.
 struct Served {
-    /// By their first tokens.
+    /// The partitions, by their first token.
     partitions: BTreeMap<Token, Tables<Forking>>,
     written: [u8; 3],
     positions: BTreeMap<ShardId, Option<u64>>,

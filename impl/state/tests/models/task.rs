@@ -1,7 +1,8 @@
 //! The states of a running [`Program`], numbered.
 //!
-//! A future can be neither cloned nor hashed, but these have no clock and no randomness. So the requests that one has
-//! made and the replies that it has got stand for its state, and the next state is found by running it again.
+//! A future can be neither cloned nor hashed. But these futures use no clock and no randomness, so
+//! the requests that a future has made and the replies that it has received determine its state.
+//! The next state is computed by running the future again from the start.
 
 use crate::group::{Groups, Numbered};
 use crate::program::{Outcome, Program};
@@ -24,7 +25,7 @@ pub(crate) struct Call {
     pub(crate) request: usize,
 }
 
-/// What a reply does to a task.
+/// The effect of a reply on a task.
 #[derive(Clone)]
 pub(crate) struct Progress {
     /// `None` if the task has ended.
@@ -44,14 +45,15 @@ struct State {
 #[derive(Default)]
 pub(crate) struct Tasks {
     starts: Numbered<(Program, Map)>,
-    /// Each with an order in which its replies may have come.
+    /// Each state, with one order in which its replies may have arrived.
     states: Vec<(State, Vec<usize>)>,
     numbers: FxHashMap<State, Task>,
     progress: FxHashMap<(Task, usize, usize), Progress>,
 }
 
 impl Tasks {
-    /// The task that has made the first requests of a program. `None` if there are none.
+    /// Starts a program, and returns the task after its first requests. Returns `None` if the
+    /// program makes no requests.
     pub(crate) fn start(
         &mut self,
         groups: &mut Groups,
@@ -99,7 +101,7 @@ impl Tasks {
         for &position in &order {
             let reply = groups.replies.get(state.calls[position].1.unwrap());
             router.replies.borrow_mut().insert(position, reply);
-            // Only what follows the last reply is new.
+            // Keep only an outcome that follows the last reply. Earlier ones were reported before.
             outcome.set(None);
             has_ended = poll();
         }

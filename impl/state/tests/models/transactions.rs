@@ -1,4 +1,5 @@
-//! Transactions over two items, beside single writes, reads, splits and the deletion of a table.
+//! A model of transactions on two items, concurrent with single writes, reads, splits and the
+//! deletion of a table.
 //!
 //! The *logical* items change atomically when a group decides a commit. Every read must agree with them, which makes
 //! the history strictly serializable.
@@ -44,7 +45,8 @@ enum Part {
     IsMissing(usize),
 }
 
-/// The parts of a request, primary first. Clients that send equal parts repeat one request, with its token.
+/// The parts of a request, primary first. Clients that send equal parts are repeating the same
+/// request, with the same token.
 type Write = &'static [Part];
 
 #[derive(Clone, Debug)]
@@ -56,7 +58,7 @@ enum Client {
     /// A single write in a session.
     Resent(Write),
     Get(usize),
-    /// A read transaction with so many attempts.
+    /// A read transaction with this number of attempts.
     ReadBoth(u8),
     Script(Vec<Program>),
 }
@@ -139,7 +141,8 @@ impl Transactions {
         state.committed.iter().any(|client| self.clients[*client].write() == Some(write))
     }
 
-    /// Whether the groups that own the items answer a kind of read with logical values, or wait for a lock.
+    /// Returns whether the owner of each item answers a strong or eventual read with the logical
+    /// value, or waits for a lock.
     fn reads_are_logical(&self, state: &State, is_strong: bool) -> bool {
         (0..ITEMS).filter(|item| Some(*item) != self.doomed).all(|item| {
             let probe = self.probes[item][usize::from(!is_strong)];
@@ -155,7 +158,7 @@ impl Transactions {
         })
     }
 
-    /// Follows what a group has evaluated.
+    /// Updates the logical state after a group has evaluated a request.
     fn evaluated(&self, state: &mut State, event: &Event) -> Option<Situation> {
         let (request, reply) = event.evaluated.as_ref()?;
         if let Request::Read(read) = &**request {
@@ -209,7 +212,7 @@ impl Transactions {
         }
     }
 
-    /// Judges what a client is told.
+    /// Checks the result that a client receives against the properties.
     fn told(&self, state: &mut State, client: usize, outcome: &Outcome) {
         match (&self.clients[client], outcome) {
             (Client::TwoPhase(_), Outcome::Ended(Ended::Committed(..))) => {
@@ -329,7 +332,7 @@ fn pass_on() -> Program {
 }
 
 impl Scenario {
-    /// Both items in group 128, and then `more`.
+    /// Creates a scenario with both items in group 128, and then runs `more` on it.
     fn one_table(more: impl IntoIterator<Item = Program>) -> Self {
         let mut cluster = Cluster::new();
         cluster
@@ -338,7 +341,7 @@ impl Scenario {
         Self { cluster, tables: [orders(), orders()], doomed: None }
     }
 
-    /// The second item in a table of its own, in group 129.
+    /// Creates a scenario in which the second item is in a table of its own, in group 129.
     fn two_tables() -> Self {
         let stock = schema::table("stock", 2);
         let mut scenario = Self::one_table([create(&stock), detach(source(&stock), 129)]);
@@ -428,7 +431,7 @@ impl Scenario {
         }]
     }
 
-    /// Explores every state, of which there must be so many.
+    /// Explores every state, and asserts that their number is `states`.
     fn check(mut self, name: &'static str, clients: &[Client], wanted: Situation, states: usize) {
         for (at, client) in clients.iter().enumerate() {
             self.cluster.add_client(self.script(at, client));

@@ -1,6 +1,9 @@
-//! Items that expire: a record per item that has a time to live, in the order of these times, kept by
-//! every write. The clock is the leader's: it proposes the removal of what is due, and the removal
-//! has an effect only if the item still expires at the time that the leader saw.
+//! Expiry of items by time to live.
+//!
+//! Every write maintains an *expiry record* for each item that has a time to live, and these
+//! records are sorted by time. Only the leader's clock counts: the leader proposes the removal of
+//! the items that are due. A removal takes effect only if the item's expiry time is still the one
+//! that the leader saw.
 
 use crate::item::write::expiry_seconds;
 use crate::request::Operation;
@@ -13,15 +16,15 @@ use ringleader_item::{Key, TableId};
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
 
-/// Items that one command removes.
+/// The maximum number of items that one command removes.
 const BATCH_MAX: usize = 100;
 
-/// A time to live that lies further back is taken for a mistake, as on AWS: five years.
+/// An expiry time more than five years in the past is treated as a mistake and ignored, as on AWS.
 const TOO_OLD_SECONDS: u64 = 5 * 365 * 86_400;
 
 impl<E: Engine> Tables<E> {
-    /// The next removal of expired items that a leader should propose. The tables after the one that
-    /// had the `last` removal come first.
+    /// Returns the next removal of expired items that a leader should propose. Tables take turns,
+    /// starting after `last`, the table of the previous removal.
     pub(crate) fn due(
         &self,
         now_unix_s: u64,
@@ -57,15 +60,16 @@ impl<E: Engine> Tables<E> {
         Ok(times.into_iter().min())
     }
 
-    /// The time and the item of an expiry record, unless a transaction has locked the item. The leader watches
-    /// locks, so it looks again once they are released.
+    /// Returns the time and the item key of an expiry record, or `None` if a transaction has locked
+    /// the item. The leader rechecks while there are locks, so it finds the item once the lock is
+    /// released.
     fn removable(&self, table: TableId, record: &[u8]) -> Option<(u64, Vec<u8>)> {
         let is_unlocked =
             |key: &[u8]| self.check_writable(&[&layout::items(table)[..], key].concat()).is_ok();
         layout::expiry_of(record).filter(|(_, key)| is_unlocked(key))
     }
 
-    /// The range of the records of the items that have expired at a time.
+    /// Returns the range of expiry records for the items that have expired by `unix_s`.
     fn expired_by(&self, table: TableId, unix_s: u64) -> layout::Range {
         let low = layout::expiry(table, unix_s.saturating_sub(TOO_OLD_SECONDS), &[]);
         let high = layout::expiry(table, unix_s.saturating_add(1), &[]);
@@ -93,7 +97,7 @@ impl<E: Engine> Tables<E> {
         }
         let mut bytes = 0;
         for (due, key) in items {
-            // The leader proposes the rest again.
+            // Stop at the size limit. The leader will propose the remaining items again.
             if !batch.is_v1() && bytes >= BACKGROUND_BYTES_MAX {
                 break;
             }
@@ -103,7 +107,8 @@ impl<E: Engine> Tables<E> {
             }
             let is_own = self.owns(&source, token_of(key));
             let stored = if is_own { self.stored(&engine_key)? } else { None };
-            // A partition may have records of items that it gave away, or of an earlier attribute.
+            // A partition may still have records for items that moved away in a split, or for an
+            // earlier expiry attribute.
             if self.is_partitioned(table.id) {
                 batch.delete(layout::expiry(table.id, *due, key));
             }

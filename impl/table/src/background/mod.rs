@@ -1,9 +1,10 @@
-//! Background work, and which of it a leader should propose next: propagating the outbox to global indexes, a
-//! part of a `task` such as a `recount`, or the `expiry` of items.
+//! Chooses the background work that a leader should propose next. There are three kinds:
+//! propagating the outbox to global indexes, a step of a `task` such as a `recount`, and the
+//! `expiry` of items.
 //!
-//! The three kinds take turns, and so do the tasks and the tables with expired items, so that steady work
-//! of one kind starves no other. Whose turn it is affects only what is proposed, never what a command
-//! does, so it is kept in memory.
+//! The three kinds take turns, and so do the tasks and the tables with expired items, so that a
+//! steady supply of one kind of work cannot starve another. The turn order affects only what is
+//! proposed, never what a command does, so it is kept only in memory.
 
 mod expiry;
 mod recount;
@@ -19,35 +20,40 @@ use crate::state::{Stop, TableError, Tables};
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
 
-/// The items that one step adds to a new index. Each costs far more than a deletion, and the group's other writes wait meanwhile.
+/// The maximum number of items that one step adds to a new index. Adding an item costs far more
+/// than deleting one, and the group's other writes wait during the step.
 const FILLED_MAX: u32 = 128;
 
 impl<E: Engine> Tables<E> {
-    /// Whether there is background work that waits for no particular time.
+    /// Returns whether there is background work that can be done right away.
     fn has_backlog(&self) -> bool {
         !self.tasks.is_empty()
             || self.outbox_length > 0
             || self.partitionings.values().any(Partitioning::is_unconfirmed)
     }
 
-    /// The earliest time, in milliseconds since 1970, for which the entries applied since the last call may
-    /// have left background work. After a start or a snapshot it is 0.
+    /// Returns and clears the earliest time at which the entries applied since the last call may
+    /// have left background work, in milliseconds since 1970. After a start or a snapshot, the time
+    /// is 0.
     pub fn take_due(&mut self) -> Option<u64> {
         self.due_unix_ms.take()
     }
 
-    /// When a leader has background work next, in milliseconds since 1970, if nothing else is applied.
+    /// Returns when a leader next has background work if no further entries are applied, in
+    /// milliseconds since 1970.
     ///
     /// # Errors
     /// When the engine fails, or a read is pending.
     pub fn next_maintenance(&self, now_unix_ms: u64) -> Result<Option<u64>, TableError<E::Error>> {
         let work = self.next_work(now_unix_ms, 0)?;
-        // The leader watches the streams of deleted tables, which end early if a disk is full.
+        // The leader rechecks the streams of deleted tables regularly, because they end early if a
+        // disk is full.
         let recheck = self.oldest_of_deleted_tables().map(|_| now_unix_ms.saturating_add(2_000));
         Ok(work.into_iter().chain(recheck).min())
     }
 
-    /// The same while the disk keeps its room, for a leader that removes items so long after they have expired.
+    /// Returns when a leader next has background work, assuming that the disk does not fill up. The
+    /// leader removes items `ttl_delay_ms` after they expire.
     ///
     /// # Errors
     /// When the engine fails, or a read is pending.
@@ -65,7 +71,7 @@ impl<E: Engine> Tables<E> {
             self.next_expiry(now_unix_ms / 1_000).or_else(|it| it.found().map(|_| None))?;
         let expiry =
             expiry.map(|seconds| seconds.saturating_mul(1_000).saturating_add(ttl_delay_ms));
-        // The leader watches unfinished transactions.
+        // The leader rechecks unfinished transactions regularly.
         let watch = self.has_unfinished_transactions().then(|| now_unix_ms.saturating_add(500));
         let trim =
             self.trim_time_unix_ms(now_unix_ms).map(|_| now_unix_ms).or(self.trim_due_unix_ms());

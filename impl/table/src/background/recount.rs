@@ -1,8 +1,9 @@
-//! Exact counts after a split, or after sampling.
+//! Restores exact item counts after a split or after sampling.
 //!
-//! A split divides the counts by the width of the two ranges. Each half then counts its items in a
-//! background task, into a second set of *partial* counts. These are exact for the keys up to the task's
-//! cursor, because writes behind the cursor change them too. At the end they replace the estimates.
+//! A split estimates each half's counts in proportion to the width of its range. Each half then
+//! counts its items in a background task, into a second set of *partial* counts. The partial counts
+//! are exact for the keys up to the task's cursor, because writes behind the cursor update them
+//! too. When the task ends, they replace the estimates.
 
 use crate::index::entry::Version;
 use crate::request::partition::Source;
@@ -12,7 +13,7 @@ use ringleader_item::{Refusal, SourceKind};
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
-    /// Counts the items after a cursor. Returns the next cursor if that was not all.
+    /// Counts up to `limit` items after `cursor`. Returns the next cursor if items remain.
     pub(crate) fn recount(
         &self,
         batch: &mut WriteBatch,

@@ -1,8 +1,10 @@
-//! Sampled counts, which spare most puts to a large table the read of the item that they replace.
+//! Sampled item counts, which let most puts to a large table skip reading the item that they
+//! replace.
 //!
-//! While a table's counts are sampled, only the writes to one key in [`SAMPLE_WEIGHT`] change them, by that many
-//! times as much. The key alone decides, so the error does not grow when items are overwritten. The leader begins
-//! and ends the sampling with log entries, and a recount then makes the counts exact again.
+//! While a table's counts are sampled, only one key in every [`SAMPLE_WEIGHT`] is counted, and its
+//! writes change the counts by that multiple. Whether a write is counted depends only on its key,
+//! so overwriting items does not increase the error. The leader starts and ends sampling with log
+//! entries, and a recount then makes the counts exact again.
 //!
 //! * `COUNT-2` counts are never sampled during a recount.
 //!
@@ -14,14 +16,16 @@ use crate::state::{Tables, WriteBatch};
 use ringleader_item::TableId;
 use ringleader_storage::engine::Engine;
 
-/// Sampling lasts a millisecond for each item, within these bounds. So recounts scan about 1,000 items a second.
+/// Sampling lasts one millisecond per item in the table, within these bounds. Averaged over time,
+/// recounts therefore scan about 1,000 items per second.
 const SAMPLING_MS_MIN: u64 = 2_000;
 const SAMPLING_MS_MAX: u64 = 6 * 3_600_000;
 
-/// Fewer writes a second would not repay the recount.
+/// The write rate per second below which sampling would save less than the recount costs.
 const WRITES_MIN: u64 = 1_000;
 
-/// A table that is rewritten within so many seconds is busy at any rate.
+/// A table whose write rate would rewrite all its items within this many seconds counts as busy,
+/// even below `WRITES_MIN`.
 const TURNOVER_SECONDS: u64 = 250;
 
 impl<E: Engine> Tables<E> {
@@ -38,7 +42,8 @@ impl<E: Engine> Tables<E> {
             && self.recount_cursor(&source).is_none()
     }
 
-    /// What a leader should propose about the counts of a table that takes so many writes a second.
+    /// Returns the operation that a leader should propose to start or end sampling, if either is
+    /// due. `writes` is the table's rate of writes per second.
     #[doc(hidden)]
     pub fn counting_advice(
         &self,

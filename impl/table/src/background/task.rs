@@ -1,9 +1,10 @@
-//! Background tasks: backfilling a new index, emptying a deleted index or table, and finding or
-//! forgetting the expiries of a whole table. Each is done in parts, a command each, so that none keeps a
-//! replica busy; its cursor is a record like any other.
+//! Background tasks: backfilling a new index, emptying a deleted index or table, and building or
+//! deleting the expiry records of a whole table. A task runs in steps of one command each, so that
+//! it never keeps a replica busy for long. Its cursor is stored as an ordinary record.
 //!
-//! Writes go on meanwhile. A backfill looks at each item once, in the order of keys. It will meet what is
-//! written ahead of its cursor, and a write behind the cursor maintains the index or the expiries itself.
+//! Writes continue while a task runs. A backfill visits each item once, in key order. It will reach
+//! any item that is written ahead of its cursor, and a write behind the cursor maintains the index
+//! or the expiry records itself.
 
 use crate::item::write::expiry_seconds;
 use crate::request::partition::{Source, token_of};
@@ -16,7 +17,7 @@ use ringleader_item::{PackedItem, TableDescription, TableId};
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
-    /// Does a part of a task, if there is such a task.
+    /// Runs one step of a task, if the task still exists.
     pub(crate) fn advance(
         &self,
         batch: &mut WriteBatch,
@@ -56,7 +57,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Deletes keys under these prefixes. Returns the task's next cursor if that was not all.
+    /// Deletes up to `limit` keys under these prefixes. Returns the task's next cursor if keys may
+    /// remain.
     pub(crate) fn empty(
         &self,
         batch: &mut WriteBatch,
@@ -65,7 +67,8 @@ impl<E: Engine> Tables<E> {
         limit: usize,
     ) -> Result<Option<Vec<u8>>, Stop<E::Error>> {
         let (mut left, mut bytes) = (limit, 0);
-        // A table that was created again with the same id writes to these ranges.
+        // If the table was created again with the same id, it writes to these ranges, so their
+        // floors must not move.
         let is_written = prefixes.len() > 1 && self.by_id(table).is_some();
         for (at, prefix) in prefixes.iter().enumerate() {
             let queue = Queue::Deleted(table, prefix.clone());
@@ -89,11 +92,13 @@ impl<E: Engine> Tables<E> {
         Ok(None)
     }
 
-    /// Has the store fetch the beginning of each range, so that an entry does not begin again for each of them in turn.
+    /// Prefetches the start of each range. Otherwise the log entry would hit a pending read, and be
+    /// retried, once for each range.
     fn fetch_beginnings(&self, table: TableId, prefixes: &[Vec<u8>]) {
         for prefix in prefixes {
             let range = self.floors.under(&Queue::Deleted(table, prefix.clone()), prefix);
-            // This attempt has failed already, and the next one meets any error again.
+            // Ignore errors: this attempt has already failed, and the next one will run into any
+            // error again.
             let _ = self.visit(&range, &mut |_, _| Ok(false));
         }
     }

@@ -1,4 +1,5 @@
-//! Named texts that the coordinator of backups stores. One revision counts the changes of all of them.
+//! Named text documents that the backup coordinator stores. A single revision number counts the
+//! changes to all of them.
 
 use super::{Answer, Found};
 use crate::state::changes::damaged;

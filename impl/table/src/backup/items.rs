@@ -12,7 +12,8 @@ use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Bytes of items after which one read of a copy ends. Writes wait while it runs.
+/// One read of a copy stops after this many bytes of items, because writes wait while the read
+/// runs.
 const COPIED_BYTES_MAX: usize = 256 << 10;
 
 impl<E: Engine> Tables<E> {
@@ -43,7 +44,8 @@ impl<E: Engine> Tables<E> {
         Ok(Found::Items(items, rest))
     }
 
-    /// An item may violate the key schema of an index, as it did in its source. That index leaves it out.
+    /// Loads items into a table that is being restored or imported. An item may violate the key
+    /// schema of an index, as it did in its source table. That index then leaves the item out.
     pub(super) fn load_items(
         &self,
         batch: &mut WriteBatch,
@@ -54,7 +56,8 @@ impl<E: Engine> Tables<E> {
         if table.id != id || !table.is_loading() {
             return Ok(Answer::Stale);
         }
-        // The table opens with complete indexes, also where their updates are delayed on purpose.
+        // Ignore any configured index lag, so that the indexes are complete when the table becomes
+        // available.
         batch.context.index_lag_ms = 0;
         let mut distinct = BTreeMap::new();
         for item in items {
@@ -70,7 +73,8 @@ impl<E: Engine> Tables<E> {
         Ok(Answer::Done)
     }
 
-    /// Loads the first items, as many as replace a bounded number of bytes.
+    /// Loads a prefix of `items`, stopping once the items that they replace reach
+    /// `REPLACED_BYTES_MAX`.
     pub(super) fn load_some(
         &self,
         batch: &mut WriteBatch,

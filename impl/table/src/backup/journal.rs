@@ -13,10 +13,11 @@ use ringleader_item::TableId;
 use ringleader_storage::engine::Engine;
 use std::ops::{Bound, Range};
 
-/// Records that one command deletes. A busy group appends fewer while that command commits.
+/// The maximum number of records that one command deletes. Even a busy group appends fewer in the
+/// time that the command takes to commit.
 const RELEASED_MAX: u32 = 4_096;
 
-/// The keys of at most `limit` records.
+/// Returns the key range of the first `limit` records in `sequences`.
 fn keys(table: TableId, sequences: Range<u64>, limit: u32) -> layout::Range {
     let end = sequences.end.clamp(sequences.start, sequences.start.saturating_add(limit.into()));
     (Bound::Included(record_key(table, sequences.start)), Bound::Excluded(record_key(table, end)))
@@ -38,7 +39,8 @@ impl<E: Engine> Tables<E> {
             journal.is_guarded = true;
         }
         if journal.series == series.number && journal.phase == Phase::Open {
-            // The coordinator knows of a seal that this group has lost, as it can in a recovery.
+            // The coordinator knows of a seal that this group has lost, which can happen in a
+            // recovery.
             if journal.sealed_ms < sealed_ms || journal.sealed_next < archived {
                 journal.phase = Phase::RolledBack;
             }

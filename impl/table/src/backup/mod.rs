@@ -6,7 +6,7 @@
 //! | `items` | copying a table's items, and loading those of a new one |
 //! | `documents` | what the coordinator stores |
 //!
-//! This module is no part of the stable interface.
+//! This module is not part of the stable interface.
 
 mod documents;
 mod items;
@@ -67,7 +67,7 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// A table whose deletion has not begun.
+    /// Returns the table with this id, unless its deletion has begun.
     fn live(&self, id: TableId) -> Option<&Table> {
         self.by_id(id).filter(|_| self.check_not_deleted(id).is_ok())
     }

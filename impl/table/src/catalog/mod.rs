@@ -18,7 +18,8 @@ use ringleader_item::{
 use ringleader_storage::engine::Engine;
 use std::cmp::Ordering;
 
-/// The status of a global table while a replica comes or goes.
+/// Returns the status of a global table while a replica is being added or removed, and otherwise
+/// `None`.
 fn status_of(view: &View) -> Option<TableStatus> {
     match view.state(view.own).cmp(&State::Active) {
         Ordering::Less => Some(TableStatus::Creating),
@@ -56,7 +57,8 @@ impl<E: Engine> Tables<E> {
             batch.count(counted, CountChange::Begin);
         }
         let mut table = Table { description: table.clone(), options: options.clone() };
-        // Once the group has begun to number its tables, it also numbers those of a node that is not aware of that.
+        // Once the group has started assigning generations, it also assigns one if the requesting
+        // node did not ask for it.
         let era = options.generation.or(self.creations.latest()).map(|it| it.era);
         table.options.generation = era.map(|era| self.creations.next(era));
         self.record_creations(batch, table.options.generation);
@@ -93,7 +95,7 @@ impl<E: Engine> Tables<E> {
             return Err(Refusal::DeletionProtected(name.clone()).into());
         }
         if let Some(replication) = &table.options.replication {
-            // The other regions get its last writes first.
+            // Delay the deletion until the other regions have received the table's last writes.
             let mut membership = replication.membership();
             if !membership.delete_table() {
                 return Err(Refusal::TableBusy(name.clone()).into());
@@ -111,14 +113,14 @@ impl<E: Engine> Tables<E> {
 
     pub(crate) fn delete_when_archived(&self, batch: &mut WriteBatch, table: &Table) {
         if self.journals.get(table.id).is_guarded {
-            // The archive takes the table's last state first.
+            // Delay the deletion until the table's final state has been archived.
             self.journals.get_mut(batch, table.id).is_deleting = true;
         } else {
             self.begin_deletion(batch, table);
         }
     }
 
-    /// Removes a table from the catalog, and begins to delete what this group holds of it.
+    /// Removes a table from the catalog, and starts deleting this group's data for it.
     pub(crate) fn drop_table(&self, batch: &mut WriteBatch, table: &Table) {
         let name = &table.definition.name;
         batch.delete(layout::table_key(name));
@@ -222,8 +224,8 @@ impl<E: Engine> Tables<E> {
         report
     }
 
-    /// What `DescribeTable` reports. A deleted index keeps its name until its entries are gone, so the
-    /// table does not look finished before that.
+    /// Returns what `DescribeTable` reports. A deleted index stays listed until its entries are
+    /// gone, so that the table does not appear to have finished updating before then.
     pub(crate) fn details(&self, table: &Table) -> TableDetails {
         let mut report = self.report(table);
         for task in self.tasks_of(table.id) {
@@ -262,7 +264,8 @@ impl<E: Engine> Tables<E> {
         Found::Tables { names: listed, last }
     }
 
-    /// Deletes a table in its home group: at once, or when its partitions have confirmed it.
+    /// Deletes a table in its home group. An unpartitioned table is dropped at once, and a
+    /// partitioned one after its partitions have confirmed the deletion.
     pub(crate) fn begin_deletion(&self, batch: &mut WriteBatch, table: &Table) {
         let Some(partitioning) = self.partitionings.get(&table.id) else {
             return self.drop_table(batch, table);

@@ -14,7 +14,8 @@ use ringleader_item::{
 };
 use ringleader_storage::engine::Engine;
 
-/// The policies are a part of the table's schema, which every partition and backup copies.
+/// The maximum number of a table's streams that may have a policy. It is small because policies are
+/// part of the table's schema, which every partition and backup copies.
 const STREAM_POLICIES_MAX: usize = 4;
 
 impl<E: Engine> Tables<E> {
@@ -75,7 +76,7 @@ impl<E: Engine> Tables<E> {
             change_options(old, &mut table, change, batch.context.now_unix_ms)?;
         }
         set_table(batch, table.clone());
-        // The answer also shows what goes.
+        // The response also lists the index that is being deleted.
         let gone = statuses.iter().filter_map(|(_, _, gone)| gone.clone());
         table.description.definition.global_indexes.extend(gone);
         let mut report = self.report(&table);
@@ -147,7 +148,7 @@ impl<E: Engine> Tables<E> {
                     table.options.indexes.remove(name);
                     batch.set_task(emptying, Some(Vec::new()));
                 } else {
-                    // A small index is gone at once, and its name is free.
+                    // A small index is emptied by this very command, which frees its name at once.
                     let prefixes = [layout::index(id, name)];
                     let cursor = self.empty(batch, id, &prefixes, TASK_KEYS_MAX as usize)?;
                     table.options.indexes.entry(name.clone()).or_default().deleted = Some(index);
@@ -172,7 +173,8 @@ impl<E: Engine> Tables<E> {
     }
 }
 
-/// What the answer to a change says of an index, and the index if the change removes it.
+/// Returns an updated index's name and status for the response, and its definition if the update
+/// deletes it.
 fn status_of(
     update: &IndexUpdate,
     table: &TableDescription,
@@ -223,7 +225,7 @@ fn check_new_index(definition: &TableDefinition, index: &GlobalIndex) -> Result<
     Ok(())
 }
 
-/// Whether attributes have the types that the keys of the table and its indexes give them.
+/// Checks that the attributes have the same types as in the keys of the table and its indexes.
 fn check_types<'a>(
     table: &Table,
     attributes: impl IntoIterator<Item = &'a KeyAttribute>,

@@ -8,8 +8,8 @@ use ringleader_core::keyspace::range::Token;
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
-    /// Hands the log of a table, or the watermarks of an index, to its first partition. An open shard stays
-    /// open. From now on the table's global indexes are fed from its log.
+    /// Hands a table's change log, or an index's watermarks, to its first partition. An open shard
+    /// stays open. After the detach, the table's global indexes are fed from its change log.
     pub(crate) fn detach_changes(
         &self,
         batch: &mut WriteBatch,
@@ -32,7 +32,8 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// Completes a split after the token `after`, if the log entry makes one.
+    /// Splits the change log or copies the watermarks, if this log entry splits `source` after the
+    /// token `after`.
     pub(crate) fn split_changes(
         &self,
         batch: &mut WriteBatch,
@@ -64,7 +65,7 @@ impl<E: Engine> Tables<E> {
         let (kept, given) = halves.expect("the split was accepted");
         let (table, now_unix_ms) = (source.table, left.context.now_unix_ms);
         let mut readers = self.changes.readers_in(left, table);
-        // A backfill's cursor is right for both halves: each scans only its own items.
+        // Both halves can keep a backfill's cursor, because each scans only its own items.
         let mut inherited = Readers { shards: Vec::new(), feeds: readers.feeds.clone() };
         let log = &mut self.changes.head_mut(left, table).log;
         if let Some(parent) = readers.open_shard() {

@@ -1,8 +1,9 @@
-//! Change records, and their two readers: streams and the global indexes of partitioned tables.
+//! Change records and their two consumers: streams, and the global indexes of partitioned tables.
 //!
-//! A write that changes an item appends one [`ChangeRecord`](ringleader_item::ChangeRecord) in its own log entry, if the table has a stream
-//! or the change concerns a global index in another group. Other writes append nothing. The rules of order
-//! and deduplication are in [`ringleader_core::changes`].
+//! A write that changes an item appends one [`ChangeRecord`](ringleader_item::ChangeRecord) as part
+//! of the same log entry, if the table has a stream or the change affects a global index in another
+//! group. Other writes append nothing. The rules for ordering and deduplication are in
+//! [`ringleader_core::changes`].
 //!
 //! | module | holds |
 //! |---|---|

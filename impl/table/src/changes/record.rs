@@ -10,21 +10,24 @@ use ringleader_storage::engine::Engine;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, Range};
 
-/// The age below which no record is removed to free a full disk.
+/// The minimum age of a record that is removed early to free space on a full disk.
 const EARLY_TRIM_AGE_MS: u64 = 10_000;
 
-/// The weight of undelivered records at which a partition throttles writes that would add one.
+/// The total weight of undelivered records at which a partition throttles writes that would add
+/// another record.
 pub(crate) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
 
-/// What a record weighs beside its stored bytes, so that the bound also limits their number.
+/// The weight of a record in addition to its stored bytes. It makes the backlog limit bound the
+/// number of records too.
 const RECORD_OVERHEAD_BYTES: u64 = 256;
 
-/// How long after its retention a record may stay, so that one command removes many.
+/// How long a record may be kept beyond its retention period, so that one command can remove many
+/// records.
 const TRIM_DELAY_MS: u64 = 60_000;
 
 const HEADER_LENGTH: usize = 10;
 
-/// What a stored record begins with. The cause, the old image and the new image follow.
+/// The header of a stored record. It is followed by the cause, the old image and the new image.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Header {
     pub(crate) unix_ms: u64,
@@ -59,14 +62,14 @@ pub(crate) struct Change<'c> {
     pub(crate) cause: &'c Cause,
     pub(crate) old: Option<&'c PackedItem>,
     pub(crate) new: Option<&'c PackedItem>,
-    /// Whether it changes an entry of a global index in another group.
+    /// Whether the write changes an entry of a global index in another group.
     pub(crate) is_for_indexes: bool,
 }
 
 type VisitRecord<'v, E> = &'v mut dyn FnMut(Stored<'_>) -> Result<bool, Stop<E>>;
 
 impl<E: Engine> Tables<E> {
-    /// Refuses a write that would add to the backlog of a table's global indexes, if that is full.
+    /// Returns an error if the backlog of updates for a table's global indexes is full.
     pub(crate) fn check_backlog(&self, table: TableId) -> Result<(), Rejection> {
         if self.changes.head(table).backlog_bytes >= BACKLOG_BYTES_MAX {
             return Err(Rejection::IndexBacklog);
@@ -81,7 +84,8 @@ impl<E: Engine> Tables<E> {
         bytes.unwrap_or(0) * 100 / BACKLOG_BYTES_MAX
     }
 
-    /// Appends the record of a write, unless it changes nothing or has no reader.
+    /// Appends a change record for a write, unless the write changes nothing, or no stream or index
+    /// needs the record.
     pub(crate) fn record_change(&self, batch: &mut WriteBatch, table: &Table, change: Change<'_>) {
         let Change { cause, old, new, is_for_indexes } = change;
         let is_for_stream = table.has_stream() && !matches!(cause, Cause::Backfill(_));
@@ -137,7 +141,8 @@ impl<E: Engine> Tables<E> {
         Some(oldest.saturating_add(RETENTION_MS + TRIM_DELAY_MS))
     }
 
-    /// The time from which the oldest stream record or stream of a deleted table is kept, if there is one.
+    /// Returns the earliest retention start among the stream records and streams of deleted tables,
+    /// if there are any.
     pub(crate) fn oldest_of_deleted_tables(&self) -> Option<u64> {
         self.oldest_kept(|table| self.by_id(table).is_none())
     }
@@ -149,9 +154,11 @@ impl<E: Engine> Tables<E> {
         heads.filter_map(|(_, head)| head.oldest_unix_ms).chain(disabled).min()
     }
 
-    /// The time with which a leader should propose [`Operation::Trim`](super::Operation::Trim) now, if at all.
-    /// While a disk is full it lies ahead, so that the streams of deleted tables end early, but never so far that
-    /// another table loses a record.
+    /// Returns the timestamp with which a leader should propose
+    /// [`Operation::Trim`](super::Operation::Trim) now, or `None` if no trim is due.
+    ///
+    /// While a disk is full, the timestamp is in the future, so that the streams of deleted tables
+    /// end early. It is never so far ahead that another table loses a record.
     #[must_use]
     pub fn trim_time_unix_ms(&self, now_unix_ms: u64) -> Option<u64> {
         if self.trim_due_unix_ms().is_some_and(|due| due <= now_unix_ms) {
@@ -160,7 +167,8 @@ impl<E: Engine> Tables<E> {
         let deleted =
             self.oldest_of_deleted_tables().filter(|_| self.engine().is_short_of_space())?;
         let of_others = self.oldest_kept(|table| self.by_id(table).is_some());
-        // A record that is proposed at the same time may be a little older than this clock.
+        // Leave a margin, because a record that is proposed concurrently may have a slightly
+        // earlier time than this clock.
         let horizon =
             of_others.unwrap_or(u64::MAX).min(now_unix_ms.saturating_sub(EARLY_TRIM_AGE_MS));
         (deleted < horizon).then(|| horizon.saturating_add(RETENTION_MS))
@@ -179,7 +187,8 @@ impl<E: Engine> Tables<E> {
                 batch.set_partitioning(table, None);
             }
         }
-        // One command reads the records of one table: the one that has waited longest.
+        // One command trims the records of only one table: the table with the oldest expired
+        // record.
         let waiting = self.changes.heads.iter().filter(|(_, head)| is_over(head.oldest_unix_ms));
         let chosen = waiting.min_by_key(|(_, head)| head.oldest_unix_ms).map(|(table, _)| *table);
         for (&table, head) in &self.changes.heads {
@@ -204,7 +213,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Removes the oldest records, as far as they are from before `horizon` and no index needs them.
+    /// Removes the oldest records, as long as they are older than `horizon` and no index still
+    /// needs them.
     fn trim_records(
         &self,
         batch: &mut WriteBatch,
@@ -217,7 +227,7 @@ impl<E: Engine> Tables<E> {
         self.visit_records(table, head.trimmed..head.log.next(), &mut |record| {
             let unix_ms = record.header.unix_ms;
             if head.log.undelivered().contains(&record.sequence) {
-                // The next attempt comes after the delay.
+                // An index still needs this record. Try again after `TRIM_DELAY_MS`.
                 head.oldest_unix_ms = Some(unix_ms.max(horizon));
             } else if unix_ms >= horizon
                 || count >= TASK_KEYS_MAX

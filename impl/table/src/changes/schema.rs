@@ -1,7 +1,8 @@
-//! What follows from a change of a table's definition: shards open and close, and indexes begin and end.
+//! Applies the consequences of a change to a table's definition: opening and closing stream shards,
+//! and starting and ending index feeds.
 //!
-//! A request changes the definition in the table's home group, and partitions receive it later. Both compare
-//! the new definition with what they have, so a partition may skip versions.
+//! A request changes the definition in the table's home group, and the partitions receive it later.
+//! Each group compares the new definition with its current one, so a partition may skip versions.
 
 use crate::state::changes::{Backfill, Feed, Readers, StreamShard, progress_prefix};
 use crate::state::{Stop, Table, TableError, Tables, WriteBatch};
@@ -38,7 +39,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// A new stream, with a label that is later than those of all streams of tables with this name.
+    /// Gives a new stream a label that is later than the labels of all streams of tables with this
+    /// name.
     pub(crate) fn labelled(
         &self,
         batch: &WriteBatch,
@@ -59,7 +61,8 @@ impl<E: Engine> Tables<E> {
         added.zip(home).is_some_and(|(added, home)| added.active_since > Some(home.confirmed))
     }
 
-    /// Draws the consequences of the definitions that a log entry has changed.
+    /// Updates streams, shards and feeds to match the table definitions that a log entry has
+    /// changed.
     pub(crate) fn follow_definitions(
         &self,
         batch: &mut WriteBatch,
@@ -125,7 +128,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Leaves a shard open exactly if the table has a stream, and for that stream.
+    /// Opens and closes shards, so that a shard is open exactly if the table has an enabled stream,
+    /// and belongs to that stream.
     fn update_shards(
         &self,
         batch: &mut WriteBatch,
@@ -152,7 +156,7 @@ impl<E: Engine> Tables<E> {
         }));
     }
 
-    /// Gives each global index a feed. That of a new index begins with a backfill.
+    /// Ensures that each global index has a feed. The feed of a new index starts with a backfill.
     pub(crate) fn update_feeds(
         &self,
         batch: &mut WriteBatch,

@@ -9,13 +9,13 @@ use ringleader_item::{ChangeRecord, PackedItem, StreamDetails, TableId};
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
 
-/// Bytes of images in one page, unless it has only one record.
+/// The maximum total size of the images in one page. A page with a single record may exceed it.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
-/// Stored bytes after which a page ends, however little of them it shows.
+/// A page ends after reading this many stored bytes, however few of them it returns.
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// Replaces each image that a stream does not show by the item's key.
+/// Replaces each image that the stream's view excludes with the item's key.
 fn project(record: &mut ChangeRecord, details: &StreamDetails) {
     let (schema, view) = (&details.key_schema, details.stream.view);
     let is_key = |name: &str| {

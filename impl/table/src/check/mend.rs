@@ -1,5 +1,5 @@
-//! Feeds a global index again with some items. This is harmless for an item whose entry is right, because each
-//! correction is ordered with the item's writes.
+//! Repairs a global index by feeding some items to it again. This is harmless for an item whose
+//! entry is correct, because each correction is ordered with the item's writes.
 
 use super::{FETCHED_MAX, Side, Subject};
 use crate::changes::record::Change;
@@ -40,7 +40,8 @@ impl<E: Engine> Tables<E> {
             let new = item
                 .as_ref()
                 .and_then(|it| Version::new(table, it).entry_to_store(layout, &key, batch));
-            // An entry in the right place is overwritten.
+            // If the stale entry has the right key, the new entry overwrites it, so it need not be
+            // deleted.
             let old = old.filter(|old| new.as_ref().is_none_or(|new| new.place != old.place));
             if self.is_partitioned(table.id) {
                 let cause = &Cause::Backfill(name.clone());
@@ -58,7 +59,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Gives new change records sequence numbers above those that indexes and readers may have seen in lost ones.
+    /// Makes new change records start at sequence number `first` or later. This skips the numbers
+    /// of lost records, which indexes and stream readers may already have seen.
     pub(crate) fn skip_sequences(&self, batch: &mut WriteBatch, first: u64) {
         for &table in self.changes.heads.keys() {
             self.changes.head_mut(batch, table).log.skip_to(first);

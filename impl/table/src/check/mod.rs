@@ -1,13 +1,13 @@
-//! A group's part in checking stored data against other copies, and in mending it.
+//! A group's part in checking stored data against other copies, and in repairing it.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `records` | the records of the engine, by which replicas are compared |
+//! | `records` | the engine's records, by which replicas are compared |
 //! | `sides` | items and index entries, by which indexes and regions are compared |
-//! | `mend` | feeding an index again |
-//! | `redate` | undoing what a wrong clock has dated |
+//! | `mend` | repairing an index by feeding items to it again |
+//! | `redate` | correcting timestamps that came from a wrong clock |
 //!
-//! This module is no part of the stable interface.
+//! This module is not part of the stable interface.
 
 mod mend;
 mod records;
@@ -22,19 +22,21 @@ use crate::state::{Stop, Tables, WriteBatch};
 use ringleader_item::key::Token;
 use ringleader_storage::engine::Engine;
 
-/// A read ends after so many bytes. Writes wait while it runs.
+/// A read stops after this many bytes, because writes wait while it runs.
 const PAGE_BYTES_MAX: usize = 256 << 10;
 
-/// A read ends after so many keys.
+/// A read stops after this many keys.
 const PAGE_KEYS_MAX: usize = 512;
 
-/// Records of unknown size that are fetched from the disk together.
+/// The maximum number of records of unknown size that are fetched from disk together.
 const FETCHED_MAX: usize = 32;
 
-/// The items that a sender puts into one [`Operation::Refeed`], which reads each of them and its entry.
+/// The maximum number of items that a sender puts into one [`Operation::Refeed`], which reads each
+/// item and its index entry.
 pub const REFED_MAX: usize = 16;
 
-/// Returns the digest of a record with its keys. Other releases and regions must compute the same.
+/// Returns the digest of a record and its keys. All releases and regions must compute the same
+/// value.
 fn digest(key: &[u8], place: &[u8], content: &[u8]) -> u64 {
     let hashes = [key, place, content].map(|it| Token::of(it).0);
     let all = Token::of(hashes.as_flattened()).0;

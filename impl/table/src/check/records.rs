@@ -36,7 +36,8 @@ impl<E: Engine> Tables<E> {
         Ok(Found::Page(rows, next))
     }
 
-    /// Returns the digests of the first of these records.
+    /// Returns the digests of the records under a prefix of `keys`, stopping at the count or size
+    /// limit.
     pub(super) fn fingerprint(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<u64>>, Stop<E::Error>> {
         let keys = &keys[..keys.len().min(FETCHED_MAX)];
 

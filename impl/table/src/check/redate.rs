@@ -1,5 +1,6 @@
-//! Undoes what a wrong clock has dated. The times of a group never fall by themselves, so one time from the future
-//! would date all later writes until it has come, and keep their records for as long.
+//! Corrects timestamps that came from a wrong clock. A group's timestamps never decrease on their
+//! own. Without a correction, one timestamp from the future would be given to all later writes
+//! until that time arrives, and their records would be kept just as long.
 
 use super::{Answer, Operation, PAGE_KEYS_MAX};
 use crate::changes::record::Header;
@@ -13,7 +14,8 @@ use ringleader_storage::engine::Engine;
 pub const AHEAD_MAX_MS: u64 = ringleader_core::clock::AHEAD_MAX_MS;
 
 impl<E: Engine> Tables<E> {
-    /// Returns the command that undoes some of the times that are far ahead of `now_unix_ms`, if there are any.
+    /// Returns the next command that corrects timestamps far ahead of `now_unix_ms`, if there are
+    /// any.
     #[doc(hidden)]
     #[must_use]
     pub fn next_redating(&self, now_unix_ms: u64, index_lag_ms: u32) -> Option<Operation> {
@@ -31,7 +33,7 @@ impl<E: Engine> Tables<E> {
         (is_ahead || self.outbox_length > 0 && is_stuck).then_some(Operation::Redate)
     }
 
-    /// Returns the command that passes on the index updates which are due, if there are any.
+    /// Returns the command that propagates due index updates, if there are any.
     #[doc(hidden)]
     #[must_use]
     pub fn due_propagation(&self, now_unix_ms: u64) -> Option<request::Operation> {
@@ -97,7 +99,7 @@ impl<E: Engine> Tables<E> {
             self.journals.reset_clock(batch);
         }
         batch.falls_due(0);
-        // Updates of indexes that wait on purpose are passed on at once.
+        // Propagate delayed index updates at once, whatever their due time.
         batch.context.now_unix_ms = u64::MAX;
         let propagated = self.propagate(batch, PROPAGATED_MAX);
         batch.context.now_unix_ms = now;

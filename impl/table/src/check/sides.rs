@@ -1,4 +1,5 @@
-//! Items and index entries, by which an index is compared with its table, and a region with another.
+//! Reads items and index entries, so that an index can be compared with its table, and one region
+//! with another.
 
 use super::{
     Extra, FETCHED_MAX, Found, Held, Moment, PAGE_BYTES_MAX, PAGE_KEYS_MAX, Row, Side, Subject,
@@ -17,10 +18,10 @@ use ringleader_item::{AttributeValue, IndexName, PackedItem, Refusal};
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
 
-/// A key attribute is shown up to so many characters.
+/// The maximum number of characters shown of a key attribute's value.
 const SHOWN_CHARACTERS_MAX: usize = 100;
 
-/// Returns the key attributes of an item as an operator reads them.
+/// Formats the key attributes of an item for an operator to read.
 pub(super) fn name_of(table: &Table, item: &PackedItem) -> String {
     let schema = &table.definition.key_schema;
     let show = |name: &String| {
@@ -40,17 +41,18 @@ pub(super) fn name_of(table: &Table, item: &PackedItem) -> String {
     names.map(|it| show(&it.name)).collect::<Vec<_>>().join(", ")
 }
 
-/// The part of a side that a group owns.
+/// The part that this group owns of one side of a comparison.
 pub(super) struct Owned<'t> {
     pub(super) table: &'t Table,
     side: &'t Side,
     pub(super) range: KeyRange,
-    /// What the engine keys of the side begin with.
+    /// The common prefix of the side's engine keys.
     prefix: Vec<u8>,
 }
 
 impl Owned<'_> {
-    /// Summarizes what is stored under a key of the side. An item may have no entry in an index.
+    /// Summarizes the record stored under a key of the side. Returns `None` if the side is derived
+    /// for an index in which the item has no entry.
     fn row(&self, key: &[u8], stored: &PackedItem) -> Option<Row> {
         let definition = &self.table.definition;
         let row = |key: &[u8], place: &[u8], content: &PackedItem| Row {
@@ -174,7 +176,8 @@ impl<E: Engine> Tables<E> {
         Ok(Found::Keys(all, moment))
     }
 
-    /// With no keys, it only tells whether the index has all that came before the moment.
+    /// Reports which of `keys` have not been written since the moment `since`, once the index has
+    /// received every earlier write. With no keys, it reports only whether the index has caught up.
     pub(super) fn unwritten(
         &self,
         subject: &Subject,

@@ -1,4 +1,5 @@
-//! Commands and reads in the types of one wire format. Each adapter copies its request.
+//! Adapters that accept commands and reads in the types of a specific wire format. Each adapter
+//! copies its request.
 
 use crate::item::batch::check_batch_with;
 use crate::state::{TableError, Tables};
@@ -73,7 +74,7 @@ impl<E: Engine> StateMachine for Tables<E> {
 /// [`check_batch_with`] for tables without options.
 ///
 /// # Errors
-/// With what is wrong first.
+/// With the first problem that is found.
 pub fn check_batch(
     batch: &BatchWrite,
     find: impl Fn(&TableName) -> Result<TableDescription, Refusal>,

@@ -1,4 +1,5 @@
-//! Adding and removing replicas. The view is a part of the table's schema, and reaches its partitions with that.
+//! Adding and removing replicas. The view of the replicas is part of the table's schema, and
+//! reaches the partitions together with the schema.
 
 use super::{Answer, Replica, settings};
 use crate::state::write_batch::set_table;
@@ -28,7 +29,7 @@ impl<E: Engine> Tables<E> {
     ) -> Result<Answer, Stop<E::Error>> {
         self.check_not_loading(&own.table)?;
         let mut table = self.find_to_change(batch, &own.table)?.clone();
-        // As on AWS.
+        // As on AWS, making a table global enables a stream if it has none.
         if table.options.replication.is_none() && !table.has_stream() {
             self.change_stream(
                 batch,
@@ -90,7 +91,8 @@ impl<E: Engine> Tables<E> {
         })
     }
 
-    /// Makes a change by the rules below feature level 7. `is_drained` ends the replica.
+    /// Changes the replicas by the rules that apply below feature level 7. If `is_drained` is set,
+    /// the change ends this replica.
     pub(super) fn change_view(
         &self,
         batch: &mut WriteBatch,

@@ -6,7 +6,7 @@
 //! | `settings` | the settings that all replicas follow |
 //! | `records` | reading records for another region, applying its records, and deleting what all have |
 //!
-//! This module is no part of the stable interface.
+//! This module is not part of the stable interface.
 
 mod members;
 mod records;
@@ -27,13 +27,13 @@ use ringleader_item::TableName;
 use ringleader_item::options::Replication;
 use ringleader_storage::engine::Engine;
 
-/// A group's share of a table that is global, or has been.
+/// A group's part of a table that is global, or once was.
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct Share<'t> {
     /// The table.
     pub table: &'t TableName,
-    /// What the group owes the other regions.
+    /// The outbox, which tracks what the group has yet to send to the other regions.
     pub outbox: &'t Outbox,
     /// The replicas, while the table is global.
     pub replication: Option<&'t Replication>,
@@ -41,7 +41,7 @@ pub struct Share<'t> {
     pub is_home: bool,
     /// Whether [`Step::Tidy`] has something to delete.
     pub has_garbage: bool,
-    /// The latest time that the group has sealed or has in a stamp.
+    /// The latest time that the group has sealed or has stored in a stamp.
     pub latest: u64,
 }
 
@@ -53,7 +53,7 @@ impl<E: Engine> Tables<E> {
         all.filter_map(|(&id, stored)| Some(self.shown((self.by_id(id)?, stored))))
     }
 
-    /// That of one replica.
+    /// Returns the group's share of one replica.
     #[doc(hidden)]
     #[must_use]
     pub fn global_share(&self, replica: &Replica) -> Option<Share<'_>> {

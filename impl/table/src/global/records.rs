@@ -12,7 +12,8 @@ use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 
-/// One batch crosses in each round trip, so these bound the throughput of a group over a long distance.
+/// Limits on the size of a batch. Only one batch is sent per round trip, so these limits bound a
+/// group's throughput over a long distance.
 const BATCH_RECORDS_MAX: usize = 2_048;
 const BATCH_BYTES_MAX: u64 = 1 << 20;
 
@@ -23,7 +24,8 @@ fn log_range(table: TableId, positions: &Range<u64>) -> layout::Range {
     )
 }
 
-/// Keys inside their table with their values, and the key after them.
+/// A page of keys (relative to their table) with their values, and the key at which the next page
+/// starts.
 type Page = (Vec<(Vec<u8>, Vec<u8>)>, Option<Vec<u8>>);
 
 impl<E: Engine> Tables<E> {
@@ -47,7 +49,7 @@ impl<E: Engine> Tables<E> {
         Ok(Found::Records { records, receipt: Receipt::Log(end), logged_ms })
     }
 
-    /// The first of this group's items or stamps from a key on.
+    /// Reads a page of this group's items or stamps, starting at the key `from`.
     fn page_from(
         &self,
         table: TableId,
@@ -97,7 +99,8 @@ impl<E: Engine> Tables<E> {
         })
     }
 
-    /// Streams, indexes and journals take a record as they take a client's write. The outbox does not (`GLOBAL-4`).
+    /// Applies records from another region. Streams, indexes and journals treat each record like a
+    /// client's write, but the record is not added to the outbox (`GLOBAL-4`).
     pub(super) fn apply_records(
         &self,
         batch: &mut WriteBatch,

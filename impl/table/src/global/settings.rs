@@ -1,5 +1,8 @@
-//! The settings that all replicas follow. A client's change is shared in its own log entry. Each other region then
-//! makes the changes that bring its table to the shared values, one at a time, and does not share those.
+//! The settings that all replicas of a global table follow.
+//!
+//! The log entry that applies a client's change also records it in the shared settings. Each other
+//! region then changes its own table, one step at a time, until it matches the shared values. These
+//! follow-up changes are not shared again.
 
 use crate::request::partition::Schema;
 use crate::state::write_batch::set_table;
@@ -14,7 +17,8 @@ use ringleader_item::{
 use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 
-/// The values that a table has. The names are stored.
+/// Returns a table's current value for each shared setting, by name. The names are part of the
+/// stored format.
 fn values(Table { description, options }: &Table) -> BTreeMap<String, Setting> {
     let definition = &description.definition;
     let of_table = [
@@ -40,7 +44,7 @@ fn values(Table { description, options }: &Table) -> BTreeMap<String, Setting> {
     all
 }
 
-/// Shares the values in which a table has changed.
+/// Records in `replication` the settings that differ between `old` and `new`.
 pub(super) fn share(replication: &mut Replication, old: Option<&Table>, new: &Table, now: u64) {
     let (before, mut after) = (old.map(values).unwrap_or_default(), values(new));
     for (name, value) in &before {
@@ -55,9 +59,9 @@ pub(super) fn share(replication: &mut Replication, old: Option<&Table>, new: &Ta
     }
 }
 
-/// One step towards the shared values.
+/// One step that brings a table closer to the shared values.
 enum Difference {
-    /// The table with all values that need no further work.
+    /// The table with all settings applied that can be changed directly, without further work.
     Values(Box<Table>),
     Expiry(UpdateTimeToLive),
     Change(Box<TableChange>),
@@ -84,7 +88,8 @@ fn differences(table: &Table) -> Vec<Difference> {
                     ) = (*throughput, *limits);
                 }
             }
-            // To replace any of the next three takes two steps.
+            // Replacing an expiry attribute, a stream or an index takes two steps: remove the old
+            // one, then add the new one.
             Setting::Expiry(attribute) => steps.push(Difference::Expiry(UpdateTimeToLive {
                 table: name.clone(),
                 enabled: table.expiry_attribute.is_none(),
@@ -133,7 +138,8 @@ pub fn differs(schema: Schema) -> bool {
     !differences(&Table { description: schema.description, options: schema.options }).is_empty()
 }
 
-/// The schema with which a new replica of a table begins. Tags, policies and protection belong to each region.
+/// Returns the initial schema for a new replica of a table. Tags, policies and deletion protection
+/// are per region, so they are not copied.
 #[must_use]
 pub fn schema_for(source: &Schema, id: TableId, now_unix_ms: u64) -> Schema {
     let (mut description, mut options) = (source.description.clone(), TableOptions::default());
@@ -150,7 +156,7 @@ pub fn schema_for(source: &Schema, id: TableId, now_unix_ms: u64) -> Schema {
 }
 
 impl<E: Engine> Tables<E> {
-    /// Shares what a client's command has changed in a global table.
+    /// Records in a global table's shared settings what a client's command has changed.
     pub(crate) fn share_settings(&self, batch: &mut WriteBatch, name: &TableName) {
         let Some(Some(new)) = batch.catalog.get(name) else { return };
         let Some(mut replication) = new.options.replication.clone() else { return };
@@ -165,8 +171,9 @@ impl<E: Engine> Tables<E> {
         set_table(batch, table);
     }
 
-    /// Changes the provisioned throughput of this replica alone. The shared value changes with it and keeps its stamp,
-    /// so the other regions ignore it, and a client's next change in any region replaces it.
+    /// Changes the provisioned throughput of this replica only. The local copy of the shared value
+    /// changes too, but keeps its stamp. The other regions therefore ignore it, and a client's next
+    /// change in any region replaces it.
     pub(super) fn scale(
         &self,
         batch: &mut WriteBatch,
@@ -191,7 +198,7 @@ impl<E: Engine> Tables<E> {
         let Some(mut new) = batch.catalog.get(name).cloned().flatten() else { return Ok(()) };
         let (before, mut after) = (values(old), values(&new));
         let shared = new.options.replication.iter_mut().flat_map(|it| &mut it.settings);
-        // A value that the table has yet to adopt stays.
+        // Keep any shared value that the table has not adopted yet.
         for (key, (_, value)) in shared.filter(|(key, it)| before.get(*key) == Some(&it.1)) {
             if let Some(scaled) = after.remove(key) {
                 *value = scaled;
@@ -201,7 +208,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Takes the first step that is possible now. If none is, the last one's rejection says why.
+    /// Applies the first step toward the shared values that is possible now. If none is, returns
+    /// the rejection of the last one.
     pub(super) fn follow_settings(
         &self,
         batch: &mut WriteBatch,

@@ -1,8 +1,9 @@
 //! Filling a new global index with the items that its table already holds.
 //!
-//! In a home group a background task writes the entries. A partition appends a change record for each item instead,
-//! so the backfill is ordered with the item's writes and needs no rule of its own. The index becomes active when
-//! the home group has heard from every partition.
+//! In a home group, a background task writes the entries. A partition instead appends a change
+//! record for each item, so the backfill is ordered with the item's writes and needs no ordering
+//! rule of its own. The index becomes active once every partition has reported its backfill to the
+//! home group.
 
 use super::entry::Version;
 use crate::changes::record::{BACKLOG_BYTES_MAX, Change};
@@ -21,7 +22,8 @@ use std::collections::BTreeMap;
 pub(crate) const BACKFILL_BACKLOG_BYTES_MAX: u64 = BACKLOG_BYTES_MAX / 8;
 
 impl<E: Engine> Tables<E> {
-    /// Puts the items after a cursor into a new index of this group. Returns the next cursor if that was not all.
+    /// Adds the items after `cursor` to a new index in this group. Returns the next cursor if items
+    /// remain.
     pub(crate) fn fill_index(
         &self,
         batch: &mut WriteBatch,
@@ -103,7 +105,8 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// Notes a backfilled range of the table. The index becomes active when these cover every token.
+    /// Records that a range of the table has been backfilled. The index becomes active once the
+    /// recorded ranges cover every token.
     pub(crate) fn note_filled(
         &self,
         batch: &mut WriteBatch,
@@ -143,7 +146,8 @@ impl<E: Engine> Tables<E> {
     }
 }
 
-/// Whether ranges, given as the last token by the first, leave out no token.
+/// Returns whether the ranges cover every token. `ranges` maps the first token of each range to its
+/// last.
 fn cover_everything(ranges: &BTreeMap<Token, Token>) -> bool {
     let mut uncovered = 0;
     for (first, last) in ranges {

@@ -1,4 +1,4 @@
-//! What an index holds of an item, and how a write changes that.
+//! The index entry that is derived from an item, and how a write changes it.
 
 use crate::state::{Table, WriteBatch};
 use ringleader_item::capacity::IndexChange;
@@ -7,7 +7,8 @@ use ringleader_item::{IndexProjection, Item, Key, KeyLayout, PackedItem};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 
-/// An item before or after a write, prepared so that each index costs little more than a copy.
+/// An item before or after a write, with its keys unpacked once so that deriving each index entry
+/// costs little more than a copy.
 pub(crate) struct Version<'p> {
     pub(crate) packed: &'p PackedItem,
     /// The attributes that are keys of the table or of an index, and the expiry attribute.
@@ -15,7 +16,7 @@ pub(crate) struct Version<'p> {
     attributes: OnceCell<PackedAttributes<'p>>,
 }
 
-/// What an index holds of an item.
+/// An item's entry in an index: its key there, and the projected attributes.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Entry<'p> {
     pub(crate) place: Vec<u8>,
@@ -30,7 +31,7 @@ impl<'p> Version<'p> {
         Self { packed, keys, attributes: OnceCell::new() }
     }
 
-    /// The entry that an index may hold of it.
+    /// Returns this item's entry in an index, without checking the size limits of the key.
     pub(crate) fn entry(&self, layout: KeyLayout<'_>, key: &Key) -> Option<Entry<'p>> {
         let place = layout.place(&self.keys, key)?;
         let packed = if *layout.projection() == IndexProjection::All {
@@ -42,8 +43,9 @@ impl<'p> Version<'p> {
         Some(Entry { place, packed })
     }
 
-    /// The entry that an index is to hold of it. An item that is older than the index may have a key
-    /// that is too long; version 1 stored those entries, so [`Version::entry`] still finds them.
+    /// Returns the entry to store for this item in an index. An item that predates the index may
+    /// have a key that is too long, and then gets no entry. Version 1 commands did store such
+    /// entries, so [`Version::entry`] still finds them.
     pub(crate) fn entry_to_store(
         &self,
         layout: KeyLayout<'_>,

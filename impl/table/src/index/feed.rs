@@ -1,7 +1,7 @@
 //! A table partition's side of feeding global indexes.
 //!
-//! The leader reads a [`Batch`] of undelivered records, sends its updates to the index partitions, and
-//! proposes an acknowledgement once all of them have answered.
+//! The leader reads a [`Batch`] of undelivered records, sends its updates to the index partitions,
+//! and proposes an acknowledgment once all of them have answered.
 
 use super::backfill::BACKFILL_BACKLOG_BYTES_MAX;
 use super::entry::{EntryChange, Version};
@@ -16,17 +16,17 @@ use ringleader_item::{Cause, ChangeRecord, IndexName, KeyLayout, TableId};
 use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 
-/// Records in one batch.
+/// The maximum number of records in one batch.
 const BATCH_RECORDS_MAX: usize = 1_024;
 
 impl Batch {
-    /// The sequence number after its last record.
+    /// Returns the sequence number after the batch's last record.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.end
     }
 
-    /// A delivery for each index that the records change. Each covers all tokens.
+    /// Builds a delivery for each index that the records change. Each delivery covers all tokens.
     #[must_use]
     pub fn into_deliveries(self) -> Vec<Delivery> {
         let Self { description, options, indexes, source, records, end } = self;
@@ -46,7 +46,7 @@ impl Batch {
     }
 }
 
-/// Adds what a record does to an index.
+/// Appends the index updates that a change record causes.
 fn push_updates(
     updates: &mut Vec<IndexUpdate>,
     table: &Table,
@@ -75,7 +75,8 @@ fn push_updates(
 }
 
 impl<E: Engine> Tables<E> {
-    /// The table whose partition this group is, if its leader has something to do for global indexes.
+    /// Returns the table of which this group is a partition, if the leader has work to do for its
+    /// global indexes.
     fn table_with_work(&self) -> Option<&Table> {
         let (id, head) =
             self.changes.heads.first_key_value().filter(|it| !self.is_home_of(*it.0))?;
@@ -85,7 +86,8 @@ impl<E: Engine> Tables<E> {
         self.by_id(*id).filter(|_| has_work)
     }
 
-    /// Whether [`Read::Work`](crate::changes::Read::Work) finds something. Cheap enough to ask after every entry.
+    /// Returns whether [`Read::Work`](crate::changes::Read::Work) would find work. This is cheap
+    /// enough to call after every entry.
     #[must_use]
     pub fn has_index_work(&self) -> bool {
         self.table_with_work().is_some()
@@ -106,8 +108,9 @@ impl<E: Engine> Tables<E> {
             serial: feed.serial,
         };
         let is_scanning = feeds.values().any(|it| matches!(it.backfill, Backfill::Scanning(_)));
-        // An acknowledgement goes on with the backfill, unless the backlog is too long for that. So while a disk is
-        // full, records are delivered only as far as such a backlog remains.
+        // Each acknowledgment also continues the backfill, unless the backlog is too long. A
+        // backfill must not add data to a full disk. So while a disk is full, deliver records only
+        // as long as the remaining backlog keeps the backfill paused.
         let waits = is_scanning
             && self.engine().is_short_of_space()
             && head.backlog_bytes < 2 * BACKFILL_BACKLOG_BYTES_MAX;
@@ -157,7 +160,8 @@ impl<E: Engine> Tables<E> {
         }))
     }
 
-    /// Notes that the indexes have the records below `end`, and removes those that no stream shows.
+    /// Records that the indexes have received the records below `end`, and deletes those records
+    /// unless a stream needs them.
     pub(crate) fn acknowledge(
         &self,
         batch: &mut WriteBatch,

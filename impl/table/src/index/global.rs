@@ -1,14 +1,17 @@
-//! Maintenance of global secondary indexes in a table's home group. Those of a partitioned table are fed
-//! from change records, see [`crate::changes`].
+//! Maintenance of global secondary indexes in a table's home group. The indexes of a partitioned
+//! table are fed from change records instead, see [`crate::changes`].
 //!
-//! A version 2 write updates them in its own log entry. A write goes through the *outbox* instead if it is
-//! of version 1, if the command asks for a lag, or if its log entry has already written many index bytes.
-//! A later command propagates the oldest outbox entries to the indexes.
+//! A version 2 write updates the indexes in its own log entry. A write goes through the *outbox*
+//! instead if it is a version 1 write, if the command asks for an index lag, or if its log entry
+//! has already written many index bytes. A later command propagates the oldest outbox entries to
+//! the indexes.
 //!
-//! An outbox entry says where the item was in each index before the write. Propagating it removes these
-//! places and puts the item as it is *now*. That is right however often and by whichever path the item
-//! changed meanwhile: each write removes, or enqueues the removal of, the place of the version that it
-//! replaced. `INDEX-1`: with an empty outbox, each index holds exactly the entries of the table's items.
+//! An outbox entry holds the key that the item had in each index before the write. Propagating the
+//! entry deletes these keys and inserts the item as it is *now*. This is correct no matter how
+//! often, or by which path, the item has changed in the meantime: each write removes, or enqueues
+//! the removal of, the index key of the version that it replaced.
+//!
+//! `INDEX-1`: with an empty outbox, each index holds exactly the entries of the table's items.
 
 use super::entry::{Entry, EntryChange, Version};
 use crate::request::partition::Source;
@@ -23,7 +26,8 @@ use ringleader_item::{
 use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 
-/// The keys of an item that fits an index never make a longer place.
+/// An upper bound on the length of an encoded index key, for any item whose key attributes are
+/// within the size limits.
 const PLACE_LENGTH_MAX: usize = 16 << 10;
 
 /// A write that the global indexes of its table do not show yet.
@@ -31,7 +35,7 @@ struct OutboxEntry {
     table: TableId,
     key: Vec<u8>,
     places: BTreeMap<IndexName, Vec<u8>>,
-    /// When it may be propagated, in milliseconds since 1970; 0 for at once.
+    /// The earliest time to propagate the entry, in milliseconds since 1970. 0 means immediately.
     due_unix_ms: u64,
 }
 
@@ -76,8 +80,9 @@ impl OutboxEntry {
 type Oldest = Vec<(Vec<u8>, OutboxEntry)>;
 
 impl<E: Engine> Tables<E> {
-    /// Applies to global indexes what a write changes in them, now or through the outbox. A full outbox
-    /// refuses the write, unless it `is_committed` already.
+    /// Applies a write's changes to the global indexes, either at once or through the outbox. If
+    /// the outbox is full, the write is refused, unless `is_committed` says that it has already
+    /// committed.
     pub(crate) fn update_global_indexes(
         &self,
         batch: &mut WriteBatch,
@@ -109,8 +114,9 @@ impl<E: Engine> Tables<E> {
         let mut places = BTreeMap::new();
         for (name, change) in changes {
             let Some(Entry { place, .. }) = change.before else { continue };
-            // An item that is older than its indexes may have a place of 800 KB in each, without an entry
-            // there. Together they would not fit in a part of a snapshot.
+            // An item that predates its indexes may have an 800 KB key in each of them, without
+            // having an entry there. Skip such keys, because together they would not fit in one
+            // part of a snapshot.
             if place.len() <= PLACE_LENGTH_MAX
                 || self.stored_size(&[&layout::index(table, name)[..], &place].concat())?.is_some()
             {
@@ -147,7 +153,7 @@ impl<E: Engine> Tables<E> {
         Ok(entries)
     }
 
-    /// Propagates the oldest outbox entries, at most so many.
+    /// Propagates up to `limit` of the oldest outbox entries.
     pub(crate) fn propagate(
         &self,
         batch: &mut WriteBatch,
@@ -172,7 +178,7 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Returns the bytes of the item that it read.
+    /// Propagates one outbox entry. Returns the size in bytes of the item that was read.
     fn propagate_entry(
         &self,
         batch: &mut WriteBatch,
@@ -221,7 +227,8 @@ impl<E: Engine> Tables<E> {
         place: &[u8],
     ) -> Result<(), Stop<E::Error>> {
         let key = [&layout::index(table, name)[..], place].concat();
-        // An item that is older than its indexes may have a place of 800 KB in each, without an entry there.
+        // An item that predates its indexes may have an 800 KB key in each of them, without having
+        // an entry there. Write no deletion for such a key.
         if place.len() > PLACE_LENGTH_MAX && self.entry_size(batch, &key)?.is_none() {
             return Ok(());
         }
@@ -238,8 +245,9 @@ impl<E: Engine> Tables<E> {
         Ok(batch.entry(key).map_or_else(|| self.stored_size(key), |size| Ok(*size))?)
     }
 
-    /// Counts that an entry now has a size, or is gone, and returns its size before. It may have been
-    /// there or not: writes, the outbox and a backfill all meet in an index.
+    /// Updates the index's counts for an entry whose new size is `after`, or `None` if it is
+    /// deleted. Returns the entry's previous size. That size must be looked up, because writes, the
+    /// outbox and a backfill all change the index, so the entry may or may not exist.
     fn count_entry(
         &self,
         batch: &mut WriteBatch,

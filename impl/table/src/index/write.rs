@@ -17,11 +17,11 @@ pub(crate) struct ItemChange<'t> {
     pub(crate) after: Option<Version<'t>>,
 }
 
-/// What the maintenance of indexes leaves to the rest of a write.
+/// The results of index maintenance that the rest of a write needs.
 pub(crate) struct Indexed {
     /// The bytes of the item and of its entries in local indexes, before the write.
     pub(crate) removed: usize,
-    /// The same after the write.
+    /// The bytes of the item and of its entries in local indexes, after the write.
     pub(crate) added: usize,
     /// Whether global indexes in other groups need a change record.
     pub(crate) is_for_indexes: bool,

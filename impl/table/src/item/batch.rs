@@ -25,7 +25,7 @@ impl Sums {
         }
         if let Some(collection) = written.collection {
             let known = self.collections.entry(table.clone()).or_default();
-            // The last write to a collection knows its size.
+            // Keep only the size from the last write to each collection.
             known.retain(|other| other.key != collection.key);
             known.push(collection);
         }
@@ -77,10 +77,11 @@ impl<E: Engine> Tables<E> {
     }
 }
 
-/// Checks that all of a batch can be written: each key is one of its table, and none is there twice.
+/// Checks that a whole batch can be written: each key must be valid for its table, and no key may
+/// occur twice.
 ///
 /// # Errors
-/// With what is wrong first.
+/// With the first problem that is found.
 pub fn check_batch_with<'t, D: Borrow<TableDescription>>(
     batch: &BatchWrite,
     find: impl Fn(&TableName) -> Result<(D, &'t TableOptions), Refusal>,

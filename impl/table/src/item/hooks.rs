@@ -1,4 +1,4 @@
-//! The points that every access to an item passes, whatever request it came in.
+//! Hooks that run for every access to an item, whichever request it comes from.
 
 use crate::request::partition::{Source, token_of};
 use crate::state::counts::{Change as CountChange, Counted};
@@ -12,9 +12,11 @@ pub(crate) struct ItemChanged<'c> {
     pub(crate) table: &'c Table,
     pub(crate) key: &'c Key,
     pub(crate) engine_key: Vec<u8>,
-    /// The item before. Only read if [`has_derived_records`], or if the write itself needs it.
+    /// The old item. It is read only if [`has_derived_records`] is true, or if the write itself
+    /// needs it.
     pub(crate) old: Option<&'c PackedItem>,
-    /// The size of the item before, if there was one. It is not read where the key has no weight.
+    /// The size of the old item, if there was one. It is not read if sampled counts ignore this
+    /// key.
     pub(crate) old_size: Option<usize>,
     pub(crate) new: Option<&'c PackedItem>,
 }

@@ -18,12 +18,13 @@ use ringleader_item::{
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
 
-/// What an item of this size adds to a page. `DynamoDB` counts its storage overhead as well.
+/// Returns how much an item of this size counts toward the size limit of a page. `DynamoDB`
+/// includes its storage overhead.
 fn page_share(size: usize) -> usize {
     100 + size + size / 256
 }
 
-/// What a query and a scan have in common.
+/// The parameters that a query and a scan have in common.
 struct PageRead<'r> {
     table: &'r Table,
     index: Option<&'r IndexName>,
@@ -32,18 +33,18 @@ struct PageRead<'r> {
     select: &'r Select,
     limit: u64,
     forward: bool,
-    /// Then there is no next page.
+    /// Whether the read can find at most one item, in which case there is never a next page.
     finds_one_item: bool,
     price: Price,
     capacity: ReturnCapacity,
 }
 
-/// A page while it grows.
+/// A page that is being built.
 #[derive(Default)]
 struct Growing {
     page: Page,
     used: PageProgress,
-    /// The last item that was looked at, if the page ended with it.
+    /// The last item that was examined, if the page reached a limit at that item.
     last: Option<PackedItem>,
 }
 
@@ -71,7 +72,7 @@ impl<E: Engine> Tables<E> {
         Ok(Found::Page { page, consumed })
     }
 
-    /// A scan of a group that owns every token.
+    /// Reads a page of a scan, in a group that owns every token.
     pub(crate) fn scan(&self, scan: &Scan) -> Result<Found, Stop<E::Error>> {
         let read = self.plan_scan(scan)?;
         let source = read.table.source(read.index);
@@ -128,7 +129,8 @@ impl<E: Engine> Tables<E> {
         })
     }
 
-    /// A page ends with the item that brings it to its limit, beyond 1 MB, or to its bound on work.
+    /// Reads one page. The page ends with the item at which it reaches its item limit, exceeds 1
+    /// MB, or exceeds its limit on work.
     fn page(
         &self,
         read: &PageRead<'_>,
@@ -170,7 +172,7 @@ impl<E: Engine> Tables<E> {
         Ok((page, consumed, used))
     }
 
-    /// Looks at one item for a page. False ends the page.
+    /// Examines one item for a page. Returns false if the page ends with this item.
     fn look_at(
         &self,
         read: &PageRead<'_>,
@@ -215,7 +217,7 @@ impl<E: Engine> Tables<E> {
     }
 }
 
-/// The key or place at which a range begins.
+/// Returns the encoded key at which a range starts.
 fn start_of(range: &Range) -> &[u8] {
     match &range.0 {
         Bound::Included(start) | Bound::Excluded(start) => start,
@@ -223,7 +225,7 @@ fn start_of(range: &Range) -> &[u8] {
     }
 }
 
-/// Whether a query reads a table without a sort key.
+/// Returns whether a query can find at most one item, because it reads a table without a sort key.
 pub(crate) fn finds_one_item(table: &Table, query: &Query) -> bool {
     query.index.is_none() && table.definition.key_schema.sort.is_none()
 }

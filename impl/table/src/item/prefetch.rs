@@ -1,5 +1,6 @@
-//! Hints to the engine about the items that a command will look at, so that it can fetch them while the command
-//! replicates. They only save time: an evaluation gathers its own misses.
+//! Tells the engine which items a command will read, so that it can fetch them while the command is
+//! being replicated. These hints are only an optimization, because evaluating a command fetches
+//! whatever is still missing.
 
 use super::write::ItemWrite;
 use crate::request::{Operation, backup};
@@ -74,7 +75,7 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// Asks for an item and, in a global table, for its stamp.
+    /// Prefetches an item and, in a global table, its stamp.
     fn prefetch_stored(&self, table: TableId, key: &[u8]) {
         self.engine().prefetch(&layout::item_at(table, key));
         if self.outboxes.contains_key(&table) {

@@ -13,7 +13,7 @@ use ringleader_item::{
 use ringleader_storage::engine::Engine;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An item's bytes, if there is one, or why the table refuses to look.
+/// An item's stored bytes, if it exists, or the reason why the table refuses the read.
 pub type StoredItem = Result<Option<Vec<u8>>, Refusal>;
 
 /// The transactions that a strong read waits for. `None` means all.
@@ -30,7 +30,7 @@ impl<E: Engine> Tables<E> {
             Ok(key) => self.engine().get(&key).map(Ok).map_err(TableError::Engine),
             Err(stop) => stop.refusal().map(Err),
         };
-        // The caller repeats a refused read on the general path.
+        // Do not count a refused read as load, because the caller repeats it on the general path.
         self.samplers.settle(matches!(stored, Ok(Ok(_))));
         stored
     }
@@ -104,7 +104,7 @@ impl<E: Engine> Tables<E> {
         Ok(Found::Items { found, unprocessed, consumed: accounts })
     }
 
-    /// The engine key of an item that may be read now.
+    /// Checks that an item may be read now, and returns its engine key.
     fn readable_key(
         &self,
         table: &TableName,
@@ -145,7 +145,7 @@ pub(crate) fn size(item: Option<&PackedItem>) -> usize {
     item.map_or(0, PackedItem::size)
 }
 
-/// A projection unpacks an item and packs it again.
+/// Estimates the work of a projection, which unpacks the item and packs it again.
 pub(crate) fn projection_work(item: &PackedItem) -> usize {
     2 * item.weight()
 }

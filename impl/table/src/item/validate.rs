@@ -1,4 +1,5 @@
-//! Checks of version 2 reads that need the table and that version 1 has no refusal for.
+//! Validation of version 2 reads that needs the table's definition. Version 1 has no refusals for
+//! these cases.
 
 use super::page::finds_one_item;
 use crate::request::Read;
@@ -27,7 +28,7 @@ impl<E: Engine> Tables<E> {
                     ));
                 }
                 check_filter_is_projected(table, query)?;
-                // A filter on the queried key has an error of its own.
+                // If the filter refers to the queried key, report that more specific error instead.
                 self.check_paths(&query.table, projection(&query.select), query.filter.as_ref())
                     .map_err(|nested| match query.plan_page(&table.definition, &table.options) {
                         Ok(_) => nested,
@@ -43,7 +44,7 @@ impl<E: Engine> Tables<E> {
         self.check_paths(&scan.table, projection(&scan.select), scan.filter.as_ref())
     }
 
-    /// No path may lead into a key attribute of the table or of an index.
+    /// Checks that no path leads into a key attribute of the table or of an index.
     fn check_paths(
         &self,
         table: &TableName,
@@ -72,7 +73,8 @@ impl<E: Engine> Tables<E> {
     }
 }
 
-/// A query of a global index may filter only on attributes that the index holds. A scan may filter on any.
+/// Checks that a query of a global index filters only on attributes that the index holds. A scan
+/// has no such restriction.
 fn check_filter_is_projected<E>(table: &Table, query: &Query) -> Result<(), Stop<E>> {
     let index = query.index.as_ref().filter(|index| table.has_global_index(index));
     let Some((index, filter)) = index.zip(query.filter.as_ref()) else { return Ok(()) };

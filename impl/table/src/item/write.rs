@@ -20,8 +20,8 @@ use ringleader_item::{
 use ringleader_storage::engine::Engine;
 use std::borrow::Cow;
 
-/// Bytes that the items of one partition key may have in a table with local secondary indexes,
-/// entries of the indexes included.
+/// The maximum total size in bytes of the items with one partition key, including their index
+/// entries, in a table with local secondary indexes.
 const COLLECTION_SIZE_MAX: u64 = 10 << 30;
 
 /// What a write does to its item.
@@ -31,7 +31,7 @@ pub(crate) enum Intent<'c> {
     Update { program: &'c UpdateProgram, key: &'c Item },
 }
 
-/// One write, whatever request it came in.
+/// One write of an item, independent of the kind of request that it came from.
 pub(crate) struct ItemWrite<'c> {
     pub(crate) table: &'c TableName,
     pub(crate) intent: Intent<'c>,
@@ -60,7 +60,8 @@ impl<'c> ItemWrite<'c> {
         }
     }
 
-    /// Whether neither its effect nor its answer depends on the old item. The store needs the size of a deleted one.
+    /// Returns whether neither the write's effect nor its answer depends on the old item. A delete
+    /// is never blind, because the store needs the size of the deleted item.
     pub(crate) fn is_blind(&self) -> bool {
         matches!(self.intent, Intent::Put(_))
             && self.condition.is_none()
@@ -105,7 +106,7 @@ fn of_old(returns: ReturnOld) -> ReturnValues {
 }
 
 impl<E: Engine> Tables<E> {
-    /// Adds one write to what an entry changes, and returns its result.
+    /// Adds one write to the log entry's batch, and returns its result.
     pub(crate) fn write(
         &self,
         batch: &mut WriteBatch,
@@ -191,7 +192,8 @@ impl<E: Engine> Tables<E> {
                 before: before.as_ref().map(|item| Version::new(table, item)),
                 after: after.as_deref().map(|item| Version::new(table, item)),
             };
-            // An index is not part of a transaction's two phases.
+            // Index updates take no part in a transaction's two phases, so they are charged at the
+            // plain rate, except in version 1.
             let price = if batch.is_v1() { write.price } else { Price::Plain };
             let bytes = self.update_derived(batch, &change, price, written.consumed.as_mut())?;
             if let Some(bytes) = bytes.filter(|_| write.metrics == ReturnMetrics::Size) {
@@ -206,7 +208,8 @@ impl<E: Engine> Tables<E> {
         Ok(written)
     }
 
-    /// Stores what a committed transaction has prepared, with its derived records. Its limits were checked then.
+    /// Stores a write that a committed transaction has prepared, together with its derived records.
+    /// Its limits were already checked when it was prepared.
     pub(crate) fn commit_item(
         &self,
         batch: &mut WriteBatch,
@@ -268,7 +271,7 @@ impl<E: Engine> Tables<E> {
         self.resize_collection(batch, write, added as u64, removed as u64).map(Some)
     }
 
-    /// Returns the new size of the item's collection.
+    /// Updates the size of the item's collection, and returns the new size.
     fn resize_collection(
         &self,
         batch: &mut WriteBatch,
@@ -290,8 +293,9 @@ impl<E: Engine> Tables<E> {
     }
 }
 
-/// Adds to the work of a version 2 transaction what a part is about to do with an item. Refuses the
-/// transaction if that exceeds its bound, unless this is its first work.
+/// Adds the work that one part is about to do on an item to the total of a version 2 transaction.
+/// Refuses the transaction if the total exceeds its limit, unless this is the first work that it
+/// does.
 pub(crate) fn charge<E>(
     batch: &mut WriteBatch,
     item: Option<&PackedItem>,
@@ -312,8 +316,8 @@ pub(crate) fn charge<E>(
     ))
 }
 
-/// Checks the index keys of an updated item. An item may be older than an index and violate its key
-/// schema; since version 2 its other attributes can still be updated.
+/// Checks the index keys of an updated item. An item may predate an index and violate its key
+/// schema. From version 2 on, the other attributes of such an item can still be updated.
 fn check_updated_keys<E>(
     batch: &WriteBatch,
     table: &Table,
@@ -400,7 +404,8 @@ fn collection_of(write: &ItemChange<'_>, key: Option<&Item>, bytes: u64) -> Opti
     Some(ItemCollection { key: Item::from([(partition.as_str(), value)]), bytes })
 }
 
-/// When an item expires, in seconds since 1970; none if its attribute is no number of seconds.
+/// Returns the expiry time in seconds since 1970, or `None` if the attribute is not a valid number
+/// of seconds.
 pub(crate) fn expiry_seconds(attribute: Option<&AttributeValue>) -> Option<u64> {
     let AttributeValue::N(number) = attribute? else { return None };
     let text = Number::to_string(number);

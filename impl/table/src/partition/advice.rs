@@ -10,8 +10,9 @@ use ringleader_core::load::{SplitPoint, SplitPolicy, split_by_size};
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
-    /// Whether a source should leave its home group or split. The leader asks about once a second; load is
-    /// sampled from the first call on. `is_throttled` counts as high load at any request rate.
+    /// Returns whether a source should be detached from its home group or split. The leader calls
+    /// this about once a second, and load sampling starts with the first call. `is_throttled`
+    /// counts as high load, whatever the request rate.
     ///
     /// # Errors
     /// When the engine fails, or a read is pending.

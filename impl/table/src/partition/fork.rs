@@ -1,7 +1,8 @@
 //! Forks: the log entries that detach a table, split a partition, or create an empty group.
 //!
-//! A fork names the key ranges that the new group takes over and the records that it begins with. The
-//! engine hands both over atomically with the parent's own changes. Sessions stay.
+//! A fork specifies the key ranges that the new group takes over, and the records that it starts
+//! with. The engine hands both over atomically with the parent's own changes. Client sessions stay
+//! with the parent.
 
 use crate::request::partition::{Answer, Child, ForkRefusal, Operation, Placement, Source};
 use crate::state::counts::{Change as CountChange, Count};
@@ -69,7 +70,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// The table of a source, if the source can be detached or split in its present state.
+    /// Returns the table of `source`, or the reason why the source cannot be detached or split
+    /// right now.
     pub(crate) fn forkable(&self, source: &Source) -> Result<&Table, ForkRefusal> {
         let is_deleted = self.partitionings.get(&source.table).is_some_and(|it| it.is_deleted);
         let table =
@@ -150,8 +152,9 @@ impl<E: Engine> Tables<E> {
         Ok(Answer::Forked(placement))
     }
 
-    /// What detach and split have in common: the parent keeps `kept`, and the child gets the schema and the
-    /// keys of `given`. Returns the parent's new placement as well.
+    /// Does the work that a detach and a split have in common. The parent keeps the range `kept`,
+    /// and the child gets the schema and the keys in `given`. Returns the fork and the parent's new
+    /// placement.
     fn hand_over(
         &self,
         batch: &mut WriteBatch,

@@ -1,4 +1,4 @@
-//! How far a group has come with its part of a table, for session tokens.
+//! A group's log position for its part of a table, for use in session tokens.
 
 use crate::request::partition::Source;
 use crate::state::Tables;
@@ -6,14 +6,14 @@ use ringleader_core::session_token::Position;
 use ringleader_item::{TableId, TableName};
 use ringleader_storage::engine::Engine;
 
-/// What tokens call a table.
+/// Returns the hash by which session tokens identify a table name.
 #[doc(hidden)]
 #[must_use]
 pub fn name_hash(name: &TableName) -> u64 {
     fold(u128::from_be_bytes(ringleader_item::key::Token::of(name.as_str().as_bytes()).0))
 }
 
-/// What tokens call one of the tables that have had a name.
+/// Returns the number by which session tokens distinguish tables that have had the same name.
 #[doc(hidden)]
 #[must_use]
 pub fn incarnation(id: TableId) -> u64 {
@@ -26,7 +26,8 @@ fn fold(number: u128) -> u64 {
 }
 
 impl<E: Engine> Tables<E> {
-    /// `None` unless the group owns items of the table.
+    /// Returns the group's position in a table, or `None` if the group owns none of the table's
+    /// items.
     #[doc(hidden)]
     #[must_use]
     pub fn position(&self, name: &TableName) -> Option<Position> {

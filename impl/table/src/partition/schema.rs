@@ -1,9 +1,10 @@
 //! How schema changes and deletions get from a table's home group to its partitions.
 //!
-//! The home group applies a change and raises the table's schema version. Any node may then send the
-//! version down the tree of forks: each partition answers with its children, and a child that is born
-//! later inherits the version. When all have it, one more entry confirms that in the home group. Until
-//! then the change is [`Tables::unconfirmed`], and a deleted table keeps its name (`PARTITION-3`).
+//! The home group applies a change and raises the table's schema version. Any node may then send
+//! that version down the tree of forks. Each partition answers with its children, and a child that
+//! is created later inherits the version. When all partitions have it, one more log entry confirms
+//! it in the home group. Until then the change is [`Tables::unconfirmed`], and a deleted table
+//! keeps its name (`PARTITION-3`).
 
 use crate::request::partition::{Answer, Child, SchemaChange};
 use crate::state::ownership::Partitioning;
@@ -21,8 +22,9 @@ impl<E: Engine> Tables<E> {
             let schema = self.by_id(*id).filter(|_| !it.is_deleted).map(Table::schema);
             (SchemaChange { table: *id, version: it.version, schema }, it.children())
         };
-        // While a deletion waits for the archive, the partitions keep their schema. The last change of a removed replica
-        // has ended its replication, and would let them take writes again.
+        // While a deletion waits for the archive, do not send schema changes to the partitions. For
+        // a removed replica, the last change ends replication, which would let the partitions
+        // accept writes again.
         let is_held =
             |id: TableId, it: &Partitioning| self.journals.get(id).is_deleting && !it.is_deleted;
         self.partitionings
@@ -45,7 +47,8 @@ impl<E: Engine> Tables<E> {
             let new = change.schema.clone();
             let mut new = new.map(|it| Table { description: it.description, options: it.options });
             if let Some(new) = &mut new {
-                // A recovery renames a table in one group after another, while schemas may be on their way.
+                // Keep our own name for the table. A recovery renames it one group at a time, so a
+                // schema in flight may carry the other name.
                 new.description.definition.name = known.name.clone();
             }
             let mut indexes = known.placements.keys().flatten();
@@ -57,7 +60,8 @@ impl<E: Engine> Tables<E> {
             }
             batch.set_partitioning(change.table, Some(partitioning));
         }
-        // The group is removed once the deletion is confirmed.
+        // The group is removed once the deletion is confirmed, so hold that off while it still has
+        // commit records.
         if change.schema.is_none() && self.open.has_commits(change.table) {
             return Ok(Answer::Finishing(known.children()));
         }
@@ -68,7 +72,8 @@ impl<E: Engine> Tables<E> {
     fn install_schema(&self, batch: &mut WriteBatch, old: &Table, new: Table, own: &Partitioning) {
         let holds_items = own.placements.contains_key(&None);
         if holds_items && old.expiry_attribute != new.expiry_attribute {
-            // Records of an earlier attribute may stay: each is deleted when it falls due.
+            // Expiry records for an earlier attribute can stay, because each is deleted when it
+            // falls due.
             let (begins, ends) = match new.expiry_attribute {
                 Some(_) => (TaskKind::FillExpiries, TaskKind::EmptyExpiries),
                 None => (TaskKind::EmptyExpiries, TaskKind::FillExpiries),
@@ -94,14 +99,16 @@ impl<E: Engine> Tables<E> {
         };
         if known.is_deleted {
             self.drop_table(batch, table);
-            // The partitions hold the records of its streams, so the way to them lasts as long as those.
+            // The partitions hold the records of the table's streams, so keep the route to them as
+            // long as a stream exists.
             let mut kept = Partitioning { confirmed: version, ..known.clone() };
             kept.placements.retain(|index, _| index.is_none());
             batch.set_partitioning(id, self.streams_of(id).next().map(|_| kept));
             return;
         }
         let mut confirmed = Partitioning { confirmed: version, ..known.clone() };
-        // The partitions of deleted indexes are gone, so a new index of such a name begins here.
+        // The partitions of deleted indexes are gone. Drop their placements, so that a new index
+        // with the same name starts in the home group.
         let exists = |index: &IndexName| table.has_global_index(index);
         confirmed.placements.retain(|index, _| index.as_ref().is_none_or(exists));
         batch.set_partitioning(id, Some(confirmed));

@@ -1,6 +1,6 @@
 //! The commands and reads of backups and restores, which need feature level 4. [`crate::backup`] exports them.
 //!
-//! New variants are added at the end: the order is the wire form.
+//! Add new variants at the end, because their order is part of the wire format.
 
 use super::partition::Placement;
 use ringleader_core::keyspace::range::Token;
@@ -8,7 +8,8 @@ use ringleader_core::transaction::TransactionId;
 use ringleader_item::{PackedItem, TableId, TableName};
 use serde::{Deserialize, Serialize};
 
-/// One unbroken series of journals of a table. A higher number replaces a lower one.
+/// Identifies one unbroken series of journals of a table. A series with a higher number replaces
+/// one with a lower number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SeriesId {
     /// The table.
@@ -17,21 +18,22 @@ pub struct SeriesId {
     pub number: u64,
 }
 
-/// A command. Each may be repeated or arrive late.
+/// A backup command. Each is safe to repeat or to deliver late.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Operation {
-    /// Keep a journal, and seal a time. In the home group it also makes a deletion wait for `Unguard`.
+    /// Start or continue a journal, and seal a time. In the home group, this also makes any
+    /// deletion of the table wait for `Unguard`.
     Seal {
         /// The series.
         series: SeriesId,
-        /// The time.
+        /// The time to seal, in milliseconds since 1970.
         until_ms: u64,
         /// The time that every group of the series has sealed already, or 0.
         sealed_ms: u64,
-        /// The archive has this group's records below this sequence number.
+        /// The sequence number below which this group's records are already archived.
         archived: u64,
-        /// The bytes of records beyond which the journal breaks off.
+        /// The size in bytes beyond which the journal overflows and stops recording.
         bytes_max: u64,
     },
     /// Delete some of the records below a sequence number.
@@ -42,16 +44,18 @@ pub enum Operation {
     Unguard(SeriesId),
     /// Store items in a table that is being loaded.
     Load(TableName, TableId, Vec<PackedItem>),
-    /// In the home group: open such a table to clients.
+    /// In the home group: make a table that was being loaded available to clients.
     Activate(TableId),
-    /// In the home group: delete such a table.
+    /// In the home group: delete a table that is being loaded.
     Discard(TableId),
     /// Store or delete documents of the coordinator, if they are at this revision.
     Store(u64, Vec<(String, Option<String>)>),
-    /// Store the first of these items, as [`Operation::Load`] does, with bounded work. It needs feature level 7.
+    /// Store a prefix of these items, as [`Operation::Load`] does, but with bounded work. Requires
+    /// feature level 7.
     LoadSome(TableName, TableId, Vec<PackedItem>),
-    /// Refuse the writes of clients while the table waits for its deletion. A partition gets this command only once
-    /// the table does, and the home group gets it in advance. It needs feature level 7.
+    /// Refuse client writes while the table is waiting to be deleted. The home group receives this
+    /// command in advance, and a partition only once a deletion is actually waiting. Requires
+    /// feature level 7.
     Freeze(TableId),
     /// In a partition: take writes again, because a recovery has undone the deletion. It needs feature level 7.
     Thaw(TableId),
@@ -61,9 +65,10 @@ pub enum Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {
-    /// It has taken effect, now or earlier.
+    /// The command has taken effect, now or earlier.
     Done,
-    /// It had no effect: the table is gone or no longer being loaded, or the revision is another.
+    /// The command had no effect, because the table is gone or is no longer being loaded, or
+    /// because the revision does not match.
     Stale,
     /// The journal after the command.
     Status(Box<Status>),
@@ -77,13 +82,13 @@ pub enum Answer {
 pub enum Read {
     /// The group's journal of a table.
     Status(TableId),
-    /// The first of the records from one sequence number to before another.
+    /// A page of the records from the first sequence number up to, but excluding, the second.
     Records(SeriesId, u64, u64),
-    /// The first of the stored items in a span.
+    /// A page of the stored items in a span.
     Items(TableId, Span),
     /// The revision of the documents.
     Revision,
-    /// That, and the first of the documents after this name.
+    /// The revision, and a page of the documents after this name.
     Documents(String),
 }
 
@@ -93,9 +98,9 @@ pub enum Read {
 pub enum Found {
     /// The group does not have the table, the records or the start of the span.
     Missing,
-    /// For [`Read::Status`].
+    /// The result of [`Read::Status`].
     Status(Box<Status>),
-    /// For [`Read::Records`].
+    /// The result of [`Read::Records`].
     Records(Vec<Record>),
     /// Items with their keys, and the rest of the span.
     Items(Vec<(Vec<u8>, PackedItem)>, Option<Span>),
@@ -103,7 +108,7 @@ pub enum Found {
     Documents(u64, Vec<(String, String)>),
 }
 
-/// The keys from one key to the end of a token.
+/// A range of keys, from a given key through all keys of a last token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     /// The first key, which begins with a token.
@@ -113,13 +118,13 @@ pub struct Span {
 }
 
 impl Span {
-    /// Every key of these tokens.
+    /// Returns the span of all keys with tokens from `first` through `last`.
     #[must_use]
     pub fn of(first: Token, last: Token) -> Self {
         Self { from: first.0.to_be_bytes().to_vec(), last }
     }
 
-    /// What is left after a token that is not before the span.
+    /// Returns the rest of the span after `token`, if any. `token` must not lie before the span.
     #[must_use]
     pub fn after(&self, token: Token) -> Option<Self> {
         (token < self.last).then(|| Self::of(Token(token.0 + 1), self.last))
@@ -129,7 +134,7 @@ impl Span {
 /// One write of one item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// Rises with the writes of an item, also across splits.
+    /// A sequence number that increases with each write of an item, even across splits.
     pub sequence: u64,
     /// The time of the write, or of its transaction.
     pub unix_ms: u64,
@@ -141,20 +146,20 @@ pub struct Record {
     pub new: Option<PackedItem>,
 }
 
-/// Whether a journal takes records.
+/// Whether a journal is recording writes and, if not, why.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Phase {
-    /// Its series has ended, or there has been none.
+    /// The journal's series has ended, or there has never been one.
     #[default]
     Closed,
-    /// It has every write since its beginning.
+    /// The journal has recorded every write since it began.
     Open,
-    /// It has reached its bound, and lacks later writes.
+    /// The journal has reached its size limit, and is missing later writes.
     Overflowed,
     /// The group has lost log entries, so the journal no longer continues the archive.
     RolledBack,
-    /// A wrong clock has dated its records. It needs feature level 6.
+    /// The journal's records have timestamps from a wrong clock. Requires feature level 6.
     Misdated,
 }
 
@@ -164,38 +169,40 @@ pub enum Phase {
 pub struct Journal {
     /// The number of its series.
     pub series: u64,
-    /// Whether it takes records.
+    /// Whether the journal is recording writes.
     pub phase: Phase,
     /// The sequence number at which the series began in this group.
     pub begin: u64,
-    /// That of the oldest stored record.
+    /// The sequence number of the oldest stored record.
     pub first: u64,
-    /// That of the next record.
+    /// The sequence number of the next record.
     pub next: u64,
     /// The bytes of the stored records.
     pub bytes: u64,
     pub(crate) bytes_max: u64,
-    /// The latest time that was sealed, and `next` at the latest seal. They reveal a rollback.
+    /// The latest time that was sealed. Together with `sealed_next`, the value of `next` at the
+    /// latest seal, it is used to detect a rollback.
     pub(crate) sealed_ms: u64,
     pub(crate) sealed_next: u64,
     /// In the home group: whether a deletion has to wait.
     pub(crate) is_guarded: bool,
-    /// Whether one is waiting. A partition learns that from [`Operation::Freeze`].
+    /// Whether a deletion of the table is waiting. A partition learns this from
+    /// [`Operation::Freeze`].
     pub is_deleting: bool,
 }
 
-/// What a group says about a table at one moment.
+/// A group's backup status for a table at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
-    /// Its journal.
+    /// The group's journal of the table.
     pub journal: Journal,
     /// The group's clock.
     pub clock_ms: u64,
     /// The transactions that hold locks in the table.
     pub holders: Vec<TransactionId>,
-    /// Its tokens and its children.
+    /// The tokens that the group owns, and its children.
     pub placement: Placement,
-    /// Whether global indexes in other groups lack some of its writes.
+    /// Whether global indexes in other groups are missing some of this group's writes.
     pub has_index_backlog: bool,
 }

@@ -1,4 +1,5 @@
-//! The commands and reads of streams and of fed indexes. [`crate::changes`] exports them.
+//! The commands and reads for streams and for feeding global indexes. [`crate::changes`] exports
+//! them.
 
 use super::partition::{Child, token_of};
 use ringleader_core::changes::{ChangeLog, Handover, Shard, ShardId};
@@ -18,17 +19,18 @@ pub struct IndexId {
     pub table: TableId,
     /// Its name.
     pub name: IndexName,
-    /// 0 for an index that the table had when it was detached.
+    /// The index's serial number, which is 0 for an index that the table already had when it was
+    /// detached.
     pub serial: u64,
 }
 
-/// What one change record does to one entry of an index.
+/// The change that one change record makes to one index entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexUpdate {
     pub(crate) sequence: u64,
     #[serde(serialize_with = "serde_bytes::serialize", deserialize_with = "super::bytes_at_once")]
     pub(crate) place: Vec<u8>,
-    /// None removes the entry.
+    /// The new entry, or `None` to remove it.
     pub(crate) entry: Option<PackedItem>,
 }
 
@@ -48,16 +50,17 @@ pub struct Delivery {
     pub index: IndexId,
     /// The first token of the table partition.
     pub source: Token,
-    /// The sequence number after the last record that it stands for.
+    /// The sequence number after the last record that this delivery covers.
     pub end: u64,
-    /// The index tokens for which it has every update.
+    /// The range of index tokens for which this delivery contains every update.
     pub covered: KeyRange,
     /// The updates, in the order of their records.
     pub updates: Vec<IndexUpdate>,
 }
 
 impl Delivery {
-    /// The part for some of the tokens that it covers.
+    /// Returns the part of the delivery for `covered`, which must lie within the range that the
+    /// delivery covers.
     #[must_use]
     pub fn part(&self, covered: KeyRange) -> Self {
         debug_assert!(
@@ -68,7 +71,8 @@ impl Delivery {
     }
 }
 
-/// A command. Each may be repeated or arrive late. New ones are added at the end: the order is the wire form.
+/// A command for streams or index feeds. Each is safe to repeat or to deliver late. Add new
+/// variants at the end, because their order is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Operation {
@@ -76,14 +80,15 @@ pub enum Operation {
     Trim,
     /// In an index partition: apply updates.
     Deliver(Delivery),
-    /// In a table partition: note what the indexes have applied, and go on with backfills.
+    /// In a table partition: record what the indexes have applied, and continue any backfills.
     Advance {
         /// The table.
         table: TableId,
-        /// The indexes have applied the records below this.
+        /// The sequence number below which the indexes have applied all records.
         delivered: u64,
     },
-    /// In the right half of a split: begin to deliver, if the parent is far enough.
+    /// In the right half of a split: start delivering, if the parent has delivered all records from
+    /// before the split.
     TakeOver {
         /// The table.
         table: TableId,
@@ -105,15 +110,17 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {
-    /// It has had all the effect that it can have.
+    /// The command has been applied as far as it can be.
     Done,
-    /// The index partition, which owns these tokens, has the delivery's updates for them.
+    /// The index partition has applied the delivery's updates for this range, which is the range
+    /// that it owns.
     Delivered(KeyRange),
-    /// The group holds no partition of this index that the delivery covers. It had no effect.
+    /// The delivery had no effect, because the group holds no part of the index that it covers.
     NotDelivered,
 }
 
-/// A read. New ones are added at the end: the order is the wire form.
+/// A read of streams or change records. Add new variants at the end, because their order is part of
+/// the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Read {
@@ -121,7 +128,7 @@ pub enum Read {
     Streams {
         /// The first table name and label to consider.
         from: Option<(TableName, u64)>,
-        /// At most so many.
+        /// The maximum number of streams to return.
         limit: u32,
     },
     /// The shards of a stream that a partition holds.
@@ -139,9 +146,10 @@ pub enum Read {
         table: TableId,
         /// The shard.
         shard: ShardId,
-        /// The first sequence number to consider; none for the oldest that is left.
+        /// The first sequence number to consider, or `None` to start at the oldest remaining
+        /// record.
         position: Option<u64>,
-        /// At most so many.
+        /// The maximum number of records to return.
         limit: u32,
     },
     /// The log of a table partition.
@@ -164,9 +172,9 @@ pub enum Read {
 pub struct Shards {
     /// The tokens that the partition owns now.
     pub range: KeyRange,
-    /// Its shards, oldest first.
+    /// The stream's shards in this partition, oldest first.
     pub shards: Vec<Shard>,
-    /// The sequence number of its next record.
+    /// The sequence number of the partition's next record.
     pub next: u64,
     /// Records below this sequence number are gone.
     pub trimmed: u64,
@@ -180,7 +188,7 @@ pub struct Records {
     pub stream: StreamDetails,
     /// The records, without images that the stream does not need.
     pub records: Vec<ChangeRecord>,
-    /// Where to read on; none at the end of a closed shard.
+    /// The position at which to continue reading, or `None` at the end of a closed shard.
     pub next: Option<u64>,
 }
 
@@ -188,21 +196,22 @@ pub struct Records {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Found {
-    /// For [`Read::Streams`].
+    /// The result of [`Read::Streams`].
     Streams(Vec<StreamDetails>),
-    /// For [`Read::Shards`].
+    /// The result of [`Read::Shards`].
     Shards(Shards),
-    /// For [`Read::Records`].
+    /// The result of [`Read::Records`].
     Records(Box<Records>),
     /// The group does not hold the shard.
     NoShard,
     /// The record at the position is gone.
     Trimmed,
-    /// For [`Read::Log`].
+    /// The result of [`Read::Log`].
     Log(ChangeLog),
-    /// For [`Read::Work`].
+    /// The result of [`Read::Work`].
     Work(Option<Box<Work>>),
-    /// The table is deleted, and this group or one forked from it holds the shards of the token.
+    /// The table is deleted. The shards for the token are held by the given child group, or by a
+    /// group forked from it.
     Moved(Child),
 }
 
@@ -216,13 +225,14 @@ pub struct Work {
     pub table: TableId,
     /// The partition's tokens.
     pub range: KeyRange,
-    /// Ask the parent how far it is, and propose [`Operation::TakeOver`].
+    /// If set, the leader should ask the parent how far it has delivered, and propose
+    /// [`Operation::TakeOver`].
     pub handover: Option<Handover>,
-    /// Deliver this, and propose [`Operation::Advance`].
+    /// If set, the leader should deliver this batch, and then propose [`Operation::Advance`].
     pub batch: Option<Batch>,
-    /// Propose `Advance` even without a batch.
+    /// Whether the leader should propose `Advance` even without a batch, to continue a backfill.
     pub can_backfill: bool,
-    /// Report these indexes as [`Operation::Filled`].
+    /// The indexes that the leader should report as [`Operation::Filled`].
     pub filled: Vec<IndexId>,
 }
 

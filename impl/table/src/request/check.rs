@@ -1,7 +1,7 @@
-//! The commands and reads that compare and mend stored data, which need feature level 6. [`crate::check`] exports
-//! them.
+//! The commands and reads that compare and repair stored data, which need feature level 6.
+//! [`crate::check`] exports them.
 //!
-//! New variants are added at the end: the order is the wire form.
+//! Add new variants at the end, because their order is part of the wire format.
 
 use super::changes::IndexId;
 use ringleader_core::global::Version;
@@ -15,9 +15,10 @@ use serde::{Deserialize, Serialize};
 pub enum Side {
     /// The items of a table.
     Items,
-    /// The entries that an index should have of those items. Its keys are those of the items.
+    /// The entries that an index should have, derived from the table's items. This side is keyed by
+    /// the items' keys.
     Derived(IndexName),
-    /// The entries that the index has. Its keys are their places.
+    /// The entries that an index actually has. This side is keyed by their keys in the index.
     Index(IndexName),
 }
 
@@ -26,7 +27,7 @@ pub enum Side {
 pub struct Subject {
     /// The table's name.
     pub name: TableName,
-    /// Its id. A read for another table of the name is refused.
+    /// The table's id. A read is refused if the name now belongs to a different table.
     pub table: TableId,
     /// The side.
     pub side: Side,
@@ -37,18 +38,18 @@ pub struct Subject {
 pub struct Row {
     /// The key of the item inside its table, or the engine key of the record.
     pub key: Vec<u8>,
-    /// The place of an index entry. It is empty for anything else.
+    /// The key of an index entry within its index. Empty for anything else.
     pub place: Vec<u8>,
-    /// A digest of these and of the content.
+    /// A digest of `key`, `place` and the content.
     pub digest: u64,
 }
 
 /// What a side holds for one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
-    /// The summary, unless there is nothing.
+    /// The summary, or `None` if the side holds nothing for this key.
     pub row: Option<Row>,
-    /// The key attributes as an operator reads them, if there is an item or an entry.
+    /// The key attributes, formatted for an operator, if there is an item or an entry.
     pub name: Option<String>,
     /// The item or the entry, if it was asked for.
     pub content: Option<PackedItem>,
@@ -56,19 +57,19 @@ pub struct Held {
     pub version: Version,
 }
 
-/// How far a group had come when it was read.
+/// A group's progress at the time of a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
-    /// The last log entry that it had applied.
+    /// The index of the last log entry that the group had applied.
     pub applied: u64,
     /// The sequence number of the table's next change record.
     pub sequence: u64,
 }
 
-/// What a [`Read::Keys`] does beside summarizing.
+/// What a [`Read::Keys`] does in addition to summarizing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Extra {
-    /// Nothing.
+    /// Only summarize.
     None,
     /// Return the content too.
     Content,
@@ -80,23 +81,25 @@ pub enum Extra {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Read {
-    /// The first rows of a side from a key on.
+    /// A page of a side's rows, starting at a key.
     Page(Subject, Vec<u8>),
-    /// What a side holds for the first of these keys, as far as the group owns them.
+    /// What a side holds for a prefix of these keys, as far as the group owns them.
     Keys(Subject, Vec<Vec<u8>>, Extra),
-    /// Which of the watched items were not written since a moment, once the index has all that came before it.
+    /// Which of the watched items have not been written since a moment. Answered only once the
+    /// index has received every write before that moment.
     Unwritten(Subject, Vec<Vec<u8>>, Moment),
     /// The watermarks of the index partition that owns a token.
     Watermarks(Subject, Token),
-    /// What the group owes other regions.
+    /// The backlog of records that the group has yet to send to other regions.
     Backlog(TableId),
-    /// The first records of the engine from a key on, and before another.
+    /// A page of the engine's records, starting at the first key and ending before the second.
     Records(Vec<u8>, Option<Vec<u8>>),
-    /// What this replica has found for the [`Operation::Fingerprint`] with this id.
+    /// The digests that this replica computed for the [`Operation::Fingerprint`] with this id.
     Fingerprints(u64),
-    /// What the record with this engine key is, in words.
+    /// A human-readable description of the record with this engine key.
     Describe(Vec<u8>),
-    /// Whether a table partition has told its home group that it has filled the index of a derived side.
+    /// Whether a table partition has reported to its home group that it has backfilled the index of
+    /// a derived side.
     Reported(Subject),
 }
 
@@ -106,15 +109,15 @@ pub enum Read {
 pub enum Found {
     /// The group cannot answer yet.
     NotYet,
-    /// Rows in the order of the side's keys, and the key at which the side goes on.
+    /// Rows in the order of the side's keys, and the key at which the next page starts.
     Page(Vec<Row>, Option<Vec<u8>>),
-    /// For [`Read::Keys`]. There is at least one.
+    /// The result of [`Read::Keys`], which covers at least one key.
     Keys(Vec<Held>, Moment),
-    /// For [`Read::Unwritten`].
+    /// The result of [`Read::Unwritten`].
     Unwritten(Vec<bool>),
     /// The watermark of each source, by the source's first token, and the first token of the next partition.
     Watermarks(Vec<(Token, u64)>, Option<Token>),
-    /// For [`Read::Backlog`].
+    /// The result of [`Read::Backlog`].
     Backlog {
         /// The position of the next record of the log.
         next: u64,
@@ -123,28 +126,31 @@ pub enum Found {
         /// The groups that this one has given items to.
         children: Vec<GroupId>,
     },
-    /// The digest of each of the first records, or `None` for a record that is absent.
+    /// The digests for a prefix of the requested records, with `None` for a record that is absent.
     Fingerprints(Vec<Option<u64>>),
-    /// For [`Read::Describe`].
+    /// The result of [`Read::Describe`].
     Description(String),
     /// The index and the range that the partition has reported, if it has.
     Reported(Option<(IndexId, KeyRange)>),
 }
 
-/// A command. Each may be repeated or arrive late.
+/// A check or repair command. Each is safe to repeat or to deliver late.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Operation {
-    /// Have every replica note the digests of these records under an id. All do so at the same log entry.
+    /// Make every replica compute the digests of these records and remember them under an id. All
+    /// replicas do so at the same log entry.
     Fingerprint(u64, Vec<Vec<u8>>),
-    /// Give a global index the present entries of these items, in place of these stale entries.
+    /// Replace these stale entries of a global index with the current entries of their items.
     Refeed(Subject, Vec<(Vec<u8>, Option<PackedItem>)>),
     /// Give new change records at least this sequence number.
     SkipSequences(u64),
-    /// Give some of a table's change records from this sequence number on the time of the command, if theirs lies
-    /// far ahead of it. After the last record, the table's log takes that time too.
+    /// Re-timestamp a batch of a table's change records, starting at this sequence number. Records
+    /// whose time is far ahead of the command's time get the command's time. After the last record,
+    /// the table's log takes that time too.
     RedateRecords(TableId, u64),
-    /// Do the same for all else in the group that a wrong clock has dated.
+    /// Re-timestamp everything in the group, other than change records, that has a time from a
+    /// wrong clock.
     Redate,
 }
 
@@ -152,8 +158,8 @@ pub enum Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {
-    /// It has had all the effect that it can have.
+    /// The command has been applied as far as it can be.
     Done,
-    /// This command does the rest.
+    /// Work remains. Propose this command to continue.
     Continue(Operation),
 }

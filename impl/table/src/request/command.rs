@@ -30,13 +30,14 @@ pub enum Version {
 pub struct Command {
     /// The time of the proposal, in milliseconds since 1970.
     pub now_unix_ms: u64,
-    /// How long global indexes must not show what it writes.
+    /// The time for which global indexes must not show the command's writes, in milliseconds.
     pub index_lag_ms: u32,
     /// With a session, the command takes effect once however often it is committed in one group.
     pub session: Option<Session>,
     /// What to do.
     pub operation: Operation,
-    /// How far the time has jumped ahead, while the cluster doubts that jump. No token ends because of the jump.
+    /// How far the time has jumped ahead, if that jump is still in its hold-down period. No request
+    /// token expires because of the jump.
     #[doc(hidden)]
     pub doubted_gap_ms: u64,
     pub(crate) version: Version,
@@ -45,7 +46,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// A command of the latest version without a session, which global indexes show at once.
+    /// Creates a command of the latest version, without a session and without index lag.
     #[must_use]
     pub fn new(operation: impl Into<Operation>, now_unix_ms: u64) -> Self {
         Self {
@@ -66,18 +67,19 @@ impl Command {
     }
 }
 
-/// Names one command of a client that has at most one command outstanding.
+/// Identifies one command of a client that has at most one command outstanding.
 ///
-/// A group remembers the last answer of each session. After an unknown outcome the client must resend to
-/// the **same group**, also if the key has moved meanwhile: the group either repeats its answer, or
-/// answers [`Answer::Moved`] and then never applies the command.
+/// A group remembers the last answer of each session. After an unknown outcome, the client must
+/// resend to the **same group**, even if the key has moved in the meantime. The group then either
+/// repeats its answer, or answers [`Answer::Moved`] and never applies the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Session {
-    /// Chosen at random by the client.
+    /// The session's id, which the client chooses at random.
     pub id: u128,
-    /// Rises with every command. Clients begin at their time in microseconds, because a full group forgets
-    /// the session with the lowest number.
+    /// A number that increases with every command. Clients start at the current time in
+    /// microseconds, because a group whose session table is full evicts the session with the lowest
+    /// number.
     pub sequence: u64,
 }
 
@@ -99,7 +101,7 @@ pub enum Operation {
     Delete(Delete),
     /// Change an item.
     Update(Update),
-    /// Store and remove items, each on its own.
+    /// Store and remove items, each independently of the others.
     WriteBatch(BatchWrite),
     /// Write items of one group, all or nothing.
     Transact {
@@ -124,19 +126,19 @@ pub enum Operation {
     UpdateTimeToLive(UpdateTimeToLive),
     /// Propagate the oldest entries of the outbox to global indexes.
     Propagate {
-        /// How many entries, at most.
+        /// The maximum number of entries to propagate.
         limit: u32,
     },
-    /// Do a part of one background task, unless it has finished.
+    /// Run one step of a background task, unless it has finished.
     Advance {
         /// The task's key in the engine, or `None` for the first task.
         task: Option<Vec<u8>>,
-        /// How many keys to look at, at most.
+        /// The maximum number of keys to process.
         limit: u32,
     },
     /// Remove items that have expired, unless they have changed meanwhile.
     Expire {
-        /// Their table.
+        /// The items' table.
         table: TableId,
         /// Each item's expiry, in seconds since 1970, and its key inside the table.
         items: Vec<(u64, Vec<u8>)>,
@@ -150,17 +152,18 @@ pub enum Operation {
     /// A step of a backup or a restore. It needs feature level 4.
     #[doc(hidden)]
     Backup(backup::Operation),
-    /// The same for a global table, at feature level 5.
+    /// A command for a global table. It needs feature level 5.
     #[doc(hidden)]
     Global(global::Operation),
-    /// The same for a check of the stored data, at feature level 6.
+    /// A command that checks or repairs stored data. It needs feature level 6.
     #[doc(hidden)]
     Check(check::Operation),
 }
 
 impl Operation {
-    /// Whether this stores items or index entries, so that a node whose disk is full refuses it. Deletions,
-    /// changes of tables, and the steps that finish a prepared transaction do not count.
+    /// Returns whether the operation stores items or index entries, in which case a node with a
+    /// full disk refuses it. Deletions, changes to tables, and the steps that finish a prepared
+    /// transaction do not count.
     #[must_use]
     #[expect(clippy::wildcard_enum_match_arm, reason = "most operations add nothing")]
     pub fn adds_data(&self) -> bool {
@@ -190,8 +193,9 @@ impl Operation {
         }
     }
 
-    /// Whether deletions wait behind this, so that it may add data to a full disk's reserve. A table keeps a
-    /// deleted item until its indexes have received all earlier changes.
+    /// Returns whether the operation may use the reserve of a full disk, because deletions cannot
+    /// free space until it has run. A table keeps a deleted item until its indexes have received
+    /// all earlier changes.
     #[must_use]
     pub fn may_use_reserve(&self) -> bool {
         matches!(self, Self::Changes(changes::Operation::Deliver(_)))
@@ -204,7 +208,7 @@ impl From<partition::Operation> for Operation {
     }
 }
 
-/// What applying a command yields, the same on every replica.
+/// The result of applying a command, which is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Answer {
@@ -212,7 +216,7 @@ pub enum Answer {
     Written(Written),
     /// All items of a batch or a transaction are written.
     AllWritten {
-        /// What it cost in each table, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
         /// The item collections, if asked for.
         collections: BTreeMap<TableName, Vec<ItemCollection>>,
@@ -242,10 +246,10 @@ pub enum Answer {
     /// The answer to a step of a backup or a restore.
     #[doc(hidden)]
     Backup(backup::Answer),
-    /// The same for a global table, at feature level 5.
+    /// The answer to a command for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Answer),
-    /// The same for a check of the stored data, at feature level 6.
+    /// The answer to a command that checks or repairs stored data, at feature level 6.
     #[doc(hidden)]
     Check(check::Answer),
 }
@@ -253,9 +257,9 @@ pub enum Answer {
 /// The result of writing one item.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// The item or its parts, before or after, if asked for and there is something.
+    /// The requested attributes of the old or the new item, if there are any.
     pub attributes: Option<PackedItem>,
-    /// What it cost, if asked for.
+    /// The consumed capacity, if requested.
     pub consumed: Option<Consumed>,
     /// The item collection, if asked for and the table has a local secondary index.
     pub collection: Option<ItemCollection>,

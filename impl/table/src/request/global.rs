@@ -1,6 +1,6 @@
 //! The commands and reads of global tables, which need feature level 5. [`crate::global`] exports them.
 //!
-//! New variants are added at the end: the order is the wire form.
+//! Add new variants at the end, because their order is part of the wire format.
 
 use ringleader_core::global::Removal;
 use ringleader_core::global::{MemberId, Progress, Receipt, Stamp, State};
@@ -11,7 +11,7 @@ use ringleader_item::{IndexName, Throughput};
 use ringleader_item::{PackedItem, TableId, TableName};
 use serde::{Deserialize, Serialize};
 
-/// One replica of a global table. An earlier or later table of the name has another id.
+/// One replica of a global table. An earlier or later table with the same name has a different id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Replica {
     /// The table.
@@ -20,12 +20,12 @@ pub struct Replica {
     pub id: MemberId,
 }
 
-/// A command. Each may be repeated or arrive late.
+/// A command for a global table. Each is safe to repeat or to deliver late.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// The local replica that it is meant for.
+    /// The local replica that the command is addressed to.
     pub replica: Replica,
-    /// What it does.
+    /// The step to perform.
     pub step: Step,
 }
 
@@ -33,7 +33,8 @@ pub struct Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Step {
-    /// Add a replica. A table that is not global yet takes the id in the command.
+    /// Add a replica. If the local table is not global yet, it adopts the replica id that the
+    /// command is addressed to.
     Invite {
         /// The local table.
         table: TableId,
@@ -42,9 +43,9 @@ pub enum Step {
         /// The new replica, and its region.
         member: (MemberId, String),
     },
-    /// Move a replica on to a state.
+    /// Advance a replica to a later state.
     Advance(MemberId, State),
-    /// Take in what a peer knows.
+    /// Merge a peer's view and settings.
     Merge(Box<Replication>),
     /// Adopt one of the shared settings in which the table differs.
     Follow {
@@ -57,26 +58,29 @@ pub enum Step {
     Apply(MemberId, Vec<Record>),
     /// Note what a peer has applied.
     Acknowledge(MemberId, Receipt),
-    /// Give up each backlog above so many bytes, and delete some records and stamps that are no longer needed.
+    /// Drop any peer's backlog that exceeds this many bytes, and delete some records and stamps
+    /// that are no longer needed.
     Tidy(u64),
     /// See [`ringleader_core::global::Outbox::relay`].
     Relay(u64, MemberId),
-    /// Give no new write an earlier time.
+    /// Seal this time, so that no new write gets an earlier one.
     Seal(u64),
-    /// Every region has every earlier write.
+    /// Raise the floor to this time: every region has all writes from before it.
     RaiseFloor(u64),
     /// In the home group: remember the cluster of a peer. It needs feature level 6.
     Remember(MemberId, Acquaintance),
     /// In the home group: [raise the shift](Replication::raise_shift). It needs feature level 6.
     Shift(u64),
-    /// Do what [`Step::Apply`] does for the first records, with bounded work. It needs feature level 7.
+    /// Like [`Step::Apply`], but with bounded work, so it may apply only a prefix of the records.
+    /// It needs feature level 7.
     ApplySome(MemberId, Vec<Record>),
-    /// Do what [`Step::Tidy`] does, without restarting a pass. It needs feature level 7.
+    /// Like [`Step::Tidy`], but does not restart a pass. It needs feature level 7.
     TidyInTurn(u64),
     /// In the home group: take a step in the removal of a replica. From feature level 7 on, it replaces
     /// [`Step::Advance`] and [`Step::Delete`].
     Remove(Removal),
-    /// In the home group: take in what a peer knows. From feature level 7 on, it replaces [`Step::Merge`].
+    /// In the home group: merge a peer's view and settings. From feature level 7 on, it replaces
+    /// [`Step::Merge`].
     Learn(Box<Replication>),
     /// In the home group: change the provisioned throughput of this replica alone, for the table or for one global
     /// index. It needs feature level 7.
@@ -87,14 +91,16 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {
-    /// It has taken effect, now or earlier.
+    /// The command has taken effect, now or earlier.
     Done,
-    /// It had no effect: the group does not have the replica, or does not know the sender.
+    /// The command had no effect, because the group does not have the replica or does not know the
+    /// sender.
     Stale,
-    /// The records were applied, but for those at these positions, whose items transactions have locked, or for
-    /// which the command had no room.
+    /// The records were applied, except for those at these positions. Either a transaction has
+    /// locked their items, or the command reached its work limit.
     Locked(Vec<usize>),
-    /// It has taken effect, and has begun the deletion of the table. Only steps of feature level 7 get this answer.
+    /// The command has taken effect, and has started the deletion of the table. Only steps of
+    /// feature level 7 get this answer.
     Deleted,
 }
 
@@ -104,7 +110,8 @@ pub enum Answer {
 pub enum Read {
     /// The state of the group.
     Status(Replica),
-    /// The first records of the log for a peer that has those below a position.
+    /// The next page of log records for a peer that already has all records below the given
+    /// position.
     Log(Replica, MemberId, u64),
     /// The next part of a pass for a peer.
     Pass(Replica, MemberId),
@@ -118,18 +125,18 @@ pub enum Read {
 pub enum Found {
     /// The group does not have the replica, or has nothing to send.
     Nothing,
-    /// For [`Read::Status`].
+    /// The result of [`Read::Status`].
     Status(Box<Status>),
-    /// What to send.
+    /// Records to send to the peer.
     Records {
-        /// In their order.
+        /// The records, in order.
         records: Vec<Record>,
-        /// What to note once the peer has applied them.
+        /// The receipt to record once the peer has applied the records.
         receipt: Receipt,
-        /// When the first was logged, in milliseconds since 1970.
+        /// When the first record was logged, in milliseconds since 1970.
         logged_ms: Option<u64>,
     },
-    /// For [`Read::Acquaintance`].
+    /// The result of [`Read::Acquaintance`].
     Acquaintance(Acquaintance),
 }
 
@@ -141,7 +148,7 @@ pub struct Record {
     pub key: Vec<u8>,
     /// Its stamp.
     pub stamp: Stamp,
-    /// `None` for a delete.
+    /// The item, or `None` for a delete.
     pub item: Option<PackedItem>,
 }
 
@@ -153,16 +160,16 @@ impl Record {
     }
 }
 
-/// What a group says about a replica at one moment.
+/// A group's status for a replica at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
-    /// How far it is.
+    /// The group's replication progress.
     pub progress: Progress,
-    /// The time that it has sealed.
+    /// The time that the group has sealed.
     pub sealed: u64,
-    /// Whether a higher floor would let it delete stamps.
+    /// Whether a higher floor would let the group delete stamps.
     pub wants_round: bool,
-    /// The groups that it has given items to.
+    /// The groups to which this group has handed items in forks.
     pub children: Vec<GroupId>,
 }

@@ -1,8 +1,8 @@
-//! What the tables are asked, and what they answer: a [`Command`] yields an [`Answer`], and a [`Read`] a
-//! [`Found`].
+//! The requests that the tables handle, and their results: a [`Command`] yields an [`Answer`], and
+//! a [`Read`] yields a [`Found`].
 //!
-//! These types are the same at every feature level. They have no bytes of their own: [`wire`](crate::wire)
-//! converts them to and from the versions that logs and messages hold.
+//! These types are the same at every feature level, and have no encoding of their own.
+//! [`wire`](crate::wire) converts them to and from the versioned formats used in logs and messages.
 
 pub(crate) mod backup;
 pub(crate) mod changes;

@@ -11,13 +11,13 @@ use ringleader_item::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What is partitioned: a table with its local indexes, or one of its global indexes.
+/// The unit of partitioning: a table with its local indexes, or one of its global indexes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Source {
     /// The table.
     pub table: TableId,
-    /// The global index, if it is one.
+    /// The global index, or `None` for the table itself.
     pub index: Option<IndexName>,
 }
 
@@ -35,19 +35,19 @@ impl Source {
     }
 }
 
-/// The token that a key begins with: the key of an item, or the place of an index entry.
+/// Returns the token at the start of an item's key or an index entry's key.
 #[must_use]
 pub fn token_of(key: &[u8]) -> Token {
     Token(key.first_chunk().map_or(0, |token| u128::from_be_bytes(*token)))
 }
 
-/// A group that a fork created, as it was then.
+/// A group that a fork created, described as it was at the time of the fork.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Child {
     /// The group.
     pub group: GroupId,
-    /// The tokens that it was given.
+    /// The tokens that the group was given.
     pub descriptor: Descriptor,
     /// The nodes of its first replicas.
     pub nodes: Vec<NodeId>,
@@ -61,7 +61,7 @@ pub struct Placement {
     pub source: Source,
     /// The tokens that this group owns. A home group owns all of them at epoch 0, and none after the detach.
     pub owned: Option<Descriptor>,
-    /// The groups that it gave tokens to, oldest first.
+    /// The groups to which this group has given tokens, oldest first.
     pub children: Vec<Child>,
 }
 
@@ -107,7 +107,7 @@ impl Redirect {
 pub struct SchemaChange {
     /// The table.
     pub table: TableId,
-    /// Rises with every change.
+    /// The schema version, which increases with every change.
     pub version: u64,
     /// The schema, or `None` if the table is deleted.
     pub schema: Option<Schema>,
@@ -139,17 +139,19 @@ pub enum Operation {
         source: Source,
         /// The epoch that the partition must have.
         epoch: Epoch,
-        /// The last token that stays.
+        /// The last token that the partition keeps.
         after: Token,
         /// The initial configuration of the new group.
         birth: Birth,
     },
-    /// Create a group that holds nothing, once. The control group begins like this.
+    /// Create an empty group, unless an earlier entry has created it. The control group is created
+    /// this way.
     CreateGroup {
         /// The initial configuration of the new group.
         birth: Birth,
     },
-    /// To a partition: take a schema, unless it has a newer one. Answered with its children.
+    /// To a partition: adopt this schema, unless the partition has a newer one. The answer lists
+    /// the partition's children.
     SetSchema(Box<SchemaChange>),
     /// To a home group: every partition has this version of the schema, or a newer one.
     ConfirmSchema {
@@ -158,7 +160,8 @@ pub enum Operation {
         /// The version.
         version: u64,
     },
-    /// Begin to estimate a table's counts from a sample of its keys, or count it again. It needs feature level 5.
+    /// Start estimating a table's counts from a sample of its keys, or stop and recount the table.
+    /// It needs feature level 5.
     #[doc(hidden)]
     SetCounting { table: TableId, is_sampled: bool },
 }
@@ -171,7 +174,7 @@ pub enum Answer {
     Forked(Placement),
     /// The fork had no effect.
     Refused(ForkRefusal),
-    /// The partition has the schema. These groups may not have it yet.
+    /// The partition has the schema. Holds its children, which may not have it yet.
     SchemaSet(Vec<Child>),
     /// The group is created, or the schema is confirmed.
     Done,
@@ -232,11 +235,12 @@ pub enum Read {
 pub enum Found {
     /// A share of a page.
     Page {
-        /// This partition's items and their count. `scanned` and `last` are those of the whole page so far.
+        /// This partition's items and their count. `scanned` and `last` cover the whole page so
+        /// far.
         page: Page,
         /// What the whole page has cost so far, if asked for.
         consumed: Option<Consumed>,
-        /// Where the page goes on, unless it is complete.
+        /// Where the page continues, or `None` if it is complete.
         next: Option<(Token, PageProgress)>,
     },
     /// The schema, and what the group holds.
@@ -248,19 +252,19 @@ pub enum Found {
 /// How much of its limits a page has used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageProgress {
-    /// Items looked at.
+    /// The number of items examined.
     pub(crate) scanned: u64,
-    /// Their bytes.
+    /// The total size of the examined items in bytes.
     pub(crate) bytes: usize,
-    /// What counts towards the megabyte of a page.
+    /// The bytes that count toward the page's 1 MB limit.
     pub(crate) filled: usize,
     /// The work that the filter and the projection have taken.
     pub(crate) work: usize,
-    /// What reading items from the table, for an index that lacks something, costs.
+    /// The cost of fetching items from the table, for attributes that the index does not hold.
     pub(crate) fetched: Units,
 }
 
-/// What a group holds of a table or a global index.
+/// A summary of the part of a table or global index that a group holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PartitionInfo {
@@ -270,11 +274,12 @@ pub struct PartitionInfo {
     pub placement: Placement,
     /// Whether the group is the table's home group.
     pub is_home: bool,
-    /// Whether the table or index is deleted. Its partitions are needed until the home group stops listing it.
+    /// Whether the table or index is deleted. Its partitions are still needed until the home group
+    /// stops listing it.
     pub is_deleted: bool,
     /// Items, or entries of the global index.
     pub items: u64,
-    /// Their bytes.
+    /// The total size of those items or entries in bytes.
     pub bytes: u64,
     /// Entries and bytes of each local index.
     pub local_indexes: BTreeMap<IndexName, (u64, u64)>,
@@ -286,7 +291,7 @@ pub struct PartitionInfo {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Advice {
-    /// It is neither too large nor too busy.
+    /// The group is neither too large nor too busy.
     Stay,
     /// Propose [`Operation::Detach`].
     Detach,
@@ -294,10 +299,10 @@ pub enum Advice {
     Split {
         /// The partition's epoch.
         epoch: Epoch,
-        /// The last token that stays.
+        /// The last token that the partition keeps.
         after: Token,
     },
-    /// It is too large or too busy, but must not split.
+    /// The group is too large or too busy, but cannot split.
     Refused(NoSplit),
 }
 

@@ -11,7 +11,7 @@ use ringleader_item::{
 };
 use std::collections::BTreeMap;
 
-/// What can be read.
+/// A read request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Read {
@@ -19,9 +19,10 @@ pub enum Read {
     Item(Get),
     /// Several items.
     Items {
-        /// Their keys.
+        /// The keys of the items.
         batch: BatchGet,
-        /// Bytes of items to return, at most. At least one item is returned.
+        /// The maximum total size of the returned items in bytes. At least one item is returned
+        /// regardless.
         size_max: usize,
     },
     /// A read transaction within one group.
@@ -54,29 +55,31 @@ pub enum Read {
     Check(TransactGet, u64),
     /// To the owner of a transaction's primary: look for its commit record.
     Outcome(TransactionId, Location),
-    /// Name the transactions whose locks refuse a strong [`Read::Item`] or [`Read::Items`].
+    /// List the transactions whose locks block a strong [`Read::Item`] or [`Read::Items`].
     Holders(Box<Read>),
-    /// Do that read, unless one of these transactions still holds its lock. It is answered like the plain read.
+    /// Perform the inner read, unless one of these transactions still holds its lock. The result is
+    /// that of the inner read.
     After(Box<Read>, Vec<TransactionId>),
     /// A read for a backup. It needs feature level 4.
     #[doc(hidden)]
     Backup(backup::Read),
-    /// The same for a global table, at feature level 5.
+    /// A read for a global table. It needs feature level 5.
     #[doc(hidden)]
     Global(global::Read),
-    /// The same for a check of the stored data, at feature level 6.
+    /// A read for a check of the stored data. It needs feature level 6.
     #[doc(hidden)]
     Compare(check::Read),
 }
 
 impl Read {
-    /// What to ask the same group next, if this read has `found` that it has to wait for a lock.
+    /// Returns the read to send next to the same group, if the result `found` shows that this read
+    /// must wait for a lock.
     ///
-    /// A strong read learns which transactions hold its items, and then waits only for those, so it cannot be
-    /// starved. Any other lock was taken after the read began, and the item has not changed since. So the read
-    /// returns the stored item, and takes effect just before that lock was taken. That moment differs between
-    /// items, so a read transaction has a rule of its own:
-    /// [`Validation`](ringleader_core::transaction::Validation).
+    /// A strong read first learns which transactions hold its items, and then waits only for those,
+    /// so it cannot be starved. Any other lock was taken after the read began, and the item has not
+    /// changed since. The read can therefore return the stored item, and is linearized just before
+    /// that lock was taken. That moment differs between items, so a read transaction needs a rule
+    /// of its own: [`Validation`](ringleader_core::transaction::Validation).
     #[must_use]
     pub fn again(&self, found: &Found) -> Option<Box<Self>> {
         let next = match (self, found) {
@@ -107,48 +110,48 @@ pub enum Found {
     Item {
         /// The wanted parts of the item, if there is one.
         item: Option<PackedItem>,
-        /// What it cost, if asked for.
+        /// The consumed capacity, if requested.
         consumed: Option<Consumed>,
     },
     /// Several items.
     Items {
         /// The items found, for each table that was asked for.
         found: BTreeMap<TableName, Vec<PackedItem>>,
-        /// What was not read.
+        /// The keys that were not read.
         unprocessed: BTreeMap<TableName, KeysAndAttributes>,
-        /// What it cost in each table, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
     },
     /// Several items at one moment.
     Moment {
-        /// For each read its item, if there is one.
+        /// The item for each read, if it exists.
         items: Vec<Option<PackedItem>>,
-        /// What it cost in each table, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
     },
     /// A page of a query or a scan.
     Page {
         /// The page.
         page: Page,
-        /// What it cost, if asked for.
+        /// The consumed capacity, if requested.
         consumed: Option<Consumed>,
     },
     /// The table.
     Table(Box<TableDetails>),
     /// Tables.
     Tables {
-        /// Their names in order.
+        /// The table names, in order.
         names: Vec<TableName>,
-        /// The last of these names, unless there is none after it.
+        /// The last name in `names` if more tables follow, and otherwise `None`.
         last: Option<TableName>,
     },
     /// The index of the last applied log entry.
     Applied(u64),
-    /// What to propose, if anything.
+    /// The background operation to propose, if any.
     Maintenance(Option<Operation>),
-    /// It cannot be read.
+    /// The read was rejected.
     Rejected(Rejection),
-    /// Another group owns one of its keys.
+    /// Another group owns one of the read's keys.
     Moved(Box<Redirect>),
     /// The result of a [`Read::Partition`].
     Partition(partition::Found),
@@ -159,10 +162,10 @@ pub enum Found {
     /// The result of a read for a backup.
     #[doc(hidden)]
     Backup(backup::Found),
-    /// The same for a global table, at feature level 5.
+    /// The result of a read for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Found),
-    /// The same for a check of the stored data, at feature level 6.
+    /// The result of a read for a check of the stored data, at feature level 6.
     #[doc(hidden)]
     Check(check::Found),
 }

@@ -7,15 +7,15 @@ use ringleader_item::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The item of one part.
+/// Identifies the item of one part of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Location {
-    /// Its table's name, by which it is routed.
+    /// The name of the item's table, which is used for routing.
     pub table: TableName,
-    /// Its table's id.
+    /// The id of the item's table.
     pub id: TableId,
-    /// Its key inside the table, which begins with its token.
+    /// The item's key inside the table, which begins with its token.
     #[serde(serialize_with = "serde_bytes::serialize", deserialize_with = "super::bytes_at_once")]
     pub key: Vec<u8>,
 }
@@ -31,11 +31,11 @@ pub enum Operation {
     Prepare {
         /// The transaction.
         transaction: TransactionId,
-        /// Its first part.
+        /// The transaction's primary, which is the item of its first part.
         primary: Location,
         /// The parts for this group.
         write: TransactWrite,
-        /// Their items.
+        /// The items of those parts.
         items: Vec<Location>,
         /// The token of the whole request.
         token: Option<RequestToken>,
@@ -44,19 +44,20 @@ pub enum Operation {
     Decide {
         /// The transaction.
         transaction: TransactionId,
-        /// Only its coordinator proposes a commit.
+        /// The proposed outcome. Only the transaction's coordinator proposes a commit.
         proposal: Decision,
         /// The primary, and the other parts that the proposer knows.
         items: Vec<Location>,
         /// The token to remember after a commit.
         token: Option<RequestToken>,
     },
-    /// Apply or discard some parts, unless they are finished. Send it only to a part's home group or to a partition
-    /// of the table with the part's id: a partition of a deleted table of that name would answer `Done` too.
+    /// Apply or discard some parts, unless they are already finished. Send this only to a part's
+    /// home group, or to a partition of the table with the part's table id. A partition of a
+    /// deleted table with the same name would also answer `Done`.
     Finish {
         /// The transaction.
         transaction: TransactionId,
-        /// Its outcome.
+        /// The transaction's outcome.
         decision: Decision,
         /// The time of the commit, in milliseconds since 1970.
         unix_ms: u64,
@@ -67,7 +68,7 @@ pub enum Operation {
     Forget {
         /// The transaction.
         transaction: TransactionId,
-        /// Its first part.
+        /// The transaction's primary, which is the item of its first part.
         primary: Location,
     },
     /// [`Operation::Decide`] with a commit, after an [`Answer::PreparedAt`]. It needs feature level 4.
@@ -88,16 +89,17 @@ pub enum Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {
-    /// The parts are locked. This is what they cost, and their item collections.
+    /// The parts are locked. Holds their consumed capacity and their item collections.
     Prepared(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>),
-    /// Nothing is locked, for these reasons: one for each part.
+    /// Nothing is locked, because the transaction is canceled. Holds one reason for each part.
     Cancelled(Vec<CancellationReason>),
     /// Nothing is locked: a request with this token and fingerprint has committed.
     Repeated,
     /// Nothing is locked. The transaction must begin again with a number above this floor.
     BelowFloor(Floor),
-    /// Nothing is locked, or nothing is decided: a table is not the one that the location names. If the primary's
-    /// home group answers a decision with this, its table is gone and has left no commit record.
+    /// Nothing is locked or decided, because a table's id does not match its location. If the
+    /// primary's home group gives this answer to a decision, the primary's table is gone and has
+    /// left no commit record.
     OtherTable,
     /// The outcome, the parts that are finished, and the time of a commit.
     Decided(Decision, Parts, u64),
@@ -108,15 +110,16 @@ pub enum Answer {
     PreparedAt(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>, u64),
 }
 
-/// What has become of an item since a read transaction has read it.
+/// What has happened to an item since a read transaction read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ItemState {
-    /// Nothing.
+    /// The item is unchanged and not locked.
     Unchanged,
-    /// It was written, or the group cannot rule that out.
+    /// The item was written, or the group cannot rule that out.
     Written,
-    /// It is unchanged, but the transaction with this primary has prepared a write.
+    /// The item is unchanged, but the transaction with this id and primary has prepared a write to
+    /// it.
     Locked(TransactionId, Location),
 }
 
@@ -128,11 +131,12 @@ pub enum Found {
     Observed(Vec<Option<PackedItem>>, Vec<Consumed>, u64),
     /// Whether the items are certainly unchanged.
     Confirmed(bool),
-    /// For [`Read::Holders`](crate::request::Read::Holders).
+    /// The result of [`Read::Holders`](crate::request::Read::Holders).
     Holders(Vec<TransactionId>),
-    /// For [`Read::Check`](crate::request::Read::Check).
+    /// The result of [`Read::Check`](crate::request::Read::Check).
     Checked(Vec<ItemState>),
-    /// For [`Read::Outcome`](crate::request::Read::Outcome). False if the primary's owner has no commit record.
+    /// The result of [`Read::Outcome`](crate::request::Read::Outcome). False if the primary's owner
+    /// has no commit record.
     MayBeCommitted(bool),
 }
 

@@ -1,4 +1,4 @@
-//! What the engine holds about change records, and the part of it that is kept in memory.
+//! The engine's records about change logs, and the part of them that is cached in memory.
 //!
 //! | key | value |
 //! |---|---|
@@ -55,7 +55,7 @@ fn stream_key((table, label): &StreamKey) -> Vec<u8> {
     [&[STREAMS], table.as_str().as_bytes(), &[0], &label.to_be_bytes()].concat()
 }
 
-/// What the keys of an index's watermarks and backfilled ranges begin with.
+/// Returns the common key prefix of an index's watermarks and backfilled ranges.
 pub(crate) fn progress_prefix(table: TableId, index: &IndexName) -> Vec<u8> {
     [&of_table(INDEX_PROGRESS, table), index.as_str().as_bytes(), &[0]].concat()
 }
@@ -72,7 +72,7 @@ pub(crate) fn with_token(prefix: &[u8], token: Token) -> Vec<u8> {
     [prefix, &token.0.to_be_bytes()].concat()
 }
 
-/// What the engine holds under `key`.
+/// Decodes the value stored under `key`.
 pub(crate) fn decode<T: DeserializeOwned, E>(key: &[u8], bytes: &[u8]) -> Result<T, TableError<E>> {
     record::decode(bytes).ok_or_else(|| damaged(key))
 }
@@ -85,18 +85,19 @@ pub(crate) fn damaged<E>(key: &[u8]) -> TableError<E> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub(crate) log: ChangeLog,
-    /// The sequence number after the last record that was removed for its age.
+    /// The sequence number after the last record that was removed because its retention ended.
     pub(crate) trimmed: u64,
-    /// When the retention of the oldest record of a stream began, if there is one.
+    /// The time at which the retention period of the oldest stream record began, if there is such a
+    /// record.
     pub(crate) oldest_unix_ms: Option<u64>,
     /// The weight of the records that global indexes still need.
     pub(crate) backlog_bytes: u64,
 }
 
-/// Who reads the records of a table in this group.
+/// The consumers of a table's change records in this group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Readers {
-    /// Oldest first. Only the last can be open.
+    /// The stream shards, oldest first. Only the last can be open.
     pub(crate) shards: Vec<StreamShard>,
     /// The global indexes, if this group is a partition of the table.
     pub(crate) feeds: BTreeMap<IndexName, Feed>,
@@ -119,25 +120,26 @@ pub(crate) struct StreamShard {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Feed {
     pub(crate) serial: u64,
-    /// Earlier records are older than the index. Delivering only some of them would leave stale entries.
+    /// The sequence number of the first record to deliver. Earlier records predate the index, and
+    /// delivering only some of them would leave stale entries.
     pub(crate) since: u64,
     pub(crate) backfill: Backfill,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Backfill {
-    /// The items up to this engine key have their records.
+    /// Backfill records have been appended for the items up to this engine key.
     Scanning(Vec<u8>),
-    /// All items have, below this sequence number.
+    /// Backfill records have been appended for all items, below this sequence number.
     Scanned(u64),
-    /// The home group knows that they are delivered.
+    /// The home group knows that all backfill records are delivered.
     Done,
 }
 
 /// A table's name and a label.
 pub(crate) type StreamKey = (TableName, u64);
 
-/// The heads, readers and streams of a group, as in the engine.
+/// The in-memory copy of a group's heads, readers and streams.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) heads: BTreeMap<TableId, Head>,
@@ -145,7 +147,7 @@ pub(crate) struct Changes {
     pub(crate) streams: BTreeMap<StreamKey, StreamDetails>,
 }
 
-/// What one log entry changes in [`Changes`]. `None` removes.
+/// The changes that one log entry makes to [`Changes`]. A value of `None` removes the key.
 #[derive(Debug, Default)]
 pub(crate) struct ChangesBatch {
     pub(crate) heads: BTreeMap<TableId, Option<Head>>,
@@ -158,18 +160,19 @@ impl Changes {
         self.heads.get(&table).copied().unwrap_or_default()
     }
 
-    /// The head of a table as a log entry has left it so far, to be stored with the entry.
+    /// Returns a table's head for modification, including the log entry's changes so far. The
+    /// result is stored with the entry.
     pub(crate) fn head_mut<'d>(&self, batch: &'d mut WriteBatch, table: TableId) -> &'d mut Head {
         batch.log_changes.heads.entry(table).or_default().get_or_insert_with(|| self.head(table))
     }
 
-    /// A copy of the readers of a table as a log entry has left them so far.
+    /// Returns a copy of a table's readers, including the log entry's changes so far.
     pub(crate) fn readers_in(&self, batch: &WriteBatch, table: TableId) -> Readers {
         let pending = batch.log_changes.readers.get(&table).map(Option::as_ref);
         pending.unwrap_or_else(|| self.readers.get(&table)).cloned().unwrap_or_default()
     }
 
-    /// Keeps in memory what the engine now holds.
+    /// Updates the in-memory state after `batch` has been written to the engine.
     pub(crate) fn update(&mut self, batch: &mut ChangesBatch) {
         fn update<K: Ord, V>(map: &mut BTreeMap<K, V>, changes: &mut BTreeMap<K, Option<V>>) {
             while let Some((key, value)) = changes.pop_first() {
@@ -188,11 +191,12 @@ impl Changes {
 impl WriteBatch {
     pub(crate) fn set_readers(&mut self, table: TableId, readers: Readers) {
         self.log_changes.readers.insert(table, (readers != Readers::default()).then_some(readers));
-        // A backfill may have begun, or the retention of a shard.
+        // Check for background work at once, because a backfill or a shard's retention period may
+        // have begun.
         self.falls_due(0);
     }
 
-    /// Adds the engine's form of [`ChangesBatch`] to the changes.
+    /// Encodes the pending [`ChangesBatch`] and adds it to the engine changes.
     pub(crate) fn store_log_changes(&mut self) {
         fn change(key: Vec<u8>, value: Option<&impl Serialize>) -> Change {
             match value {
@@ -209,7 +213,7 @@ impl WriteBatch {
 }
 
 impl<E: Engine> Tables<E> {
-    /// Reads what is kept in memory.
+    /// Loads the heads, readers and streams from the engine.
     pub(crate) fn load_changes(&self) -> Result<Changes, TableError<E::Error>> {
         let stored = self.records(&(layout::under(&[HEADS]).0, layout::after(&[STREAMS])))?;
         let mut changes = Changes::default();
@@ -230,7 +234,8 @@ impl<E: Engine> Tables<E> {
         Ok(changes)
     }
 
-    /// Deletes the keys under a prefix that has at most two for each partition of a table.
+    /// Deletes all keys under a prefix. Use this only for small ranges, with at most two keys per
+    /// partition of a table.
     pub(crate) fn delete_under(
         &self,
         batch: &mut WriteBatch,

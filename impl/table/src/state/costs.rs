@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Costs {
-    /// The most cache misses that have each made one entry begin again, and the index of that entry.
+    /// The most times that one entry had to restart because of cache misses, and the index of that
+    /// entry.
     pub entry_misses: (u64, u64),
     /// The most bytes that one attempt of an entry has read, and the index of that entry.
     pub entry_bytes: (u64, u64),
-    /// The most bytes that one attempt of a read has read.
+    /// The most bytes read by one attempt at a read request.
     pub read_bytes: u64,
 }
 
@@ -21,7 +22,8 @@ pub struct Costs {
 pub(crate) struct Meter {
     entry_misses: (u64, u64),
     entry_bytes: (u64, u64),
-    /// Atomic because a read has only a shared reference, and the tables must stay `Sync`.
+    /// The most bytes read by one attempt at a read. Atomic because reads have only a shared
+    /// reference, and the tables must stay `Sync`.
     read_bytes: AtomicU64,
     /// The misses of the entry that was attempted last, and its index.
     latest: (u64, u64),
@@ -36,7 +38,7 @@ impl Meter {
         self.entry_bytes = self.entry_bytes.max((after.bytes - before.bytes, index));
     }
 
-    /// Counts one attempt of a read in the same way.
+    /// Counts one attempt of a read, from the engine's effort before and after it.
     pub(crate) fn count_read(&self, before: Effort, after: Effort) {
         self.read_bytes.fetch_max(after.bytes - before.bytes, Ordering::Relaxed);
     }

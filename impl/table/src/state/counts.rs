@@ -1,12 +1,13 @@
-//! How much each table and each of its indexes holds, as `DescribeTable` reports it: counted with every
-//! write, in the same log entry.
+//! The item and byte counts of each table and index, as `DescribeTable` reports them. Every write
+//! updates the counts in its own log entry.
 //!
-//! * `COUNT-1` the counts of a table are those of a scan of it, at every index of the log; so are those
-//!   of an index, whatever its outbox still holds. After a split, and once they were sampled, they are
-//!   estimates until a recount ends.
+//! * `COUNT-1` at every log index, a table's counts equal those that a scan of it would give. The
+//!   same holds for an index, whatever its outbox still contains. After a split or after sampling,
+//!   the counts are estimates until a recount ends.
 //!
-//! Source: `ItemCount` and `TableSizeBytes` of the API. Differences: Amazon counts every six hours or
-//! so. What an index holds beside the attributes that it projects counts nothing.
+//! The counts correspond to `ItemCount` and `TableSizeBytes` in the API, with two differences.
+//! Amazon updates its counts only about every six hours. And here an index entry counts only its
+//! projected attributes, without any overhead.
 
 use super::tasks::{Task, TaskKind};
 use super::{Table, Tables, WriteBatch, layout};
@@ -14,7 +15,7 @@ use crate::request::partition::Source;
 use ringleader_item::{Extent, IndexName, TableDescription, TableId, TableReport};
 use ringleader_storage::engine::Engine;
 
-/// For how many keys a key of the sample stands.
+/// The number of keys that each sampled key represents.
 pub(crate) const SAMPLE_WEIGHT: i64 = 16;
 
 /// Whether a key is in the sample, by FNV-1a and a multiplicative hash. Replicas must agree on this in all releases.
@@ -30,7 +31,7 @@ fn is_in_sample(key: &[u8]) -> bool {
 pub(crate) struct Counted {
     pub(crate) table: TableId,
     pub(crate) index: Option<IndexName>,
-    /// Only the keys that a recount has passed.
+    /// Whether this count covers only the keys that a recount has passed so far.
     pub(crate) is_partial: bool,
 }
 
@@ -47,13 +48,13 @@ impl Counted {
         Self { is_partial: true, ..self }
     }
 
-    /// A table and its indexes.
+    /// Returns the counted objects of a table: the table itself and each of its indexes.
     pub(crate) fn all(table: &TableDescription) -> impl Iterator<Item = Self> {
         let indexes = table.definition.index_names().map(|name| Self::index(table.id, name));
         std::iter::once(Self::table(table.id)).chain(indexes)
     }
 
-    /// What is counted under a key of the engine.
+    /// Decodes the engine key of a count.
     pub(crate) fn decode(engine_key: &[u8]) -> Option<Self> {
         let (table, name) = engine_key.get(1..)?.split_first_chunk::<16>()?;
         let table = TableId(u128::from_be_bytes(*table));
@@ -71,7 +72,8 @@ impl Counted {
 pub(crate) struct Count {
     pub(crate) items: u64,
     pub(crate) bytes: u64,
-    /// Since when they are estimated from a sample, in milliseconds since 1970.
+    /// The time since which the counts have been estimated from a sample, in milliseconds
+    /// since 1970.
     pub(crate) sampled_since: Option<u64>,
 }
 
@@ -100,7 +102,7 @@ impl Count {
         match change {
             Change::Begin => Some(Self::default()),
             Change::Set(count) => Some(count),
-            // An estimate may be too low.
+            // Saturate, because an estimated count may be too low for the subtraction.
             Change::Add { items, bytes } => Some(Self {
                 items: self.items.saturating_add_signed(items),
                 bytes: self.bytes.saturating_add_signed(bytes),
@@ -120,17 +122,17 @@ impl Count {
 pub(crate) enum Change {
     /// The table or the index is new, and empty.
     Begin,
-    /// A fork or a recount says how much there is.
+    /// A fork or a recount sets the count.
     Set(Count),
-    /// There are so many more items and bytes.
+    /// The count changes by this many items and bytes.
     Add { items: i64, bytes: i64 },
-    /// The table or the index is no more.
+    /// The table or the index is deleted.
     End,
 }
 
 impl Change {
-    /// That of an item which counted so many bytes before, if it was there, and counts so many now,
-    /// if it is there.
+    /// Returns the change for a write, given the item's size before and after it. `None` means that
+    /// the item is absent.
     pub(crate) fn of_item(before: Option<usize>, after: Option<usize>) -> Self {
         let bytes = |size: Option<usize>| i64::try_from(size.unwrap_or(0)).unwrap_or(i64::MAX);
         Self::Add {
@@ -139,13 +141,13 @@ impl Change {
         }
     }
 
-    /// That of so many items.
+    /// Scales the change as if it applied to `weight` items.
     pub(crate) fn times(self, weight: i64) -> Self {
         let Self::Add { items, bytes } = self else { return self };
         Self::Add { items: items * weight, bytes: bytes * weight }
     }
 
-    /// Both, one after the other.
+    /// Combines this change with the one that follows it.
     pub(crate) fn then(self, next: Self) -> Self {
         match (self, next) {
             (Self::Add { items, bytes }, Self::Add { items: more, bytes: longer }) => {
@@ -165,7 +167,7 @@ fn task(source: &Source) -> Task {
 }
 
 impl WriteBatch {
-    /// Begins to count a source, or begins again.
+    /// Starts or restarts a recount of a source.
     pub(crate) fn begin_recount(&mut self, table: &Table, source: &Source) {
         for counted in table.counted_in(source) {
             self.count(counted.partial(), Change::Begin);
@@ -182,13 +184,14 @@ impl WriteBatch {
 }
 
 impl<E: Engine> Tables<E> {
-    /// For how many items a key counts: one, unless its table's counts are sampled.
+    /// Returns how many items a key counts as. That is 1, unless the table's counts are sampled:
+    /// then it is `SAMPLE_WEIGHT` for a key in the sample, and 0 for any other.
     pub(crate) fn weight(&self, table: TableId, key: &[u8]) -> i64 {
         let is_sampled = self.count(&Counted::table(table)).sampled_since.is_some();
         if is_sampled { SAMPLE_WEIGHT * i64::from(is_in_sample(key)) } else { 1 }
     }
 
-    /// Takes what a table holds into its report.
+    /// Fills in the item and byte counts of a table's report.
     pub(crate) fn count_into(&self, report: &mut TableReport) {
         for counted in Counted::all(&report.description) {
             let Extent { items, bytes, .. } = self.count(&counted).extent();
@@ -200,12 +203,13 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// The last engine key that is counted, while a source is being counted.
+    /// Returns the last engine key that a recount of `source` has counted, or `None` if no recount
+    /// is running.
     pub(crate) fn recount_cursor(&self, source: &Source) -> Option<&[u8]> {
         self.tasks.get(&task(source)).map(Vec::as_slice)
     }
 
-    /// Counts a write to the key or place `key` of a source.
+    /// Counts a write to `key`, which is the key of an item or an index entry in `source`.
     pub(crate) fn count_write(
         &self,
         batch: &mut WriteBatch,

@@ -10,10 +10,10 @@ use std::ops::Bound;
 /// Keys and values.
 pub type Records = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// What to do with each key and value; true goes on.
+/// A callback for each key and value. It returns true to continue.
 pub(crate) type Visit<'v, E> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Stop<E>>;
 
-/// A visitor that keeps what stopped it.
+/// Adapts a fallible visitor for the engine. An error stops the scan and is saved in `stop`.
 fn stopping<'v, E>(
     visit: Visit<'v, E>,
     stop: &'v mut Option<Stop<E>>,
@@ -27,7 +27,8 @@ fn stopping<'v, E>(
     }
 }
 
-/// Items that a task met, and where it goes on; nowhere if it met the last one.
+/// The items that one step of a task has read, and the cursor for the next step. There is no cursor
+/// once the end is reached.
 pub(crate) struct Met {
     pub(crate) items: Vec<(Vec<u8>, PackedItem)>,
     pub(crate) next: Option<Vec<u8>>,
@@ -42,7 +43,8 @@ impl<E: Engine> Tables<E> {
         PackedItem::from_bytes(bytes).map(Some).map_err(damaged)
     }
 
-    /// Evaluates a read, which is pending unless all of its keys were in memory. See [`Engine::gathering`].
+    /// Evaluates a read. The result is a pending error unless all keys that it needs are in memory.
+    /// See [`Engine::gathering`].
     pub(crate) fn gathering<T>(
         &self,
         evaluate: impl FnOnce() -> Result<T, Stop<E::Error>>,
@@ -78,7 +80,7 @@ impl<E: Engine> Tables<E> {
         Ok(records)
     }
 
-    /// Visits a range of the engine upwards until `visit` says no or fails.
+    /// Visits a range of the engine in ascending order, until `visit` returns false or fails.
     pub(crate) fn visit(
         &self,
         range: &Range,
@@ -105,7 +107,7 @@ impl<E: Engine> Tables<E> {
         stop.map_or(Ok(()), Err)
     }
 
-    /// The items under a prefix, after a cursor.
+    /// Reads up to `limit` items under a prefix, starting after `cursor`.
     pub(crate) fn meet(
         &self,
         prefix: &[u8],

@@ -8,11 +8,12 @@ use ringleader_item::{Refusal, Rejection};
 use ringleader_storage::engine::Engine;
 use std::fmt::Write as _;
 
-/// What [`TableError::Damaged`] names while a snapshot is installed but not loaded. The enum cannot get
-/// a variant for this.
+/// The `what` of a [`TableError::Damaged`] that really means that a snapshot is installed but not
+/// yet loaded. The enum cannot be given a separate variant for this.
 const NOT_LOADED: &str = "state that is still being loaded";
 
-/// Why a call did not complete. Never a client's fault. Unless [`Tables::is_pending`], the replica must stop.
+/// The reason why a call did not complete. It is never a client's fault. Unless
+/// [`Tables::is_pending`] is true for the error, the replica must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum TableError<E> {
     /// The engine failed.
@@ -21,14 +22,15 @@ pub enum TableError<E> {
     /// The engine returned bytes that this state machine never stored.
     #[error("damaged {what} under the engine key {}", hex(.key))]
     Damaged {
-        /// Catalog record, item, or what else is stored.
+        /// The kind of data that is damaged, such as a catalog record or an item.
         what: &'static str,
         /// The key in the engine.
         key: Vec<u8>,
     },
 }
 
-/// Shows a key as far as its kind, its table and its token. The rest is the key of an item, which no log may quote.
+/// Formats the start of an engine key: its kind, table and token. The rest is an item's key, which
+/// must never appear in a log.
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().take(1 + 16 + 16).fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").expect("a String takes every text");
@@ -36,7 +38,8 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// A rejection or a redirect, which are answers, or an error of the engine: a pending read or a failure.
+/// The reason why an evaluation stops early. A rejection or a redirect becomes the answer. An
+/// engine error is either a pending read or a failure.
 #[derive(Debug)]
 pub(crate) enum Stop<E> {
     Rejected(Rejection),
@@ -67,7 +70,7 @@ impl<E> Stop<E> {
         Self::Rejected(Rejection::Invalid(message.into()))
     }
 
-    /// The answer to a command, unless it is an error.
+    /// Converts this to a command's answer, or returns the engine's error.
     pub(crate) fn answer(self) -> Result<Answer, TableError<E>> {
         match self {
             Self::Rejected(rejection) => Ok(Answer::Rejected(rejection)),
@@ -76,7 +79,7 @@ impl<E> Stop<E> {
         }
     }
 
-    /// The result of a read, unless it is an error.
+    /// Converts this to a read's result, or returns the engine's error.
     pub(crate) fn found(self) -> Result<Found, TableError<E>> {
         match self {
             Self::Rejected(rejection) => Ok(Found::Rejected(rejection)),
@@ -85,7 +88,8 @@ impl<E> Stop<E> {
         }
     }
 
-    /// The same for version 1, which has no redirect.
+    /// Converts this to a refusal, or returns the engine's error. Used for version 1, which has no
+    /// redirects.
     pub(crate) fn refusal(self) -> Result<Refusal, TableError<E>> {
         match self {
             Self::Rejected(rejection) => Ok(refusal_of(rejection)),
@@ -106,7 +110,8 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// Fails as pending between the calls of an [`Tables::install`] that is pending itself.
+    /// Returns a pending error while an [`Tables::install`] has started but has not yet finished
+    /// loading.
     pub(crate) fn check_loaded(&self) -> Result<(), TableError<E::Error>> {
         match self.loading {
             Some(_) => Err(TableError::Damaged { what: NOT_LOADED, key: Vec::new() }),

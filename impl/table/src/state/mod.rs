@@ -1,5 +1,5 @@
-//! What a group holds, in the engine and in memory. The layers above read it, and change it only through a
-//! [`WriteBatch`].
+//! A group's state, in the engine and in memory. The layers above read this state, and change it
+//! only through a [`WriteBatch`].
 //!
 //! | module | holds |
 //! |---|---|
@@ -60,7 +60,7 @@ use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 use std::mem::take;
 
-/// How many requests for digests a replica keeps the results of.
+/// The number of recent fingerprint requests whose results a replica keeps.
 const FINGERPRINTS_MAX: usize = 8;
 
 /// The tables in an engine.
@@ -68,9 +68,9 @@ pub struct Tables<E> {
     pub(crate) engine: E,
     /// The catalog records of the engine, decoded.
     catalog: BTreeMap<TableName, Table>,
-    /// The same tables by their ids.
+    /// The name of each table in the catalog, by id.
     names: BTreeMap<TableId, TableName>,
-    /// Background tasks that are not done, and their cursors: as in the engine.
+    /// The unfinished background tasks and their cursors. Mirrors the engine.
     pub(crate) tasks: BTreeMap<Task, Vec<u8>>,
     /// How many entries the outbox of the global indexes has.
     pub(crate) outbox_length: u64,
@@ -78,20 +78,20 @@ pub struct Tables<E> {
     pub(crate) turns: Turns,
     pub(crate) changes: Changes,
     pub(crate) journals: Journals,
-    /// What the group owes other regions: as in the engine.
+    /// Each global table's outbox for other regions. Mirrors the engine.
     pub(crate) outboxes: BTreeMap<TableId, outboxes::Stored>,
-    /// How much each table and each index holds: as in the engine.
+    /// The item and byte counts of each table and index. Mirrors the engine.
     counts: BTreeMap<Counted, Count>,
-    /// The records of tables of which anything was detached: as in the engine.
+    /// The partitioning of each table of which any part was detached. Mirrors the engine.
     pub(crate) partitionings: BTreeMap<TableId, Partitioning>,
-    /// The creations of tables that a home group has applied: as in the engine.
+    /// The table creations that this group has applied as a home group. Mirrors the engine.
     pub(crate) creations: Creations,
     pub(crate) sessions: Sessions,
-    /// The locks and commit records of transactions: as in the engine.
+    /// The locks and commit records of transactions. Mirrors the engine.
     pub(crate) open: Open,
     pub(crate) samplers: Samplers,
     pub(crate) meter: Meter,
-    /// The latest digests that a check has asked for, with their ids. Only memory holds them.
+    /// The latest digests that a check has requested, with their ids. They are kept only in memory.
     pub(crate) fingerprints: Vec<(u64, Vec<Option<u64>>)>,
     /// The group's members at the entry that is applied next.
     pub(crate) members: Option<Membership>,
@@ -106,12 +106,13 @@ pub struct Tables<E> {
     pub(crate) loading: Option<Loading>,
 }
 
-/// The long scans of a load, by prefix: the last key that each has counted, and the count.
+/// The progress of the long scans during a load, by key prefix: the last key counted so far, and
+/// the count.
 #[derive(Debug, Default)]
 pub(crate) struct Loading(pub(crate) BTreeMap<Vec<u8>, (Option<Vec<u8>>, Count)>);
 
 impl<E: Engine> Tables<E> {
-    /// The tables in an engine, of which memory holds nothing yet.
+    /// Wraps an engine without loading any of its state into memory.
     pub(crate) fn unloaded(engine: E) -> Self {
         Self {
             engine,
@@ -141,7 +142,7 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// Forgets everything that memory holds of the engine.
+    /// Drops the in-memory copy of the engine's state.
     pub(crate) fn clear(&mut self) {
         self.catalog.clear();
         self.names.clear();
@@ -155,7 +156,7 @@ impl<E: Engine> Tables<E> {
         self.due_unix_ms = Some(0);
     }
 
-    /// Keeps in memory what the engine now holds.
+    /// Updates the in-memory state after `batch` has been written to the engine.
     pub(crate) fn update_memory(&mut self, batch: &mut WriteBatch) {
         self.floors.update(take(&mut batch.floors), &batch.changes);
         self.open.update(batch.context.log_index, &batch.changes);
@@ -173,7 +174,7 @@ impl<E: Engine> Tables<E> {
             if let Some(table) = table {
                 self.insert_table(table);
             } else if let Some(old) = self.catalog.remove(&name)
-                // A table that is set aside may have its new name already.
+                // A table that was set aside may already be registered under its new name.
                 && self.names.get(&old.id) == Some(&name)
             {
                 self.names.remove(&old.id);
