@@ -14,28 +14,28 @@ pub enum Event {
     Timer(Timer),
     /// A peer's message arrived.
     Receive {
-        /// The peer.
+        /// The sender.
         from: ReplicaId,
-        /// What it says.
+        /// The message.
         message: Message<Command>,
     },
-    /// Append this command, and answer with what applying it returns.
+    /// Append this command to the log, and reply with the result of applying it.
     Write {
-        /// Names the request; unique among those that are open.
+        /// The request's id, which must be unique among the open requests.
         id: RequestId,
         /// The command.
         command: Command,
     },
     /// Answer this query.
     Read {
-        /// Names the request; unique among those that are open.
+        /// The request's id, which must be unique among the open requests.
         id: RequestId,
         /// The query, in the encoding of the state machine.
         query: Command,
     },
     /// An eventually consistent read of the local state, which is committed but may be stale.
     ReadEventual {
-        /// Names the request; unique among those that are open.
+        /// The request's id, which must be unique among the open requests.
         id: RequestId,
         /// The query, in the encoding of the state machine.
         query: Command,
@@ -43,67 +43,68 @@ pub enum Event {
     /// Transfer leadership to this peer. The outcome is [`Outcome::GivesWay`] if the transfer has
     /// started.
     Transfer {
-        /// Names the request; unique among those that are open.
+        /// The request's id, which must be unique among the open requests.
         id: RequestId,
-        /// Who is to lead.
+        /// The peer that should become the leader.
         to: ReplicaId,
     },
     /// Change the membership. The outcome is an empty [`Outcome::Done`] once the change is
-    /// committed. Removing the learner cancels its add.
+    /// committed. To cancel the addition of a member that is still a learner, remove the learner.
     Change {
-        /// Names the request; unique among those that are open.
+        /// The request's id, which must be unique among the open requests.
         id: RequestId,
-        /// What is to change.
+        /// The membership change to make.
         change: Change,
     },
-    /// Log records are durable.
+    /// One or more log records have become durable.
     Durable {
-        /// The last of them.
+        /// The I/O number of the last durable record.
         io: IoNumber,
-        /// Where they are, one for each record since the last event of this kind, in order.
+        /// The log position of each record that has become durable since the previous `Durable`
+        /// event, in order.
         positions: Vec<Lsn>,
     },
 }
 
-/// An output of a replica. The driver carries them out in order.
+/// An output of a replica. The driver carries out the actions in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Hand this to the network; it may be lost.
+    /// Send a message to a peer. The network may lose it.
     Send {
         /// The receiver.
         to: ReplicaId,
-        /// What to say.
+        /// The message.
         message: Message<Command>,
     },
     /// Read entries from the log and send them; see [`crate::StoredReader`].
     SendStored(StoredRange),
-    /// Make this durable, after all records before it, and report it by [`Event::Durable`].
+    /// Make this record durable after all earlier records, then report it with [`Event::Durable`].
     Log(LogRecord),
-    /// Records before this position are not needed any more: the log may be trimmed up to there.
+    /// Trim the log. The replica does not need the records before `below` anymore.
     TrimLog {
-        /// The first record that is needed.
+        /// The position of the first record that is still needed.
         below: Lsn,
     },
-    /// A request has ended.
+    /// Reply to a request that has ended.
     Reply {
         /// The request.
         id: RequestId,
-        /// How it ended.
+        /// The request's outcome.
         outcome: Outcome,
     },
-    /// Fire this timer once, `delay` plus a random share of `jitter` from now, instead of when it
-    /// was to fire before.
+    /// Set a timer to fire once, after `delay` plus a random part of `jitter`. The new deadline
+    /// replaces any earlier deadline of the same timer.
     Arm {
-        /// Which timer.
+        /// The timer to set.
         timer: Timer,
-        /// The least time to wait.
+        /// The minimum time to wait.
         delay: Tick,
-        /// The upper bound of the random addition.
+        /// The maximum random time that is added to `delay`.
         jitter: Tick,
     },
-    /// Forget a timer.
+    /// Cancel a timer.
     Disarm {
-        /// Which timer.
+        /// The timer to cancel.
         timer: Timer,
     },
     /// An invariant is broken: this replica has stopped, and refuses requests from now on.
@@ -116,7 +117,8 @@ pub enum Action {
 /// One record for the write-ahead log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRecord {
-    /// With this record, every I/O up to this one is on the disk.
+    /// The highest I/O number that this record covers. Once the record is durable, so is every I/O
+    /// up to this number.
     pub io: IoNumber,
     /// The encoded record.
     pub bytes: Vec<u8>,
@@ -132,12 +134,12 @@ pub enum Outcome {
         /// The leader, if this replica knows it.
         leader: Option<ReplicaId>,
     },
-    /// The request has no effect.
+    /// The replica refused the request, which has no effect.
     Refused(Refusal),
     /// The request may or may not take effect, now or later.
     Unknown,
-    /// A leadership transfer has started: the leader accepts no more writes, and lets the peer
-    /// campaign once it holds the log.
+    /// A leadership transfer has started. The leader accepts no more writes, and tells the target
+    /// to start an election once the target's log has caught up.
     GivesWay,
 }
 
@@ -153,7 +155,7 @@ pub enum Refusal {
         ringleader_wire::limits::COMMAND_LENGTH_MAX
     )]
     TooLong,
-    /// The target of a leadership transfer is no peer, or another transfer is in progress.
+    /// The target of a leadership transfer is not a peer, or another transfer is in progress.
     #[error("cannot transfer leadership: no such peer, or another transfer is in progress")]
     NoTransfer,
     /// The leader refused a membership change.
@@ -184,11 +186,11 @@ fn why(refusal: ChangeRefusal) -> &'static str {
 /// A replica's role in its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Leads its term.
+    /// The replica is the leader of its term.
     Leader,
-    /// Campaigns.
+    /// The replica is campaigning to become the leader.
     Candidate,
-    /// Follows, or waits for a leader.
+    /// The replica follows a leader, or is waiting for one.
     Follower,
     /// An invariant was violated, and the replica has stopped.
     Halted,
@@ -197,25 +199,26 @@ pub enum Role {
 /// A replica's role, indexes and configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Its term.
+    /// The current term.
     pub term: Term,
-    /// What it is doing.
+    /// The replica's role in the current term.
     pub role: Role,
     /// The leader of the term, if known.
     pub leader: Option<ReplicaId>,
-    /// Entries up to here are known to be committed.
+    /// The highest index that is known to be committed.
     pub commit: LogIndex,
-    /// Entries up to here are applied.
+    /// The index of the last applied entry.
     pub applied: LogIndex,
-    /// The last entry of its log.
+    /// The index of the last entry in the log.
     pub last: LogIndex,
-    /// The last entry that was trimmed from its log.
+    /// The index of the last entry that was trimmed from the log.
     pub start: LogIndex,
-    /// The voters of its latest configuration.
+    /// The voters in the latest configuration.
     pub voters: ReplicaSet,
     /// The voters that hold only a log.
     pub log_replicas: ReplicaSet,
-    /// The group and this replica's own configuration disagree on whether it is a log replica. It
-    /// keeps voting, because without it there may be no majority to remove it.
+    /// Whether the group's membership and this replica's local configuration disagree about its
+    /// kind (log replica or storage replica). Such a replica keeps voting, because the group may
+    /// need its vote for the majority that removes it.
     pub is_of_another_kind: bool,
 }

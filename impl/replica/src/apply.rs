@@ -1,8 +1,9 @@
 //! Applies committed entries and answers reads, without waiting for a disk.
 //!
-//! A state machine that needs its disk reports [`StateError::pending`]. The replica then sets that entry or
-//! read aside until [`Replica::resume`], and goes on replicating. After such a miss it prefetches for the
-//! entries that follow, so their reads overlap each other and their replication.
+//! A state machine that has to wait for its disk returns [`StateError::pending`]. The replica then
+//! sets that entry or read aside until [`Replica::resume`] is called, and continues to replicate.
+//! After such a cache miss the replica prefetches the data for the following entries, so that their
+//! disk reads overlap with each other and with replication.
 
 use crate::action::Outcome;
 use crate::limits::{
@@ -15,24 +16,26 @@ use ringleader_core::ids::{LogIndex, RequestId, Tick};
 use ringleader_core::machine::Input;
 use ringleader_wire::Command;
 
-/// What a replica knows about the work of its state machine.
+/// A replica's progress in applying entries to its state machine.
 #[derive(Debug, Default)]
 pub(crate) struct Applying {
-    /// The next entry waits for the disk.
+    /// Whether the next entry is waiting for the disk.
     is_pending: bool,
-    /// The host lets no entry be applied, because its store is full.
+    /// Whether the host has paused applying because its store is full.
     pub(crate) is_paused: bool,
     /// Reads that wait for the disk.
     pub(crate) waiting_reads: Vec<RequestId>,
     /// The last entry that was prefetched.
     prefetched: LogIndex,
-    /// Prefetching ends with this entry, unless another apply is pending before.
+    /// The last entry to prefetch. The limit moves forward whenever an entry has to wait for the
+    /// disk.
     prefetch_upto: LogIndex,
-    /// The memory of unapplied entries. It counts truncated ones too, until every entry is applied.
+    /// The memory that unapplied entries occupy, in bytes. Truncated entries stay in this count
+    /// until the whole log has been applied, which resets it.
     pub(crate) unapplied_bytes: usize,
     /// A moving average of the size of an entry.
     pub(crate) entry_bytes: usize,
-    /// The groups that applied entries have forked. The host takes them after each call.
+    /// The new groups that applied entries have forked off. The host takes them after each call.
     pub(crate) forks: Vec<Fork>,
 }
 
@@ -50,7 +53,8 @@ fn bytes_of(entry: &Entry<Command>) -> usize {
 }
 
 impl<S: ReplicatedState> Replica<S> {
-    /// Applies a bounded number of the entries that wait for it. Returns whether some are left.
+    /// Applies a bounded number of the committed entries that are not yet applied. Returns whether
+    /// work is left.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -58,10 +62,12 @@ impl<S: ReplicatedState> Replica<S> {
         self.apply_while(now, || true)
     }
 
-    /// Applies committed entries and answers ready reads, one at a time, until `more` returns false.
-    /// Each call applies at least one entry and answers at least one read, if there is one, so that
-    /// neither kind starves the other. Returns whether work is left that need not wait for the disk:
-    /// entries, ready reads, or parts to skip in a snapshot transfer that is being resumed.
+    /// Applies committed entries and answers ready reads, one at a time, until `more` returns
+    /// false. Each call applies at least one entry and answers at least one read, if there are any,
+    /// so that entries and reads cannot starve each other.
+    ///
+    /// Returns whether work is left that does not have to wait for the disk. Such work is an entry
+    /// to apply, a ready read, or a part to skip while resuming a snapshot transfer.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -98,8 +104,8 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(self.can_apply() || !self.ready_reads.is_empty() || self.snapshots.can_seek())
     }
 
-    /// Has the next [`Replica::apply`] repeat what was [`StateError::pending`]. A driver calls it when the
-    /// state machine's storage has made progress.
+    /// Makes the next [`Replica::apply`] retry the calls that returned [`StateError::pending`]. A
+    /// driver calls this when the state machine's storage has made progress.
     pub fn resume(&mut self) {
         self.applying.is_pending = false;
         for id in self.applying.waiting_reads.drain(..).rev() {
@@ -107,7 +113,8 @@ impl<S: ReplicatedState> Replica<S> {
         }
     }
 
-    /// Whether something waits for the state machine's storage.
+    /// Returns whether an entry, a read or snapshot work is waiting for the state machine's
+    /// storage.
     #[must_use]
     pub fn is_pending(&self) -> bool {
         let Applying { is_pending, is_paused, waiting_reads, .. } = &self.applying;
@@ -119,8 +126,9 @@ impl<S: ReplicatedState> Replica<S> {
         self.applied < self.apply_upto && !self.applying.is_pending && !self.applying.is_paused
     }
 
-    /// A log replica keeps what is committed on its disk only: nothing is trimmed while a storage replica
-    /// is down.
+    /// Drops a log replica's committed entries from memory, so that they remain only on disk.
+    /// Otherwise they would pile up, because the log is not trimmed while a storage replica is
+    /// down.
     fn release_committed(&mut self, now: Tick) -> Result<(), StateError> {
         self.applying.unapplied_bytes = 0;
         let upto = self.group.releasable();
@@ -142,7 +150,8 @@ impl<S: ReplicatedState> Replica<S> {
         }
     }
 
-    /// Tells the state machine the configuration that is in effect after the last applied entry.
+    /// Passes to the state machine the configuration that is in effect after the last applied
+    /// entry.
     pub(crate) fn tell_members(&mut self) {
         let logged = self.group.log().members_at(self.applied).map(|(_, members)| members);
         self.state.set_members(logged.unwrap_or_else(|| self.group.first_members()));
@@ -153,7 +162,8 @@ impl<S: ReplicatedState> Replica<S> {
         let entry = self.group.log().entry(index).expect("entries are held until applied");
         match &entry.payload {
             Payload::NoOp => {}
-            // For Raft, a configuration is in effect since it is in the log.
+            // Only the state machine needs this update. Raft has used the configuration since the
+            // entry was appended.
             Payload::Members(members) => {
                 self.state.set_members(*members);
                 if let Some(id) = self.answers.remove(&index) {
@@ -194,7 +204,8 @@ impl<S: ReplicatedState> Replica<S> {
         }
     }
 
-    /// Answers reads whose entry is applied: one, and further ones while `more` returns true.
+    /// Answers the reads whose read index has been applied. Answers at least one such read, and
+    /// continues while `more` returns true.
     pub(crate) fn answer_reads(
         &mut self,
         more: &mut impl FnMut() -> bool,

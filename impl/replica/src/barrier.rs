@@ -1,15 +1,15 @@
-//! Holds effects back until their write is durable: rule 2 of [`ringleader_core::machine`], for both
-//! interpreters.
+//! Holds effects back until the write that they depend on is durable. Both interpreters use this
+//! module to implement rule 2 of [`ringleader_core::machine`].
 
 use ringleader_core::ids::IoNumber;
 use std::collections::BTreeMap;
 
-/// Holds effects back until the I/O that they name is durable.
+/// Holds effects back until the I/O that they depend on is durable.
 #[derive(Debug)]
 pub(crate) struct Barrier<T> {
-    /// Every I/O up to this one is durable.
+    /// The I/O number up to which every I/O is durable.
     durable: IoNumber,
-    /// By the I/O they wait for, then in the order in which they came.
+    /// The held effects, keyed by the I/O that they wait for, each list in order of arrival.
     held: BTreeMap<IoNumber, Vec<T>>,
 }
 
@@ -18,12 +18,12 @@ impl<T> Barrier<T> {
         Self { durable: IoNumber::NONE, held: BTreeMap::new() }
     }
 
-    /// The last write that is durable.
+    /// Returns the number of the last durable write.
     pub(crate) fn durable(&self) -> IoNumber {
         self.durable
     }
 
-    /// Returns the effect if it need not wait, and keeps it otherwise.
+    /// Returns the effect if the I/O `after` is already durable. Otherwise holds the effect back.
     pub(crate) fn pass(&mut self, after: IoNumber, effect: T) -> Option<T> {
         if after <= self.durable {
             return Some(effect);
@@ -32,23 +32,23 @@ impl<T> Barrier<T> {
         None
     }
 
-    /// Every I/O up to this one is durable.
+    /// Records that every I/O up to `io` is durable.
     pub(crate) fn advance(&mut self, io: IoNumber) {
         self.durable = self.durable.max(io);
     }
 
-    /// Takes the effects of the earliest I/O, if that is durable.
+    /// Takes the effects that wait for the earliest I/O, if that I/O is durable.
     pub(crate) fn take_released(&mut self) -> Option<Vec<T>> {
         let first = self.held.first_entry().filter(|it| *it.key() <= self.durable)?;
         Some(first.remove())
     }
 
-    /// How many effects wait.
+    /// Returns the number of held effects.
     pub(crate) fn count(&self) -> usize {
         self.held.values().map(Vec::len).sum()
     }
 
-    /// Drops all that waits.
+    /// Drops all held effects.
     pub(crate) fn clear(&mut self) {
         self.held.clear();
     }

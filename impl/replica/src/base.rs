@@ -1,8 +1,9 @@
 //! Base records, which allow the front of the write-ahead log to be deleted.
 //!
-//! Recovery replays all of a replica's records, so none can be deleted unless something summarizes
-//! them. A *base* does: written every few megabytes, it holds the hard state and the shape of the
-//! log. The log may begin at a base if every entry that is still needed is in a later record.
+//! Recovery replays all of a replica's records, so a record can be deleted only if a later record
+//! summarizes it. A *base record* is such a summary. It is written every few megabytes, and holds
+//! the hard state and the shape of the Raft log. The write-ahead log may be trimmed up to a base
+//! record if every entry that is still needed is in a later record.
 //!
 //! ```text
 //! records    ... | base | 41..90 | base | 91..140 | trim 95 | base | ...
@@ -16,14 +17,15 @@
 use ringleader_storage::wal::Lsn;
 use std::collections::VecDeque;
 
-/// The bases of one replica's log.
+/// Tracks the base records in one replica's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Bases {
-    /// Bytes of records since the last base.
+    /// The bytes of records written since the last base record.
     bytes: usize,
-    /// Where the log ended when the last one was written, or when the replica started.
+    /// The end of the shared log when the last base record was written, or when the replica
+    /// started.
     written_at: Option<Lsn>,
-    /// Other groups have written so much since then that a base is due.
+    /// Whether a base record is due because other groups have written a lot since `written_at`.
     overdue: bool,
     /// The positions of the durable bases, oldest first.
     positions: VecDeque<Lsn>,
@@ -42,30 +44,33 @@ impl Bases {
         due
     }
 
-    /// Records the end of the shared log. It could not be trimmed beyond the last base of an idle
-    /// replica, so the other groups' writes make a base due too.
+    /// Notes the current end of the shared log, and makes a base record due once the log has grown
+    /// by more than `most` bytes since the last one. The shared log cannot be trimmed past any
+    /// replica's last base record, so a nearly idle replica would otherwise hold up trimming.
     pub(crate) fn log_ends(&mut self, end: Lsn, most: u64) {
         let written_at = self.written_at.get_or_insert(end).0;
         self.overdue |= end.0.saturating_sub(written_at) > most;
     }
 
-    /// A base is durable.
+    /// Notes that the base record at `position` is durable.
     pub(crate) fn found(&mut self, position: Lsn) {
         self.positions.push_back(position);
     }
 
-    /// A copy of the log begins at `position`, so no earlier base is of use.
+    /// Forgets all earlier base records, because a relocated copy of the replica's log begins at
+    /// `position`.
     pub(crate) fn restart(&mut self, position: Lsn) {
         self.positions = VecDeque::from([position]);
     }
 
-    /// The position of the oldest base that is known.
+    /// Returns the position of the oldest known base record.
     pub(crate) fn first(&self) -> Option<Lsn> {
         self.positions.front().copied()
     }
 
-    /// Given that the records from `needed` on are needed, returns where the log may begin, if that
-    /// has advanced.
+    /// Returns the position up to which the log may be trimmed, given that the records from
+    /// `needed` on must be kept. Returns `None` if that position has not advanced since the last
+    /// call.
     pub(crate) fn begin(&mut self, needed: Lsn) -> Option<Lsn> {
         while self.positions.get(1).is_some_and(|&next| next <= needed) {
             self.positions.pop_front();

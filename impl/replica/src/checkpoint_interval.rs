@@ -1,12 +1,16 @@
 //! Decides when a replica begins a checkpoint.
 //!
-//! A checkpoint bounds what a restart must apply again, and lets the log be trimmed. One is therefore due after a number of
-//! bytes of commands, or after a few times as many bytes of the node's log.
+//! A checkpoint limits how many entries a restart must apply again, and allows the log to be
+//! trimmed. A checkpoint is therefore due when the replica has applied a set number of command
+//! bytes (the *interval*), or when the node's shared log has grown by a few times that number.
 //!
-//! A shared store also flushes when its memory is full and for other groups, and each flush is a checkpoint of every group.
-//! The interval counts from that checkpoint too. Otherwise each large flush would be followed by a small one, and the
-//! store would compact twice as often. The replica learns only the index of such a checkpoint, so it keeps *marks* that
-//! say how many bytes it had applied at some indexes.
+//! The shared store also flushes when its memory is full or when another group asks it to, and
+//! every flush is a checkpoint for all groups. Such a checkpoint restarts the interval too.
+//! Otherwise each large flush would be followed by a small one, and the store would compact twice
+//! as often.
+//!
+//! The replica learns only the log index of such a checkpoint. To convert that index to bytes it
+//! keeps *marks*, each of which records how many bytes had been applied at some index.
 
 use crate::limits::{CHECKPOINT_MARKS, LOG_PER_CHECKPOINT};
 use ringleader_core::ids::LogIndex;
@@ -22,7 +26,8 @@ struct Work {
 }
 
 impl Work {
-    /// Whether either count has grown by its interval since an earlier total. `bytes` is the interval of commands.
+    /// Returns two flags: whether the command bytes have grown by their interval since `earlier`,
+    /// and whether the log bytes have. `bytes` is the interval for command bytes.
     fn exceeds(self, earlier: Self, bytes: u64) -> (bool, bool) {
         (
             self.command_bytes - earlier.command_bytes >= bytes,
@@ -36,9 +41,10 @@ impl Work {
 pub(crate) struct CheckpointInterval {
     /// The work since the replica started.
     total: Work,
-    /// The part of that total which a checkpoint covers, or will cover once it has finished.
+    /// The part of `total` that a finished or running checkpoint covers.
     covered: Work,
-    /// Later totals, oldest first, each with the entry that was applied last. A due checkpoint bounds their number.
+    /// Values of `total` taken after `covered`, oldest first, each with the last applied index at
+    /// that time. The list stays short, because a checkpoint becomes due and clears it.
     marks: VecDeque<(LogIndex, Work)>,
     log_end: Option<Lsn>,
     is_requested: bool,
@@ -55,7 +61,7 @@ impl CheckpointInterval {
         }
     }
 
-    /// Where the node's log ended at this replica's last record.
+    /// Returns where the node's log ended at this replica's last record.
     pub(crate) fn log_end(&self) -> Option<Lsn> {
         self.log_end
     }
@@ -73,8 +79,8 @@ impl CheckpointInterval {
         self.is_requested = true;
     }
 
-    /// Whether a checkpoint is due after an interval of `bytes`. A long log counts only if the state `has_changed` since
-    /// its last checkpoint.
+    /// Returns whether a checkpoint is due, given an interval of `bytes`. Growth of the log counts
+    /// only if the state has changed since its last checkpoint (`has_changed`).
     pub(crate) fn is_due(&self, bytes: usize, has_changed: bool) -> bool {
         let (by_commands, by_log) = self.total.exceeds(self.covered, bytes as u64);
         self.is_requested || by_commands || (by_log && has_changed)
@@ -86,7 +92,8 @@ impl CheckpointInterval {
         self.marks = VecDeque::new();
     }
 
-    /// Marks the work up to the entry `applied`, if a fraction of the interval of `bytes` has passed since the last mark.
+    /// Adds a mark for the entry `applied`, if the work since the last mark has reached a fixed
+    /// fraction of the interval `bytes`.
     pub(crate) fn mark(&mut self, bytes: usize, applied: LogIndex) {
         let last = self.marks.back().map_or(self.covered, |it| it.1);
         if self.total.exceeds(last, (bytes as u64).div_ceil(CHECKPOINT_MARKS)) != (false, false) {
@@ -94,8 +101,9 @@ impl CheckpointInterval {
         }
     }
 
-    /// Notes a finished checkpoint, whoever has begun it. The work after the last mark that it includes stays uncovered,
-    /// so the next checkpoint is never late.
+    /// Notes that a checkpoint up to `index` has finished, whether or not this replica began it.
+    /// Work counts as covered only up to the last mark at or before `index`, so the next checkpoint
+    /// may come early but never late.
     pub(crate) fn checkpointed(&mut self, index: LogIndex) {
         while let Some((_, work)) = self.marks.pop_front_if(|it| it.0 <= index) {
             self.covered = work;
@@ -129,7 +137,7 @@ mod tests {
             interval.applied(100);
             interval.log_ends(Lsn(400 * index));
             interval.mark(bytes, LogIndex(index));
-            // The flush of the first 50 entries takes as long as ten more.
+            // The flush of the first 50 entries finishes ten entries later.
             if index == 60 {
                 interval.checkpointed(LogIndex(50));
             }

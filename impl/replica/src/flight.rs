@@ -1,10 +1,13 @@
-//! The flight recorder: a machine's most recent inputs, and the state before them.
+//! The flight recorder, which keeps a Raft machine's most recent inputs and its state before those
+//! inputs.
 //!
-//! The recording has two halves. Each starts with a copy of the machine and holds the inputs since. When
-//! the newer half is full, the older one is dropped. Replayed through `step`, the inputs must produce the
-//! same effects and the same state, which shows that the server runs what the checker explores. That
-//! test ends every simulator run, and every node's run with [`Replay::Checked`]. Recording stops when an
-//! invariant is violated, so the inputs that led there are kept.
+//! The recording has two halves. Each half starts with a copy of the machine and holds the inputs
+//! that followed. When the newer half is full, the older half is dropped. Recording stops when an
+//! invariant is violated, so the inputs that led to the violation are kept.
+//!
+//! Replaying the inputs through `step` must produce the same effects and the same state. This shows
+//! that the server runs the same machine that the model checker explores. The replay runs at the
+//! end of every simulator run, and whenever a node with [`Replay::Checked`] stops.
 //!
 //! Another process can replay a [`Flight::recording`] with [`retell`].
 
@@ -16,13 +19,14 @@ use ringleader_wire::recording::{Recording, Replicated, Stretch};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Inputs of one half. Two take some 2 MB of small messages.
+/// The maximum number of inputs in one half. With small messages, both halves together take about 2
+/// MB.
 const INPUTS_MAX: usize = 4_096;
 
-/// Bytes of commands that the inputs of one half keep in memory.
+/// The maximum total size of the commands in one half, in bytes.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Both bounds are divided by this.
+/// A process-wide divisor for `INPUTS_MAX` and `BYTES_MAX`.
 static DIVISOR: AtomicUsize = AtomicUsize::new(1);
 
 /// Shortens all recordings of this process to a few dozen inputs, for a process that runs many nodes.
@@ -34,7 +38,7 @@ pub fn keep_recordings_short() {
 /// Whether a replica checks its own recording. Builds with debug assertions do by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replay {
-    /// Only inputs are recorded. A replay compares states.
+    /// Only inputs are recorded. A replay runs only on request, and compares only states.
     OnRequest,
     /// Effects are hashed and compared too, and a node replays the recording when it stops.
     Checked,
@@ -55,10 +59,10 @@ pub struct Flight {
 
 struct Half {
     stretch: Stretch,
-    /// The bytes of the commands in it.
+    /// The total size of the commands in `stretch`, in bytes.
     bytes: usize,
-    /// A digest of all effects. It is computed only with [`Replay::Checked`], since that reads
-    /// every command once more.
+    /// A digest of all effects. It is computed only with [`Replay::Checked`], because hashing reads
+    /// every command one more time.
     effects: u64,
 }
 
@@ -66,14 +70,15 @@ struct Half {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the {what} differ after replaying {inputs} inputs")]
 pub struct Deviation {
-    /// The number of inputs replayed until the divergence showed.
+    /// The number of inputs that had been replayed when the divergence was detected.
     pub inputs: usize,
-    /// What differs.
+    /// The part that differs: "effects" or "states".
     pub what: &'static str,
 }
 
 impl Half {
-    /// A half with room for as many inputs as the one before it held.
+    /// Creates an empty half with capacity for `room` inputs, which is the number that the previous
+    /// half held.
     fn new(start: Replicated, room: usize) -> Self {
         let inputs = Vec::with_capacity(room);
         Self { stretch: Stretch { start, inputs }, bytes: 0, effects: 0 }
@@ -96,7 +101,7 @@ impl Flight {
         self.newer.stretch.inputs.push((now, input.clone()));
     }
 
-    /// Records the effects of that input.
+    /// Records the effects of the input that was last passed to `before`.
     pub(crate) fn after(&mut self, effects: &[Effect<Replicated>]) {
         if self.replay == Replay::Checked {
             self.newer.effects = digest(self.newer.effects, effects);
@@ -128,8 +133,8 @@ impl Flight {
         Ok(inputs)
     }
 
-    /// What was recorded, for another process. `end` is the machine as it is now, unless an invariant
-    /// broke.
+    /// Returns the recording in a form that another process can replay. `end` is the machine's
+    /// current state, or `None` if an invariant was violated.
     #[must_use]
     pub fn recording(&self, end: Option<&Replicated>) -> Recording {
         let halves = self.older.iter().chain([&self.newer]);
@@ -149,7 +154,8 @@ pub type Listener<'l> = dyn FnMut(Tick, &Input<Replicated>, &[Effect<Replicated>
 /// When the state at the end of a stretch differs.
 ///
 /// # Panics
-/// When the recording is forged, because a machine may rely on the driver contract.
+/// Possibly on a forged recording, because the machine may assume that its inputs obey the driver
+/// contract.
 pub fn retell(recording: &Recording, listener: &mut Listener<'_>) -> Result<usize, Deviation> {
     let mut inputs = 0;
     let later = recording.stretches.iter().skip(1).map(|stretch| Some(&stretch.start));
@@ -163,7 +169,7 @@ pub fn retell(recording: &Recording, listener: &mut Listener<'_>) -> Result<usiz
     Ok(inputs)
 }
 
-/// Returns the machine after the last input.
+/// Replays one stretch of a recording, and returns the machine after the last input.
 fn replay_stretch(stretch: &Stretch, listener: &mut Listener<'_>) -> Replicated {
     let mut machine = stretch.start.clone();
     let mut effects = Effects::new();
@@ -181,7 +187,7 @@ fn digest(before: u64, effects: &[Effect<Replicated>]) -> u64 {
     hasher.finish()
 }
 
-/// Bytes of the commands that an input carries.
+/// Returns the total size of the commands that an input carries.
 fn bytes_of(input: &Input<Replicated>) -> usize {
     let commands = |commands: &[Command]| commands.iter().map(|it| it.as_bytes().len()).sum();
     let entries = |entries: &[Entry<Command>]| {
@@ -237,7 +243,7 @@ mod tests {
         }
     }
 
-    /// A replica alone leads and takes so many writes.
+    /// Records a single-replica group that elects itself and accepts `writes` writes.
     fn flown(writes: u64) -> (Flight, Replicated) {
         let mut effects = Effects::new();
         let mut group = Group::recover(&config(), Recovered::default(), Tick(0), &mut effects);
@@ -268,7 +274,7 @@ mod tests {
     fn what_was_recorded_leads_to_the_same_again() {
         let (flight, group) = flown(100);
         assert_eq!(flight.replay(&group), Ok(202));
-        // The oldest inputs have gone; what is left begins in the middle.
+        // The oldest inputs have been dropped, so the recording starts in the middle of the run.
         let (flight, group) = flown(5_000);
         assert_eq!(flight.replay(&group), Ok(4_096 + 10_002 - 2 * 4_096));
     }

@@ -1,26 +1,27 @@
-//! Group commit: the records that arrived during the last write are written with one sync.
+//! Group commit: all records that arrived during the previous write are written together, with one
+//! sync.
 
 use crate::action::{Event, LogRecord};
 use ringleader_core::ids::IoNumber;
 use ringleader_storage::wal::{Lsn, Wal, WriteError};
 use std::collections::BTreeMap;
 
-/// The stream of a replica that is the only one in its node's log.
+/// The log stream to use when a node's log holds only one replica.
 pub const STREAM: u64 = 0;
 
-/// Records that are durable.
+/// A group of records that have become durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Written {
-    /// The last I/O that they cover.
+    /// The last I/O number that the records cover.
     pub io: IoNumber,
-    /// Where each of them is, in order.
+    /// The log position of each record, in order.
     pub positions: Vec<Lsn>,
-    /// How many bytes they have.
+    /// The total size of the records, in bytes.
     pub bytes: usize,
 }
 
 impl Written {
-    /// The event that reports them to the replica.
+    /// Returns the event that reports these records to the replica.
     #[must_use]
     pub fn into_event(self) -> Event {
         Event::Durable { io: self.io, positions: self.positions }
@@ -46,11 +47,11 @@ pub fn write_group(wal: &mut Wal, stream: u64, group: &[LogRecord]) -> Result<Wr
     durable(wal, written)
 }
 
-/// Like [`write_group`] for several replicas, each with its own stream and all with one sync.
-/// Returns what was written to each stream.
+/// Writes the records of several replicas like [`write_group`], each to its own stream and all with
+/// one sync. Returns what was written to each stream.
 ///
 /// # Errors
-/// As those of [`write_group`].
+/// The same as for [`write_group`].
 pub fn write_groups<'r>(
     wal: &mut Wal,
     records: impl IntoIterator<Item = (u64, &'r LogRecord)>,
@@ -62,7 +63,7 @@ pub fn write_groups<'r>(
     durable(wal, all)
 }
 
-/// Says that something is written once it is.
+/// Commits the log, and returns `written` only once the commit has succeeded.
 fn durable<T>(wal: &mut Wal, written: T) -> Result<T, WriteError> {
     wal.commit()?;
     Ok(written)

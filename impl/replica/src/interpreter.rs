@@ -1,12 +1,14 @@
-//! The effect interpreter of any [`Machine`], without I/O: inputs in, [`Output`]s out.
+//! An effect interpreter for any [`Machine`]. It takes inputs and returns [`Output`]s, and does no
+//! I/O itself.
 //!
-//! It implements the rules of [`ringleader_core::machine`] that are the same in every driver: it
-//! holds sends and answers back until their write is durable, keeps the timers and draws their
-//! jitter, recovers by folding the log, and is silent after a halt. A machine that breaks its own
-//! side of the contract is halted, with one of the constants of this module as the invariant.
+//! The interpreter implements the rules of [`ringleader_core::machine`] that are the same for every
+//! driver. It holds sends and answers back until their write is durable, keeps the timers and
+//! chooses their jitter, recovers by folding the log, and produces no output after a halt. If the
+//! machine breaks its own side of the contract, the interpreter halts it and reports one of this
+//! module's constants as the violated invariant.
 //!
-//! Not supported: log trimming, checkpoints and wiped disks. Why the group has [`crate::Replica`]
-//! instead: `docs/internals/decisions/raft.md`.
+//! Log trimming, checkpoints and wiped disks are not supported. `docs/internals/decisions/raft.md`
+//! explains why a Raft group uses [`crate::Replica`] instead.
 
 use crate::action::LogRecord;
 use crate::barrier::Barrier;
@@ -20,26 +22,29 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::VecDeque;
 
-/// Broken by a write whose number is not one more than that of the write before.
+/// The invariant that is violated when a write's number is not the previous write's number plus
+/// one.
 pub const WRITES_IN_ORDER: &str = "writes are numbered from 1 without gaps";
 
-/// Broken by an effect that might wait for ever.
+/// The invariant that is violated when an effect waits for a write that was never issued, and so
+/// might wait forever.
 pub const AFTER_IS_ISSUED: &str = "an effect waits only for a write that was issued";
 
-/// Broken by a value beyond [`ringleader_wire::limits::MACHINE_VALUE_LENGTH_MAX`].
+/// The invariant that is violated when an encoded message or write exceeds
+/// [`ringleader_wire::limits::MACHINE_VALUE_LENGTH_MAX`].
 pub const VALUES_FIT: &str = "messages and writes have an encoded form within the limit";
 
-/// Writes of one machine that may be on their way to the disk.
+/// The maximum number of one machine's writes that may be waiting for the disk.
 pub const WRITES_PENDING_MAX: usize = 1 << 16;
 
-/// Broken by more than [`WRITES_PENDING_MAX`] writes that are not durable yet.
+/// The invariant that is violated when more than [`WRITES_PENDING_MAX`] writes are not durable yet.
 pub const WRITES_FIT: &str = "at most 65,536 writes wait for the disk";
 
-/// A machine whose messages and writes can be encoded and whose timers can be told apart. Every such
-/// machine has this trait.
+/// A machine whose messages and writes can be serialized and whose timers can be ordered. The trait
+/// is implemented automatically for every such machine.
 ///
-/// Messages come from outside. A recursive type of them must bound its depth in its `Deserialize`:
-/// a derived one lets a peer exhaust the stack.
+/// Messages are untrusted input. A recursive message type must limit its depth in its `Deserialize`
+/// implementation, because a derived implementation lets a peer overflow the stack.
 pub trait Runnable:
     Machine<Message: Serialize + DeserializeOwned, Write: Serialize + DeserializeOwned, Timer: Ord>
 {
@@ -53,25 +58,26 @@ where
 {
 }
 
-/// What a driver is to do now.
+/// An action for the driver to carry out.
 pub enum Output<M: Machine> {
-    /// Append this to the log, after the records before it; report by [`Input::Persisted`].
+    /// Append this record to the log after all earlier records, and report with
+    /// [`Input::Persisted`] when it is durable.
     Write(LogRecord),
-    /// Hand this to the network.
+    /// Send a message over the network.
     Send {
         /// The receiver, which may be the sender.
         to: ReplicaId,
-        /// For [`ringleader_wire::machine::decode_message`].
+        /// The encoded message. Decode it with [`ringleader_wire::machine::decode_message`].
         message: Command,
     },
     /// End a request.
     Answer {
-        /// Which request.
+        /// The request's id.
         id: RequestId,
-        /// How it ended.
+        /// The request's result.
         answer: M::Answer,
     },
-    /// Pass this to the host; what comes back is an [`Input::Told`].
+    /// Pass this request to the host, and feed its response back as an [`Input::Told`].
     Ask(M::Ask),
 }
 
@@ -85,31 +91,33 @@ pub enum FoldError {
     /// A record is not a write of this machine.
     #[error("write-ahead log: not a write of this machine: {0}")]
     Foreign(#[from] DecodeError),
-    /// The first writes are gone.
+    /// The log has been trimmed, so its first writes are missing.
     #[error("write-ahead log: it was trimmed, and this machine needs all of it")]
     Trimmed,
 }
 
-/// One incarnation of a machine, with all that it waits for.
+/// One incarnation of a machine, with its timers and the outputs that are waiting for the disk.
 pub struct Interpreter<M: Machine> {
     machine: M,
-    /// Empty between steps; kept for its allocation.
+    /// A buffer for the effects of one step. It is empty between steps, and is kept only to reuse
+    /// its allocation.
     effects: Effects<M>,
     /// The number of the last write.
     issued: IoNumber,
     held: Barrier<Output<M>>,
     timers: Timers<M::Timer>,
-    /// What the driver has not taken yet. It takes all after each step.
+    /// The outputs that the driver has not taken yet. The driver takes all of them after each step.
     outputs: VecDeque<Output<M>>,
     halted: Option<&'static str>,
 }
 
 impl<M: Runnable> Interpreter<M> {
-    /// Starts a machine from the fold of its log. The seed is that of the jitter. There may be
-    /// outputs at once.
+    /// Starts a machine from the state that its log's writes add up to. `seed` seeds the timers'
+    /// jitter. The new interpreter may already have outputs.
     ///
     /// # Errors
-    /// When the log cannot be read, is not whole, or holds something else than this machine's writes.
+    /// When the log cannot be read, has been trimmed, or holds anything other than this machine's
+    /// writes.
     pub fn recover(
         config: &M::Config,
         log: &wal::Recovered,
@@ -152,32 +160,33 @@ impl<M: Runnable> Interpreter<M> {
         self.interpret_all(now);
     }
 
-    /// Takes the next thing to do.
+    /// Takes the next output for the driver to carry out.
     pub fn take_output(&mut self) -> Option<Output<M>> {
         self.outputs.pop_front()
     }
 
-    /// When the next timer is due.
+    /// Returns when the next timer is due.
     pub fn next_timer(&self) -> Option<Tick> {
         self.timers.next()
     }
 
-    /// Takes a timer that is due. The driver's next step is its [`Input::Timer`].
+    /// Takes a timer that is due. The driver must pass it to the next step as an [`Input::Timer`].
     pub fn take_due(&mut self, now: Tick) -> Option<M::Timer> {
         self.timers.take_earliest(now)
     }
 
-    /// The machine.
+    /// Returns the machine.
     pub fn machine(&self) -> &M {
         &self.machine
     }
 
-    /// How many sends and answers wait for the disk. A driver bounds them by taking no input.
+    /// Returns how many sends and answers are waiting for the disk. A driver bounds this number by
+    /// pausing its input.
     pub fn held_count(&self) -> usize {
         self.held.count()
     }
 
-    /// The broken invariant, once the machine has halted.
+    /// Returns the violated invariant, if the machine has halted.
     pub fn halted(&self) -> Option<&'static str> {
         self.halted
     }

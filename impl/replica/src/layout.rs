@@ -1,8 +1,8 @@
 //! Where a replica's entries are in the write-ahead log, and which records may be deleted.
 //!
-//! The log may hold an index several times, because a later record can replace a suffix. The index
-//! of positions is sparse: each point covers the entries up to the next point, and a record that
-//! replaces a suffix removes the points of what it replaces.
+//! The log may hold the same entry index several times, because a later record can replace a
+//! suffix. The map from entries to positions is sparse: each *point* in it covers the entries up to
+//! the next point. A record that replaces a suffix removes the points of the replaced entries.
 //!
 //! ```text
 //! records     L1: 1..64   L2: 65..128   L3: 129..140   L4: 71..90 (replaces)   L5: 91..
@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Invariant: `LAYOUT-1` every entry after the start of the log can be read, beginning at a record
-//! that has not been deleted. Otherwise a peer that needs the entry asks for it for ever.
+//! that has not been deleted. Otherwise a peer that needs the entry would request it forever.
 
 use crate::base::Bases;
 use crate::limits::{POSITION_STRIDE, SKIPPED_BYTES_MAX};
@@ -18,7 +18,7 @@ use crate::log_batch::Extent;
 use ringleader_core::ids::LogIndex;
 use ringleader_storage::wal::Lsn;
 
-/// The durable records of one replica.
+/// The layout of one replica's durable records in the write-ahead log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Layout {
     pub(crate) positions: Positions,
@@ -63,32 +63,34 @@ impl Layout {
     }
 }
 
-/// Entries up to `last` are in the records from `position` on.
+/// A range of entries that ends at `last`, and is stored in the records from `position` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) position: Lsn,
     pub(crate) last: LogIndex,
 }
 
-/// Where in the write-ahead log the entries are.
+/// A sparse map from entry indexes to positions in the write-ahead log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Positions {
-    /// First entry and position. Invariant: both strictly grow.
+    /// The points, each the first entry of a record and that record's position. Invariant: both
+    /// strictly increase.
     points: Vec<(LogIndex, Lsn)>,
     /// The last entry that the log holds.
     last: LogIndex,
 }
 
 impl Positions {
-    /// A record at `position` holds `count` entries after `after`, and what followed `after` is
-    /// gone.
+    /// Notes that the record at `position` holds `count` entries after `after`, replacing any
+    /// earlier entries after `after`.
     pub(crate) fn record(&mut self, after: LogIndex, count: u64, position: Lsn) {
         let replaces = after < self.last;
         let first = after.next();
         while self.points.last().is_some_and(|&(point, _)| point >= first) {
             self.points.pop();
         }
-        // Other groups write to the same log, so a few entries of one replica can be far apart.
+        // Add a point after a long distance too. Other groups write to the same log, so even a few
+        // entries of one replica can be far apart.
         let due = self.points.last().is_none_or(|&(point, at)| {
             first.0 - point.0 >= POSITION_STRIDE
                 || position.0.saturating_sub(at.0) >= SKIPPED_BYTES_MAX
@@ -102,22 +104,23 @@ impl Positions {
     /// Drops the points of the entries up to `start`.
     pub(crate) fn trim(&mut self, start: LogIndex) {
         if self.last <= start {
-            // No record is needed, so the one that the last point names may be deleted. The next
-            // entry must not be read by way of it (`LAYOUT-1`).
+            // The log is now empty, so the record at the last point may be deleted. Drop that
+            // point, so that reading the next entry does not start at a deleted record
+            // (`LAYOUT-1`).
             self.points.clear();
         }
         let first = self.points.partition_point(|&(point, _)| point <= start.next());
         self.points.drain(..first.saturating_sub(1));
     }
 
-    /// The log begins anew after this entry.
+    /// Resets the map to an empty log that begins after the entry `start`.
     pub(crate) fn begin_after(&mut self, start: LogIndex) {
         self.points.clear();
         self.last = start;
     }
 
-    /// The position of the first record needed for the entries after `start`, or the maximum if
-    /// there are none.
+    /// Returns the position of the first record that is needed for the entries after `start`, or
+    /// the maximum position if there are no such entries.
     pub(crate) fn needed_after(&self, start: LogIndex) -> Lsn {
         if self.last <= start {
             return Lsn(u64::MAX);
@@ -125,7 +128,7 @@ impl Positions {
         self.parts(start, start.next()).first().map_or(Lsn(0), |part| part.position)
     }
 
-    /// Where to read the entries after `prev` up to `last`.
+    /// Returns where to read the entries after `prev` up to `last`.
     pub(crate) fn parts(&self, prev: LogIndex, last: LogIndex) -> Vec<Part> {
         let first = self.points.partition_point(|&(point, _)| point <= prev.next());
         let mut parts = Vec::new();
@@ -153,7 +156,7 @@ mod tests {
         parts.into_iter().map(|part| (part.position.0, part.last.0)).collect()
     }
 
-    /// The drawing in the module's documentation.
+    /// Follows the diagram in the module's documentation.
     #[test]
     fn a_replaced_suffix_is_read_from_where_it_was_replaced() {
         let mut positions = Positions::default();

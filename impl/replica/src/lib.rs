@@ -1,8 +1,10 @@
-//! The effect interpreter: it runs the core's Raft machine over a log and a state machine, without doing
-//! any I/O itself. Events go in and actions come out. The driver owns disk, network and clock.
+//! The effect interpreter. This crate runs the core's Raft state machine on top of a log and an
+//! application state machine, without doing any I/O itself. A *driver*, which owns the disk, the
+//! network and the clock, feeds it events and carries out the actions that it returns.
 //!
-//! A driver of your own for the bare core is tested with [`conformance`], and `ringleader-node` is a finished one. A state
-//! with storage of its own implements [`ReplicatedState`], and says that it must wait for its disk like this:
+//! `ringleader-node` is a ready-made driver. If you write your own driver for the bare core, test
+//! it with [`conformance`]. A state machine that has its own storage implements
+//! [`ReplicatedState`], and reports that it must wait for its disk like this:
 //!
 //! ```
 //! use ringleader_replica::StateError;
@@ -25,17 +27,18 @@
 //!  Action ◀────────────── merged over all events of a batch
 //! ```
 //!
-//! [`Replica::step`] takes any number of events. [`Replica::take_actions`] then yields as few messages
-//! and log records as possible. Merging is sound: two consecutive appends are equivalent to one, a later
-//! acknowledgement implies an earlier one, and two consecutive writes leave the same on disk as one.
+//! Call [`Replica::step`] with any number of events. [`Replica::take_actions`] then merges their
+//! effects into as few messages and log records as possible. Merging is sound for three reasons:
+//! two consecutive appends are equivalent to one, a later acknowledgment implies an earlier one,
+//! and two consecutive writes leave the same data on disk as one combined write.
 //!
 //! | Module | Contents |
 //! |---|---|
 //! | [`action`], [`state`] | events and actions; the state machine trait |
-//! | [`host`] | all replicas of a node, over one log, one store and one timer queue |
+//! | [`host`] | runs all replicas of a node over one log, one store and one timer queue |
 //! | `apply` | applies entries and answers reads, without waiting for a disk |
-//! | `relocation` | copies an idle log to the end of the shared one |
-//! | `checkpoint_interval` | when a checkpoint is due |
+//! | `relocation` | copies an idle replica's records to the end of the shared log |
+//! | `checkpoint_interval` | decides when a checkpoint is due |
 //! | `snapshots` | checkpoints, snapshot transfers and stalled receivers |
 //! | `write_pause` | lets a membership change begin under steady writes |
 //! | `layout`, `base`, `stored` | where entries are in the log, which records may be deleted, reading entries back |
@@ -44,7 +47,7 @@
 //! | `timers`, `group_commit` | helpers that all drivers share |
 //! | [`embed`] | an application's state machine, with snapshots and client sessions |
 //! | [`conformance`] | a test suite for your own driver |
-//! | `interpreter` | the interpreter for any other machine |
+//! | `interpreter` | the effect interpreter for protocol machines other than Raft |
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Writes of one batch, merged into the fewest records.
+//! Merges the writes of one batch into as few log records as possible.
 
 use crate::action::LogRecord;
 use ringleader_core::group::Write;
@@ -12,23 +12,23 @@ const MERGED_LENGTH_MAX: usize = 128 << 10;
 /// What an encoded record does to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// Nothing: it holds the hard state.
+    /// The record holds the hard state, and does not change the log.
     None,
-    /// It trims the log up to this entry.
+    /// The record trims the log up to this entry.
     Trim(LogIndex),
-    /// It restarts the log after the snapshot that ends at this entry.
+    /// The record restarts the log after the snapshot that ends at this entry.
     Install(LogIndex),
-    /// It is a base, which summarizes all earlier records.
+    /// The record is a base record, which summarizes all earlier records.
     Base,
-    /// It begins a copy of the log, which starts after this entry.
+    /// The record begins a relocated copy of the log. The copy starts after this entry.
     CopyBegins(LogIndex),
-    /// It ends that copy, which replaces all earlier records.
+    /// The record ends a relocated copy of the log. The copy replaces all earlier records.
     CopyEnds,
-    /// It truncates the log after an entry and appends `count` others.
+    /// The record truncates the log after the entry `after`, and appends `count` entries.
     Entries {
-        /// The last entry that stays.
+        /// The last entry that is kept.
         after: LogIndex,
-        /// How many follow.
+        /// The number of appended entries.
         count: u64,
     },
 }
@@ -36,7 +36,8 @@ pub(crate) enum Extent {
 /// Collects writes until the batch ends.
 #[derive(Debug, Default)]
 pub(crate) struct LogBatch {
-    /// The write that the next one may continue, and the encoded length of its entries.
+    /// The latest write, into which the next write may still be merged, and the encoded length of
+    /// its entries.
     open: Option<(IoNumber, Write<Command>, usize)>,
     records: Vec<(LogRecord, Extent)>,
 }
@@ -84,7 +85,7 @@ impl LogBatch {
         self.open.is_none() && self.records.is_empty()
     }
 
-    /// Takes everything out, encoded.
+    /// Takes all collected writes as encoded records.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = (LogRecord, Extent)> {
         self.close();
         self.records.drain(..)

@@ -9,7 +9,8 @@ use ringleader_wire::record::{entry_length, length_of};
 /// The messages to send, per peer and in order.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    /// In the order of their ids: there are few.
+    /// The messages for each peer, sorted by peer id. A vector is enough, because a group has few
+    /// peers.
     peers: Vec<(ReplicaId, Vec<Message<Command>>)>,
 }
 
@@ -31,7 +32,7 @@ impl Outbox {
         self.peers.iter().all(|(_, messages)| messages.is_empty())
     }
 
-    /// Takes everything out.
+    /// Takes all messages, each with its receiver.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = (ReplicaId, Message<Command>)> {
         self.peers
             .iter_mut()
@@ -67,7 +68,7 @@ fn merge(last: &mut Message<Command>, next: &mut Message<Command>) -> bool {
 /// Adds a message. An append that is too long for a frame is split.
 fn split_into(messages: &mut Vec<Message<Command>>, mut message: Message<Command>) {
     if let Message::Pulled { entries, .. } = &mut message {
-        // The candidate asks for the rest.
+        // Truncate instead of splitting. The candidate will request the remaining entries.
         entries.truncate(count_fitting(entries));
     }
     while let Message::Append { term, prev, entries, commit } = &mut message {
@@ -84,7 +85,8 @@ fn split_into(messages: &mut Vec<Message<Command>>, mut message: Message<Command
     messages.push(message);
 }
 
-/// How many of the first entries fit in one append; at least one, as commands are bounded.
+/// Returns how many leading entries fit in one append. One entry always fits, because the length of
+/// a command is limited.
 fn count_fitting(entries: &[Entry<Command>]) -> usize {
     let mut length = 0;
     let fitting = entries.iter().take_while(|entry| {
@@ -94,7 +96,7 @@ fn count_fitting(entries: &[Entry<Command>]) -> usize {
     fitting.count().max(1).min(entries.len())
 }
 
-/// The entry that an append ends with.
+/// Returns the term and index of an append's last entry, or `prev` if the append is empty.
 fn end_of(prev: LogEnd, entries: &[Entry<Command>]) -> LogEnd {
     let index = LogIndex(prev.index.0 + entries.len() as u64);
     entries.last().map_or(prev, |last| LogEnd { term: last.term, index })

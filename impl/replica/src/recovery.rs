@@ -11,21 +11,21 @@ use ringleader_storage::wal::{Lsn, ReadError, Record};
 use ringleader_wire::record::{self, Logged};
 use ringleader_wire::{Command, DecodeError};
 
-/// The log of a replica, as it was found at the start.
+/// A replica's log as it was found at startup.
 #[derive(Clone, Debug)]
 pub struct FoundLog<R> {
-    /// Its records, and maybe those of other streams.
+    /// The replica's records, possibly mixed with those of other streams.
     pub records: R,
     /// The stream that holds this replica's records.
     pub stream: u64,
-    /// Whether there were records before these.
+    /// Whether earlier records have been deleted from the front of the log.
     pub trimmed: bool,
 }
 
 impl<R: IntoIterator<Item = Result<Record, ReadError>>> FoundLog<R> {
-    /// Whether the log is complete from its first entry, so that a lost state machine can be
-    /// rebuilt from it. A log that was trimmed, even only logically, or that began with a snapshot
-    /// is not.
+    /// Returns whether the log is complete from its first entry, so that a lost state machine can
+    /// be rebuilt from it. A log is incomplete if it began with a snapshot or was trimmed, even if
+    /// the trimmed records are still on disk.
     ///
     /// # Errors
     /// When a record cannot be read.
@@ -57,39 +57,40 @@ pub enum RecoverError {
     /// A record cannot be decoded.
     #[error("record at position {position} of the log: {source}")]
     Record {
-        /// Where it is.
+        /// The record's position in the log.
         position: Lsn,
-        /// What is wrong with it.
+        /// The decoding error.
         source: DecodeError,
     },
-    /// A record does not follow from those before it.
+    /// An append record is inconsistent with the records before it.
     #[error(
         "record at position {position} of the log: entries after {after}, of term {term}, in term \
          {current}, where the log ends with entry {last} of term {last_term}"
     )]
     Contradiction {
-        /// Where it is.
+        /// The record's position in the log.
         position: Lsn,
-        /// The entry after which it appends.
+        /// The entry after which the record appends.
         after: u64,
-        /// The term of its first entry.
+        /// The term of the record's first entry.
         term: u64,
         /// The current term.
         current: u64,
-        /// The last entry before it.
+        /// The last entry of the log before this record.
         last: u64,
-        /// The term of that one.
+        /// The term of the entry `last`.
         last_term: u64,
     },
-    /// A record trims what the log does not hold, or the state does not.
+    /// A record trims up to an entry that is not in the log, or that the state machine has not
+    /// applied.
     #[error(
         "record at position {position} of the log: it trims up to entry {upto}, the log holds \
          {first} to {last} and the state ends with {applied}"
     )]
     Trims {
-        /// Where it is.
+        /// The record's position in the log.
         position: Lsn,
-        /// The last entry that it trims.
+        /// The last entry that the record trims.
         upto: u64,
         /// The first entry of the log.
         first: u64,
@@ -98,13 +99,13 @@ pub enum RecoverError {
         /// The last entry that the state machine has applied.
         applied: u64,
     },
-    /// A base is malformed or contradicts the records before it.
+    /// A base record is malformed or contradicts the records before it.
     #[error("record at position {position} of the log: it contradicts the records before it")]
     WrongBase {
-        /// Where it is.
+        /// The record's position in the log.
         position: Lsn,
     },
-    /// The log was trimmed, and no base summarizes the missing records.
+    /// The log was trimmed, and no base record summarizes the missing records.
     #[error("the front of the log is missing, and no base record summarizes it")]
     NoBase,
     /// The state that the log begins with cannot be installed.
@@ -122,7 +123,7 @@ pub enum RecoverError {
     },
 }
 
-/// What the disk of a replica held.
+/// The Raft state and the log layout that were recovered from a replica's disk.
 #[derive(Debug)]
 pub(crate) struct OnDisk {
     pub(crate) durable: Durable<Command>,
@@ -130,12 +131,14 @@ pub(crate) struct OnDisk {
     pub(crate) bases: Bases,
 }
 
-/// Folds the records of one stream, in order. Payloads up to `checkpointed` are in the state
-/// machine and are not kept; they are dropped one by one and not by releasing the log, which may
-/// still shrink below that index further on. A log replica has no checkpoint: it drops what a base says
-/// it had released, which is committed.
+/// Rebuilds a replica's durable state by replaying the records of its stream in order.
 ///
-/// Of a log that was trimmed, records count from the first base on.
+/// The payloads of the entries up to `checkpointed` are already in the state machine, so they are
+/// not kept. They are dropped one by one, rather than by releasing the log up to that index,
+/// because a later record may still truncate the log below it. A log replica has no checkpoint. It
+/// drops the payloads that a base record marks as released, which are known to be committed.
+///
+/// If the log was trimmed, the records before the first base record are ignored.
 pub(crate) fn fold<R: IntoIterator<Item = Result<Record, ReadError>>>(
     log: FoundLog<R>,
     checkpointed: Option<LogIndex>,
@@ -150,32 +153,33 @@ pub(crate) fn fold<R: IntoIterator<Item = Result<Record, ReadError>>>(
     fold.finish()
 }
 
-/// The fold of one stream, record by record.
+/// Rebuilds a replica's durable state from its stream, one record at a time.
 #[derive(Debug)]
 pub(crate) struct Fold {
-    /// `None` until the first base, if earlier records are missing.
+    /// The state rebuilt so far. If the front of the stream is missing, this is `None` until the
+    /// first base record.
     disk: Option<OnDisk>,
-    /// A copy of the log whose last record has not come yet.
+    /// The state from a relocated copy of the log whose last record has not been read yet.
     copy: Option<OnDisk>,
     checkpointed: Option<LogIndex>,
-    /// The first record that the fold rests on.
+    /// The position of the first record that the rebuilt state depends on.
     first: Option<Lsn>,
     is_empty: bool,
 }
 
 impl Fold {
-    /// `is_whole` says that no record of the stream is missing.
+    /// Creates an empty fold. `is_whole` says that no record of the stream is missing.
     pub(crate) fn new(is_whole: bool, checkpointed: Option<LogIndex>) -> Self {
         let disk = is_whole.then(|| OnDisk::of(Durable::default()));
         Self { disk, copy: None, checkpointed, first: None, is_empty: true }
     }
 
-    /// Whether the stream holds nothing but incomplete copies.
+    /// Returns whether the stream holds no records other than those of incomplete copies.
     pub(crate) fn is_empty(&self) -> bool {
         self.is_empty
     }
 
-    /// The position of the first record that the fold rests on.
+    /// Returns the position of the first record that the rebuilt state depends on.
     pub(crate) fn first(&self) -> Option<Lsn> {
         self.first
     }
@@ -185,7 +189,8 @@ impl Fold {
         if let Some(copied) = Copied::of(&found.payload) {
             return self.add_copied(copied, position);
         }
-        // A crash has interrupted the copy, if there is one.
+        // An ordinary record in the middle of a copy means that a crash interrupted the copy, so
+        // discard the copy.
         (self.copy, self.is_empty) = (None, false);
         match (decode(&found.payload, position)?, &mut self.disk) {
             (Logged::Base(base), Some(disk)) => {
@@ -221,7 +226,8 @@ impl Fold {
                 self.first = copy.bases.first();
                 (self.disk, self.is_empty) = (self.copy.take(), false);
             }
-            // The beginning of this copy was trimmed, so a later base stands for it.
+            // The beginning of this copy was trimmed. Ignore the rest of it, because a later base
+            // record supersedes it.
             (Logged::Base(_) | Logged::Write(_), _) => {}
         }
         Ok(())
@@ -241,16 +247,16 @@ fn decode(record: &[u8], position: Lsn) -> Result<Logged, RecoverError> {
     record::decode_any(record).map_err(|source| RecoverError::Record { position, source })
 }
 
-/// Whether a base matches the records before it.
+/// Returns whether a base record matches the state that the records before it add up to.
 fn is_led_to(durable: &Durable<Command>, base: &Durable<Command>) -> bool {
     let shape = |it: &Durable<Command>| (it.term, it.vote, it.log.start(), it.log.end());
-    // A copy spells out the initial configuration, at index 0.
+    // Ignore a configuration at index 0, where a copy stores the initial configuration explicitly.
     let members = |it: &Durable<Command>| it.log.members().filter(|(at, _)| *at > LogIndex::ZERO);
     shape(durable) == shape(base) && members(durable) == members(base)
 }
 
 impl OnDisk {
-    /// A log whose entries are in no record.
+    /// Wraps a durable state for which the positions of the entries are not known.
     pub(crate) fn of(durable: Durable<Command>) -> Self {
         let mut positions = Positions::default();
         positions.begin_after(durable.log.last());
@@ -315,7 +321,8 @@ fn check_follows(
 
 fn drop_payloads(after: LogIndex, entries: &mut [Entry<Command>], checkpointed: LogIndex) {
     for (index, entry) in (after.0 + 1..).zip(entries) {
-        // A configuration counts for as long as its entry is in the log.
+        // Keep configurations, because Raft uses a configuration for as long as its entry is in the
+        // log.
         if index <= checkpointed.0 && !matches!(entry.payload, Payload::Members(_)) {
             entry.payload = Payload::NoOp;
         }

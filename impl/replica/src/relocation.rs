@@ -1,6 +1,7 @@
-//! Relocation: copies a replica's whole log to the end of the write-ahead log, so that its old records no
-//! longer keep the others' from being trimmed. It needs no peer, so it also works for a group that is idle,
-//! halted or without a leader.
+//! Relocation copies a replica's whole log to the end of the shared write-ahead log, so that its
+//! old records do not keep the shared log from being trimmed. Relocation involves no peer, so it
+//! also works for a group that is idle, halted or without a leader. The records of a copy have this
+//! format:
 //!
 //! ```text
 //! offset  0   1                         2 ..
@@ -11,8 +12,8 @@
 //! last    a base of the whole log
 //! ```
 //!
-//! Invariant: `RELOCATE-1` recovery uses a copy only if its last record is there, and no earlier record is
-//! trimmed before that one is durable.
+//! Invariant: `RELOCATE-1` recovery uses a copy only if the copy's last record is present, and no
+//! earlier record is trimmed until that last record is durable.
 //!
 //! Source: the rewriting of idle logs in `TiKV`'s raft-engine.
 
@@ -49,20 +50,22 @@ impl<'r> Copied<'r> {
     }
 }
 
-/// The size of a replica's last copy. Its log is no shorter until it is trimmed.
+/// The size of a replica's last relocated copy. The log is at least that large until it is next
+/// trimmed.
 #[derive(Debug, Default)]
 pub(crate) struct LastCopy {
     start: LogIndex,
     bytes: u64,
 }
 
-/// The entries of one replica that are on disk only, as far as they have been read.
+/// A replica's *released* entries, which the Raft machine has dropped from memory. A relocation
+/// collects them here.
 #[derive(Debug, Default)]
 pub(crate) struct Released {
-    /// The entry before the first.
+    /// The index just before the first of `entries`.
     after: LogIndex,
     entries: Vec<Entry<Command>>,
-    /// Where the rest is.
+    /// The locations of the entries that have not been read yet.
     parts: VecDeque<Part>,
 }
 
@@ -86,7 +89,8 @@ pub(crate) fn gather(
     let mut missing = firsts.count();
     for found in log.records(from) {
         let found = match found {
-            // A replica has moved on meanwhile. The others are relocated next time.
+            // The log was trimmed during the read, because a replica has advanced. The streams that
+            // are still incomplete are relocated next time.
             Err(ReadError::Trimmed { .. }) => break,
             found => found?,
         };
@@ -94,7 +98,8 @@ pub(crate) fn gather(
         let Some(released) = wanted else { continue };
         let Some(append) = Append::of(&found)? else { continue };
         for (index, entry) in (append.after.0 + 1..).map(LogIndex).zip(append.entries) {
-            // A record before the position of a part holds entries that were replaced since.
+            // Skip a record that lies before the part's position, because its entries have since
+            // been replaced.
             let part = released.parts.front().filter(|part| part.position <= found.lsn);
             let Some(&Part { last, .. }) = part else { break };
             if index == released.last().next() {
@@ -111,7 +116,8 @@ pub(crate) fn gather(
 }
 
 impl<S: ReplicatedState> Replica<S> {
-    /// The released entries that a relocation needs: from memory, or where to read them.
+    /// Returns the released entries that a relocation needs if they are still in memory, and
+    /// otherwise where to read them.
     pub(crate) fn released(&self) -> Released {
         let log = self.group.log();
         let (after, last) = (log.start().index, log.released());
@@ -125,8 +131,8 @@ impl<S: ReplicatedState> Replica<S> {
         Released { after, entries: Vec::new(), parts }
     }
 
-    /// An estimate of the bytes that a relocation would write. The average entry knows only the latest appends of this
-    /// process, so the last copy corrects it.
+    /// Estimates how many bytes a relocation would write. The average entry size reflects only this
+    /// process's latest appends, so the size of the last copy serves as a lower bound.
     pub(crate) fn log_bytes(&self) -> u64 {
         let log = self.group.log();
         let copied =
@@ -134,8 +140,9 @@ impl<S: ReplicatedState> Replica<S> {
         copied.max((log.last().0 - log.start().index.0) * self.applying.entry_bytes as u64)
     }
 
-    /// Adds a copy of the log to `actions`, which must hold all earlier actions of this replica. Does
-    /// nothing if the log has changed so that `released` no longer completes it.
+    /// Adds a copy of the log to `actions`, which must already hold all earlier actions of this
+    /// replica. Does nothing if the log has changed so that `released` and the entries in memory do
+    /// not cover it anymore.
     pub(crate) fn relocate(&mut self, released: Released, actions: &mut Vec<Action>) {
         let (term, vote, log) = (self.group.term(), self.group.vote(), self.group.log());
         let (start, read) = (log.start(), released.last().max(log.start().index));

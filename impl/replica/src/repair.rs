@@ -1,8 +1,9 @@
-//! Both ends of a repair: the leader's snapshot transfer, and the store that the damaged replica builds.
+//! Both sides of the repair of a damaged replica: the leader sends a repair snapshot, and the
+//! damaged replica builds a new store from it.
 //!
-//! The rules are in the core's `group/repair.rs`. The driver carries the snapshot and guarantees two
-//! things: the replica has stopped before its [`Donation`] begins, and it restarts only from a complete
-//! store.
+//! The rules are in the core's `group/repair.rs`. The driver transports the snapshot, and
+//! guarantees two things: the damaged replica has stopped before its [`Donation`] begins, and it
+//! restarts only from a complete store.
 
 use crate::action::LogRecord;
 use crate::replica::Replica;
@@ -23,18 +24,20 @@ pub struct Donation {
 /// The status of a [`Donation`].
 #[derive(Debug)]
 pub enum Offer<N> {
-    /// A command has to be applied first, or the checkpoint after it is not done.
+    /// The snapshot is not ready. The leader must first apply another command, and then finish a
+    /// checkpoint.
     NotYet,
-    /// This snapshot repairs the replica.
+    /// The repair snapshot is ready to be sent.
     Ready(SnapshotMark, N),
-    /// This replica no longer leads that term, or a storage replica lags behind what a log replica
-    /// would skip.
+    /// The transfer is canceled. Either this replica is not the leader of that term anymore, or the
+    /// target is a log replica and the repair would skip entries that a lagging storage replica
+    /// still needs.
     Withdrawn,
 }
 
 impl<S: ReplicatedState> Replica<S> {
-    /// Starts a snapshot transfer for a replica that has stopped. `None` unless this replica is the
-    /// leader.
+    /// Starts a repair snapshot transfer for a replica that has stopped. Returns `None` if this
+    /// replica is not the leader.
     #[must_use]
     pub fn donation(&self, to: ReplicaId) -> Option<Donation> {
         let is_for_a_log_replica = self.group.members().log_replicas.contains(to);
@@ -82,7 +85,8 @@ pub fn restore(
     Ok(restore_log(mark))
 }
 
-/// The records that the new log must hold. A log replica needs nothing else.
+/// Returns the records that a repaired replica's new log must hold. A log replica needs only these
+/// records.
 #[must_use]
 pub fn restore_log(mark: SnapshotMark) -> [LogRecord; 2] {
     let writes = Group::repair_writes(mark);

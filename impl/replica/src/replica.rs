@@ -33,13 +33,13 @@ use std::collections::{BTreeMap, VecDeque};
 /// A request that has not ended.
 #[derive(Debug)]
 pub(crate) struct Open {
-    /// The host's id. The machine gets a separate number, so that batched writes are numbered
-    /// consecutively.
+    /// The id that the host gave the request. The Raft machine uses a separate number, so that
+    /// batched writes are numbered consecutively.
     id: RequestId,
     pub(crate) asked: Asked,
 }
 
-/// What was asked for.
+/// The kind of an open request.
 #[derive(Debug)]
 pub(crate) enum Asked {
     Write,
@@ -62,8 +62,9 @@ pub struct Tuning {
     pub checkpoint_bytes: usize,
     /// A base record, which lets the front of the log be deleted, is written after this many bytes.
     pub base_interval_bytes: usize,
-    /// A learner that makes no progress keeps the log from being trimmed for at most this many bytes of
-    /// applied commands. A snapshot receiver pins its checkpoint for as long.
+    /// The number of bytes of applied commands for which a stalled peer may hold back cleanup. For
+    /// that long, a learner that makes no progress keeps the log from being trimmed, and a snapshot
+    /// receiver pins its checkpoint.
     pub held_back_bytes: usize,
     /// Whether the flight recording is checked.
     pub replay: Replay,
@@ -80,14 +81,16 @@ impl Default for Tuning {
     }
 }
 
-/// One replica: the machine, the state machine below it, and everything that waits.
+/// One replica: the Raft machine, the state machine that it applies entries to, and all pending
+/// requests and effects.
 pub struct Replica<S: ReplicatedState> {
     pub(crate) group: Group<Command>,
     pub(crate) state: S,
     pub(crate) tuning: Tuning,
     trim: Trim,
     election_timeout: Tick,
-    /// The log replicas, present and future.
+    /// The replicas that are configured as log replicas, including those that have not been added
+    /// to the group yet.
     log_replicas: ReplicaSet,
     effects: Effects<Group<Command>>,
     /// Effects that wait for an I/O.
@@ -96,23 +99,25 @@ pub struct Replica<S: ReplicatedState> {
     pub(crate) open: BTreeMap<RequestId, Open>,
     /// The number of the last request.
     last_request: RequestId,
-    /// The latest writes, which the machine gets as one input. Invariant: they fit in one append,
-    /// unless there is only one.
+    /// The latest writes, which the Raft machine will get as one input. Invariant: they fit in one
+    /// append, unless there is only one.
     writes: Vec<Command>,
-    /// Their length in an append.
+    /// The encoded length of `writes` in an append.
     writes_length: usize,
     pause: WritePause,
-    /// Which request is answered by applying which entry. Invariant: indexes above `applied`.
+    /// The request to answer when each entry is applied. Invariant: all indexes are above
+    /// `applied`.
     pub(crate) answers: BTreeMap<LogIndex, RequestId>,
     /// Reads that wait for an entry to be applied.
     pub(crate) reads: BTreeMap<LogIndex, Vec<RequestId>>,
-    /// Reads whose entry is applied, oldest first. Any later state answers them correctly too.
+    /// Reads whose read index has been applied, oldest first. They may be answered from any later
+    /// state too.
     pub(crate) ready_reads: VecDeque<RequestId>,
     pub(crate) applying: Applying,
     pub(crate) last_copy: LastCopy,
     /// The last entry that the state machine has applied, no-ops included.
     pub(crate) applied: LogIndex,
-    /// The last entry that it is to apply. Invariant: at least `applied`.
+    /// The last entry that the state machine should apply. Invariant: at least `applied`.
     pub(crate) apply_upto: LogIndex,
     pub(crate) snapshots: Snapshots<S::Snapshot>,
     pub(crate) stored: Stored,
@@ -124,19 +129,21 @@ pub struct Replica<S: ReplicatedState> {
     pub(crate) outbox: Outbox,
     log_batch: LogBatch,
     actions: Vec<Action>,
-    /// Host responses that the machine has yet to get.
+    /// The host's responses that have not been passed to the Raft machine yet.
     pub(crate) told: VecDeque<Told>,
-    /// Whether the driver has named lasting learners, of which this replica may be one.
+    /// Whether the driver has set permanent learners. If so, this replica may be one of them.
     has_learners: bool,
     halted: Option<&'static str>,
     flight: Flight,
 }
 
 impl<S: ReplicatedState> Replica<S> {
-    /// Starts a replica from the records of its log and a state machine that holds a prefix of it.
+    /// Starts a replica from the records of its log and a state machine that has applied a prefix
+    /// of that log.
     ///
     /// # Errors
-    /// When the log cannot be read, does not make sense, or lacks what the state machine holds.
+    /// When the log cannot be read, is inconsistent, or lacks entries that the state machine has
+    /// applied.
     pub fn recover<R: IntoIterator<Item = Result<Record, ReadError>>>(
         config: &Config,
         tuning: Tuning,
@@ -148,7 +155,7 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(Self::start(config, tuning, state, fold(log, held)?, now)?)
     }
 
-    /// Starts a replica from the fold of its records.
+    /// Starts a replica from the durable state that was rebuilt from its records.
     pub(crate) fn start(
         config: &Config,
         tuning: Tuning,
@@ -189,8 +196,8 @@ impl<S: ReplicatedState> Replica<S> {
             last_copy: LastCopy::default(),
             applied: checkpointed,
             apply_upto: checkpointed,
-            // All replicas apply the same bytes. An offset keeps them from checkpointing at the
-            // same time.
+            // All replicas apply the same bytes, so give each a different head start. Otherwise
+            // they would all checkpoint at the same time.
             snapshots: Snapshots::new(
                 checkpointed,
                 usize::from(config.id.0 % 3) * (tuning.checkpoint_bytes / 3),
@@ -212,8 +219,9 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(replica)
     }
 
-    /// Handles one event. Any number of them may come before [`Replica::take_actions`]: writes that
-    /// follow each other reach the machine as one input.
+    /// Handles one event. The driver may pass any number of events before it calls
+    /// [`Replica::take_actions`]. Consecutive writes are batched into one input of the Raft
+    /// machine.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -225,8 +233,8 @@ impl<S: ReplicatedState> Replica<S> {
         self.answer_reads(&mut || true)
     }
 
-    /// Handles one event as [`Replica::step`] does, but leaves the reads that become ready to
-    /// [`Replica::apply_while`].
+    /// Handles one event like [`Replica::step`], but does not answer the reads that become ready.
+    /// [`Replica::apply_while`] answers them later.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -277,13 +285,14 @@ impl<S: ReplicatedState> Replica<S> {
         self.resume_writes(now)
     }
 
-    /// False for a lasting learner (`LEARNER-1`), and while the state could not serve. To Raft that is only a late timer
-    /// or a lost message.
+    /// Returns whether this replica may try to become the leader. It may not if it is a permanent
+    /// learner (`LEARNER-1`), or while its state could not serve requests. Suppressing an election
+    /// is safe, because to Raft it looks like a late timer or a lost message.
     fn may_lead(&self) -> bool {
         (!self.has_learners || self.group.may_be_voter()) && self.state.can_lead()
     }
 
-    /// Names the lasting learners: see [`Group::set_lasting_learners`].
+    /// Sets the permanent learners. See [`Group::set_lasting_learners`].
     pub(crate) fn set_learners(
         &mut self,
         now: Tick,
@@ -292,30 +301,34 @@ impl<S: ReplicatedState> Replica<S> {
         self.has_learners = true;
         self.flush_writes(now)?;
         if self.halted.is_none() && self.group.set_lasting_learners(learners, &mut self.effects) {
-            // The call is no input that a recording could replay, so the recording starts over.
+            // This call changes the Raft machine without an input that could be replayed, so start
+            // a new flight recording.
             self.flight = Flight::new(self.group.clone(), self.tuning.replay);
             self.carry_out_all()?;
         }
         self.tell(now)
     }
 
-    /// The last entry that this replica has durably trimmed from its log.
+    /// Returns the last entry that this replica has durably trimmed from its log.
     #[doc(hidden)]
     #[must_use]
     pub fn durable_start(&self) -> LogIndex {
         self.layout.start
     }
 
-    /// The last entry that a restart would not apply again.
+    /// Returns the last checkpointed entry. A restart applies only the entries after it.
     #[doc(hidden)]
     #[must_use]
     pub fn checkpointed(&self) -> LogIndex {
         self.snapshots.checkpointed()
     }
 
-    /// The state machine, if it shows every write that was answered before `now`, a clock reading
-    /// taken after the read arrived. This is a fast path for [`Event::Read`] without a request or
-    /// encoding. On `None` the caller must use the event.
+    /// Returns the state machine if it can serve a linearizable read right now, that is, if it
+    /// reflects every write that was answered before `now`. The caller must read the clock for
+    /// `now` after the read has arrived.
+    ///
+    /// This is a fast path for [`Event::Read`] that needs no request and no encoding. If it returns
+    /// `None`, the caller must use the event.
     #[must_use]
     pub fn readable(&self, now: Tick) -> Option<&S> {
         let alone = self.halted.is_none() && self.group.holds_lease(now);
@@ -323,15 +336,15 @@ impl<S: ReplicatedState> Replica<S> {
             .then_some(&self.state)
     }
 
-    /// The state machine, if this replica maintains one. This is the fast path for
-    /// [`Event::ReadEventual`].
+    /// Returns the state machine, if this replica has one that can be read. This is the fast path
+    /// for [`Event::ReadEventual`].
     #[must_use]
     pub fn readable_eventually(&self) -> Option<&S> {
         let has_state = !self.group.is_log_replica() && !self.snapshots.is_swapping();
         (self.halted.is_none() && has_state).then_some(&self.state)
     }
 
-    /// The machine's most recent inputs, for diagnosing a violated invariant.
+    /// Returns the Raft machine's most recent inputs, for diagnosing a violated invariant.
     #[must_use]
     pub fn recording(&self) -> Recording {
         self.flight.recording(self.halted.is_none().then_some(&self.group))
@@ -342,7 +355,8 @@ impl<S: ReplicatedState> Replica<S> {
     /// # Errors
     /// When the replay leads to other effects or another state.
     pub fn replay_flight(&self) -> Result<usize, Deviation> {
-        // The halt itself is in the record, and what came later is not.
+        // The recording of a halted replica ends at the halt and lacks later inputs, so it cannot
+        // be compared with the current state.
         if self.halted.is_some() { Ok(0) } else { self.flight.replay(&self.group) }
     }
 
@@ -352,7 +366,7 @@ impl<S: ReplicatedState> Replica<S> {
             && members.log_replicas.contains(id) != self.group.is_log_replica()
     }
 
-    /// Moves everything that is to be done to `actions`.
+    /// Appends all actions that the driver must carry out to `actions`.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -375,8 +389,8 @@ impl<S: ReplicatedState> Replica<S> {
             self.last_record = record.io;
             actions.push(Action::Log(record));
         }
-        // The base follows all records of the batch, because it summarizes the machine's current
-        // log.
+        // Write the base record after all records of the batch, because it summarizes the Raft
+        // machine's current log.
         let (term, vote, log) = (self.group.term(), self.group.vote(), self.group.log());
         if let Some(io) = base_after.filter(|_| log.last().0 - log.released().0 <= BASE_ENTRIES_MAX)
         {
@@ -389,7 +403,7 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(())
     }
 
-    /// Makes what is applied durable, so that a restart need not apply it again.
+    /// Makes the applied state durable, so that a restart need not apply those entries again.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -398,7 +412,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.state.checkpoint()
     }
 
-    /// The replica's role, indexes and configuration.
+    /// Returns the replica's role, indexes and configuration.
     #[must_use]
     pub fn status(&self) -> Status {
         let group = &self.group;
@@ -422,25 +436,25 @@ impl<S: ReplicatedState> Replica<S> {
         }
     }
 
-    /// The leader, if this replica knows it and has not halted.
+    /// Returns the leader, if this replica knows it and has not halted.
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaId> {
         if self.halted.is_some() { None } else { self.group.leader() }
     }
 
-    /// Whether an invariant was violated and the replica has stopped.
+    /// Returns whether the replica has stopped because an invariant was violated.
     #[must_use]
     pub const fn is_halted(&self) -> bool {
         self.halted.is_some()
     }
 
-    /// The machine, for checking invariants across a group.
+    /// Returns the Raft machine, for checking invariants across a group.
     #[must_use]
     pub fn group(&self) -> &Group<Command> {
         &self.group
     }
 
-    /// The state machine.
+    /// Returns the state machine.
     #[must_use]
     pub fn state(&self) -> &S {
         &self.state
@@ -471,7 +485,8 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(())
     }
 
-    /// Requests a membership change. A removal that only lacks a few copies first waits in a pause.
+    /// Requests a membership change. If a removal would be refused only because too few of the
+    /// remaining members hold the latest entries, pauses writes first so that they can catch up.
     fn change(&mut self, now: Tick, id: RequestId, change: Change) -> Result<(), StateError> {
         let Some(id) = self.open(id, Asked::Change) else { return Ok(()) };
         if self.group.lacks_copies_for(change) && self.pause.begin(Some((id, change))) {
@@ -480,7 +495,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.feed(now, Input::Request { id, request: Request::Change(change) })
     }
 
-    /// Passes on the requests that waited for a pause of writes, if it is over.
+    /// If a write pause has ended, submits the removal and the writes that were waiting for it.
     fn resume_writes(&mut self, now: Tick) -> Result<(), StateError> {
         let Some(Paused { removal, writes, .. }) = self.pause.take_if_over(&self.group) else {
             return Ok(());
@@ -515,7 +530,8 @@ impl<S: ReplicatedState> Replica<S> {
         }
     }
 
-    /// Opens a request under a number of its own, unless it is refused.
+    /// Registers a request and returns the number that the Raft machine will use for it. Returns
+    /// `None` if the request is refused.
     fn open(&mut self, id: RequestId, asked: Asked) -> Option<RequestId> {
         if let Some(invariant) = self.halted {
             self.refuse(id, Refusal::Halted(invariant));
@@ -534,7 +550,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.actions.push(Action::Reply { id, outcome: Outcome::Refused(refusal) });
     }
 
-    /// Gives the machine one input and carries out what follows.
+    /// Gives the Raft machine one input and carries out the resulting effects.
     pub(crate) fn feed(
         &mut self,
         now: Tick,
@@ -577,8 +593,8 @@ impl<S: ReplicatedState> Replica<S> {
         match effect {
             Effect::Write { io, write } => {
                 if matches!(write, Write::Install { .. }) {
-                    // The state will be replaced, and the entries that it was to apply have left
-                    // the log.
+                    // Stop applying. The snapshot will replace the state, and the entries that were
+                    // still to be applied are not in the log anymore.
                     self.apply_upto = self.applied;
                 }
                 if let Write::Append { entries, .. } = &write {

@@ -1,4 +1,5 @@
-//! Checkpoints and snapshots: the machine's requests to the state machine's storage.
+//! Checkpoints and snapshots. This module passes the Raft machine's requests to the state machine's
+//! storage, and reports the results back.
 //!
 //! ```text
 //!  core                         Replica                            state
@@ -10,11 +11,14 @@
 //!  Ask::Install            ──▶  applied = the snapshot's end  ──▶  swapped
 //! ```
 //!
-//! A peer that catches up costs disk space: its snapshot pins an old checkpoint, and a learner also
-//! keeps the log from being trimmed. That is allowed for as long as the peer makes progress, however
-//! long the copy takes. After [`crate::Tuning::held_back_bytes`] of writes without progress the replica
-//! gives up both (`Told::Gone`), and the peer starts over from the latest checkpoint. A storage voter
-//! that is absent, or does not checkpoint, keeps the log from being trimmed too, and has the same budget.
+//! A peer that is catching up costs disk space: its snapshot pins an old checkpoint, and a learner
+//! also keeps the log from being trimmed. The replica accepts this cost for as long as the peer
+//! makes progress, however long the copy takes. After [`crate::Tuning::held_back_bytes`] of writes
+//! without progress, the replica releases both the checkpoint and the log (`Told::Gone`), and the
+//! peer starts over from the latest checkpoint.
+//!
+//! A storage voter that is down, or does not checkpoint, also keeps the log from being trimmed. The
+//! same limit applies to it.
 //!
 //! Source: Ongaro & Ousterhout 2014, section 7. The rules are in the core's `group/snapshot.rs` and
 //! `group/snapshot_sender.rs`.
@@ -36,9 +40,9 @@ use std::collections::BTreeMap;
 struct Sending<N> {
     mark: SnapshotMark,
     snapshot: N,
-    /// How many parts were read.
+    /// The number of parts that have been read.
     parts: u32,
-    /// The last one of them, and whether nothing follows it.
+    /// The part that was read last, and whether it is the snapshot's final part.
     part: (Command, bool),
     /// The requested part and the leader's term, while the parts before it are being skipped.
     seeking: Option<(u32, Term)>,
@@ -52,8 +56,9 @@ impl<N: StateSnapshot> Sending<N> {
         Self { mark, snapshot, parts: 0, part, seeking: None, is_pending: false }
     }
 
-    /// Reads a bounded number of parts towards part `number`, and returns whether more must be read.
-    /// A receiver that resumes a transfer may be gigabytes ahead.
+    /// Reads a bounded number of parts on the way to part `number`, and returns whether more must
+    /// be read. The bound is needed because a receiver that resumes a transfer may be gigabytes
+    /// ahead.
     fn seek(&mut self, number: u32) -> Result<bool, StateError> {
         let is_short = |it: &Self| it.parts <= number && !it.part.1;
         for _ in 0..SNAPSHOT_PARTS_PER_STEP {
@@ -69,7 +74,7 @@ impl<N: StateSnapshot> Sending<N> {
         Ok(is_short(self))
     }
 
-    /// Part `number`, if that is the last one read.
+    /// Returns part `number`, if it is the part that was read last.
     fn part(&self, number: u32) -> Option<(Command, bool)> {
         (self.parts - 1 == number).then(|| self.part.clone())
     }
@@ -78,11 +83,12 @@ impl<N: StateSnapshot> Sending<N> {
 /// How far a peer has caught up.
 #[derive(Clone, Copy, Debug)]
 enum Position {
-    /// It has staged `parts` parts of the snapshot that ends at `end`.
+    /// The peer has staged `parts` parts of the snapshot that ends at `end`.
     Copying { end: LogIndex, parts: u32 },
-    /// It lacks `lag` committed entries.
+    /// The peer lacks `lag` committed entries.
     Replaying { lag: u64 },
-    /// It is a voter that holds the entries of our checkpoint, but its own checkpoint is at `index`.
+    /// The peer is a voter that holds all entries up to our checkpoint, but its own checkpoint is
+    /// only at `index`.
     Checkpointing { index: LogIndex },
 }
 
@@ -96,7 +102,8 @@ impl Position {
         }
     }
 
-    /// Whether this is progress. A peer that replays the log more slowly than it grows makes none.
+    /// Returns whether this position is progress compared with `best`. A peer that replays the log
+    /// more slowly than the log grows makes no progress.
     fn is_beyond(self, best: Self) -> bool {
         match (self, best) {
             (Self::Copying { end, parts }, Self::Copying { end: best_end, parts: best_parts }) => {
@@ -109,7 +116,8 @@ impl Position {
     }
 }
 
-/// A peer's best position, and how much had been written when it got there.
+/// A peer's best position so far, and how much had been applied and logged when the peer reached
+/// it.
 #[derive(Clone, Copy, Debug)]
 struct LastProgress {
     position: Position,
@@ -126,14 +134,15 @@ enum Receiving {
     Swapping(SnapshotMark),
 }
 
-/// What a replica knows about checkpoints and snapshots.
+/// A replica's state of checkpoints and snapshot transfers.
 #[derive(Debug)]
 pub(crate) struct Snapshots<N> {
     sending: BTreeMap<ReplicaId, Sending<N>>,
     receiving: Option<Receiving>,
-    /// The last checkpoint that the machine knows of.
+    /// The last checkpoint that was reported to the Raft machine.
     told: LogIndex,
-    /// Of the learner, the peers in `sending`, and the voters whose checkpoints are behind ours.
+    /// The last progress of each peer that may hold up cleanup: the learners, the peers in
+    /// `sending`, and the voters whose checkpoints are behind ours.
     last_progress: BTreeMap<ReplicaId, LastProgress>,
     /// Bytes of commands applied since the replica started.
     applied_bytes: u64,
@@ -152,39 +161,41 @@ impl<N> Snapshots<N> {
         }
     }
 
-    /// Whether some snapshot has yet to be read up to its requested part.
+    /// Returns whether any outgoing snapshot has not yet been read up to its requested part.
     pub(crate) fn is_seeking(&self) -> bool {
         self.sending.values().any(|it| it.seeking.is_some())
     }
 
-    /// Whether reading on would get some snapshot nearer to its requested part.
+    /// Returns whether any outgoing snapshot can be read further toward its requested part without
+    /// waiting for the disk.
     pub(crate) fn can_seek(&self) -> bool {
         self.sending.values().any(|it| it.seeking.is_some() && !it.is_pending)
     }
 
-    /// Whether the state is being replaced by a snapshot.
+    /// Returns whether the state is being replaced by a snapshot.
     pub(crate) fn is_swapping(&self) -> bool {
         matches!(self.receiving, Some(Receiving::Swapping(_)))
     }
 
-    /// Whether a snapshot waits for the disk.
+    /// Returns whether a snapshot is waiting for the disk.
     pub(crate) fn is_pending(&self) -> bool {
         self.receiving.is_some() || self.sending.values().any(|it| it.is_pending)
     }
 
-    /// The last checkpoint that the machine knows of.
+    /// Returns the last checkpoint that was reported to the Raft machine.
     pub(crate) fn checkpointed(&self) -> LogIndex {
         self.told
     }
 
-    /// A command of so many bytes was applied.
+    /// Counts an applied command of `bytes` bytes.
     pub(crate) fn applied(&mut self, bytes: usize) {
         self.interval.applied(bytes);
         self.applied_bytes += bytes as u64;
     }
 
-    /// Records a peer's position. Returns whether more than `bytes_max` of commands were applied since
-    /// it last made progress, or the log, which other groups write to as well, grew by a few times that.
+    /// Records a peer's position, and returns whether the peer is stalled. A peer is stalled if,
+    /// since its last progress, more than `bytes_max` bytes of commands were applied or the shared
+    /// log grew by a few times that much. The second condition covers the writes of other groups.
     fn is_stalled(&mut self, peer: ReplicaId, position: Position, bytes_max: u64) -> bool {
         let log_end = self.interval.log_end();
         let now = LastProgress { position, applied_bytes: self.applied_bytes, log_end };
@@ -219,8 +230,9 @@ impl<S: ReplicatedState> Replica<S> {
             self.snapshots.interval.mark(bytes, applied);
         }
         let index = self.state.checkpointed()?;
-        // A shared store is also flushed for other groups. That must not trim a log that is still whole,
-        // because a lost store can be rebuilt from it.
+        // A shared store is also flushed on behalf of other groups. Such a flush must not cause a
+        // complete log to be trimmed, because a lost store can still be rebuilt from a complete
+        // log.
         let may_trim =
             self.snapshots.interval.has_begun || self.group.log().start().index > LogIndex::ZERO;
         if index > self.snapshots.told && may_trim {
@@ -239,7 +251,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.give_up_on_stalled_peers(now)
     }
 
-    /// Reads on in each snapshot whose requested part has not been reached yet.
+    /// Continues to read each outgoing snapshot whose requested part has not been reached yet.
     fn continue_seeking(&mut self, now: Tick) -> Result<(), StateError> {
         if !self.snapshots.is_seeking() {
             return Ok(());
@@ -292,8 +304,9 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(())
     }
 
-    /// Whether `SNAPSHOT-8` keeps the log for this voter anyway. Giving up would only send it a needless snapshot,
-    /// with which it would skip splits and leave their children with one copy.
+    /// Returns whether `SNAPSHOT-8` keeps the log for this voter even if it is stalled. Giving up
+    /// on such a voter would free nothing and only send it a needless snapshot. The snapshot would
+    /// make it skip splits, which would leave the child groups with only one copy.
     fn must_keep_log_for(&self, peer: ReplicaId, progress: Progress) -> bool {
         let members = self.group.members();
         members.storage_voters().contains(peer)
@@ -301,8 +314,8 @@ impl<S: ReplicatedState> Replica<S> {
             && !matches!(progress.flow, Flow::Snapshot { .. })
     }
 
-    /// Sends a part of the snapshot `mark`. If that checkpoint is gone, the machine learns of the
-    /// current one and starts over.
+    /// Sends a part of the snapshot `mark`. If that checkpoint does not exist anymore, reports the
+    /// current checkpoint to the Raft machine, which then starts the transfer over.
     pub(crate) fn send_snapshot(
         &mut self,
         (to, term): (ReplicaId, Term),

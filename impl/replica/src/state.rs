@@ -8,33 +8,33 @@ use ringleader_storage::engine::Snapshot;
 use ringleader_wire::Command;
 use std::error::Error;
 
-/// The state machine's storage failed. What it holds in memory is no longer to be trusted: the
-/// process ends, and a restart applies the log again from the last checkpoint.
+/// A failure of the state machine's storage. The state in memory cannot be trusted after such a
+/// failure, so the process must end. A restart then applies the log again from the last checkpoint.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct StateError(Box<dyn Error + Send + Sync>);
 
 impl StateError {
-    /// Wraps what the storage reports.
+    /// Wraps an error of the storage.
     pub fn new(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self(error.into())
     }
 
-    /// Not a failure: the call needs the disk, and has had no effect. The replica repeats it after
-    /// [`crate::Replica::resume`].
+    /// Returns the special error for a call that has to wait for the disk. This is not a failure:
+    /// the call has had no effect, and the replica repeats it after [`crate::Replica::resume`].
     #[must_use]
     pub fn pending() -> Self {
         Self::new(Pending)
     }
 
-    /// Whether this is [`StateError::pending`].
+    /// Returns whether this error is [`StateError::pending`].
     #[must_use]
     pub fn is_pending(&self) -> bool {
         self.0.is::<Pending>()
     }
 
-    /// A failure of [`StateSnapshot::next_part`] that has left the state sound. The replica abandons that transfer,
-    /// and begins another.
+    /// Returns the error for a failure of [`StateSnapshot::next_part`] that has left the state
+    /// intact. The replica abandons that transfer and begins another.
     pub(crate) fn abandoned_transfer() -> Self {
         Self::new(AbandonedTransfer)
     }
@@ -52,7 +52,7 @@ struct AbandonedTransfer;
 #[error("the storage has to wait for its disk")]
 struct Pending;
 
-/// `None` in place of [`StateError::pending`].
+/// Converts [`StateError::pending`] to `Ok(None)`, and wraps a successful result in `Some`.
 pub(crate) fn unless_pending<T>(result: Result<T, StateError>) -> Result<Option<T>, StateError> {
     match result {
         Err(error) if error.is_pending() => Ok(None),
@@ -66,12 +66,12 @@ pub(crate) fn unless_pending<T>(result: Result<T, StateError>) -> Result<Option<
 pub struct Fork {
     /// The new group and its members.
     pub birth: Birth,
-    /// The view of the node's store that holds its state.
+    /// The id of the view in the node's store that holds the new group's state.
     pub view: u64,
 }
 
 impl Fork {
-    /// The fork with these fields.
+    /// Creates a fork from its fields.
     #[must_use]
     pub const fn new(birth: Birth, view: u64) -> Self {
         Self { birth, view }
@@ -89,16 +89,17 @@ pub trait ReplicatedState:
     /// Applies a command like [`StateMachine::apply`] when no client waits for the answer.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn apply_unasked(&mut self, index: LogIndex, command: &Command) -> Result<(), StateError> {
         self.apply(index, command).map(drop)
     }
 
-    /// Does a part of the work of a long command, for as long as `more` returns true, and returns whether that work is
-    /// done. The replica attends to its peers between the parts, and applies the command after the last one.
+    /// Does part of the work of a long-running command, for as long as `more` returns true, and
+    /// returns whether all of the work is done. The replica handles its peers' messages between
+    /// calls, and calls `apply` for the command after the last one.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     #[doc(hidden)]
     fn advance(
         &mut self,
@@ -109,19 +110,20 @@ pub trait ReplicatedState:
         Ok(true)
     }
 
-    /// Starts to fetch what applying this command will read. The replica calls it for entries that are
-    /// still being replicated, if an apply was pending recently.
+    /// Starts to fetch the data that applying this command will read. If an entry has recently had
+    /// to wait for the disk, the replica calls this for later entries, even while they are still
+    /// being replicated.
     fn prefetch(&self, _command: &Command) {}
 
-    /// Whether a command adds data. While the disk of a member is full, a leader refuses such commands and
-    /// takes all others, so that data can still be deleted.
+    /// Returns whether a command adds data. While a member's disk is full, the leader refuses such
+    /// commands but accepts all others, so that data can still be deleted.
     #[must_use]
     fn adds_data(_command: &Command) -> bool {
         true
     }
 
-    /// Whether a command that adds data is taken until half of a full disk's reserve is used, because
-    /// deletions wait for it.
+    /// Returns whether a command that adds data may use a full disk's reserve, because deletions
+    /// depend on the command. Such a command is accepted until half of the reserve is used.
     #[must_use]
     fn may_use_reserve(_command: &Command) -> bool {
         false
@@ -135,8 +137,8 @@ pub trait ReplicatedState:
         None
     }
 
-    /// A command that changes nothing but [`ReplicatedState::applied`]. Without one a [`crate::repair`]
-    /// waits for the next write of a client.
+    /// Returns a command that only advances [`ReplicatedState::applied`], if the state has one.
+    /// Without such a command, a [`crate::repair`] has to wait for the next client write.
     #[must_use]
     fn no_op() -> Option<Command> {
         None
@@ -145,76 +147,78 @@ pub trait ReplicatedState:
     /// Answers a query from what is applied so far.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn read(&self, query: &Command) -> Result<Command, StateError>;
 
-    /// The index of the last applied entry that has a command. After a start: of the last one that
-    /// a checkpoint holds.
+    /// Returns the index of the last applied entry that holds a command. Right after a start, this
+    /// is the last such entry in the checkpoint.
     fn applied(&self) -> LogIndex;
 
     /// Starts a checkpoint of everything applied so far, in the background.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn begin_checkpoint(&mut self) -> Result<(), StateError>;
 
-    /// The index that a restart would find in [`ReplicatedState::applied`], or an earlier one. It may
-    /// grow without being asked to.
+    /// Returns the index that [`ReplicatedState::applied`] would return after a restart, or an
+    /// earlier index. The index may advance even if no checkpoint was requested.
     ///
     /// # Errors
-    /// When the storage below has failed.
+    /// When the underlying storage has failed.
     fn checkpointed(&mut self) -> Result<LogIndex, StateError>;
 
     /// Makes everything applied so far durable before it returns.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn checkpoint(&mut self) -> Result<(), StateError>;
 
-    /// A snapshot at the index that [`ReplicatedState::checkpointed`] last returned.
+    /// Returns a snapshot at the index that [`ReplicatedState::checkpointed`] last returned.
     ///
     /// # Errors
-    /// When the storage below has failed.
+    /// When the underlying storage has failed.
     fn snapshot(&self) -> Result<Self::Snapshot, StateError>;
 
-    /// Whether the state could serve if its replica were elected. Otherwise the replica votes, but does not campaign.
+    /// Returns whether the state could serve requests if its replica were elected. If not, the
+    /// replica still votes but does not campaign.
     fn can_lead(&self) -> bool {
         true
     }
 
-    /// Whether there is room for a further part of a snapshot. Otherwise the host drops the part, and the leader
-    /// sends it again.
+    /// Returns whether there is room for another part of a snapshot. If not, the host drops the
+    /// part, and the leader sends it again.
     fn has_room_for_part(&self) -> bool {
         true
     }
 
-    /// Stages a part of another replica's snapshot after the earlier ones; part 0 starts over. The
-    /// state in use does not change.
+    /// Stages the next part of another replica's snapshot. Part 0 discards any earlier parts.
+    /// Staging does not change the state in use.
     ///
     /// # Errors
-    /// When the storage below fails. Bytes that are no part of a state are [`Staging::Refused`].
+    /// When the underlying storage fails. Malformed content is not an error, and yields
+    /// [`Staging::Refused`].
     fn stage(&mut self, part: u32, content: &Command) -> Result<Staging, StateError>;
 
-    /// Syncs the staged parts, which are the whole state up to `upto`.
+    /// Syncs the staged parts, which together hold the whole state up to `upto`.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn finish_staging(&mut self, upto: LogIndex) -> Result<(), StateError>;
 
-    /// Atomically and durably replaces the state by the snapshot that this process or its
-    /// predecessor staged.
+    /// Atomically and durably replaces the state with the staged snapshot. The snapshot may have
+    /// been staged before the last restart.
     ///
     /// # Errors
-    /// When no snapshot up to `upto` is staged, or the storage below fails.
+    /// When no snapshot up to `upto` is staged, or the underlying storage fails.
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError>;
 }
 
-/// A snapshot that is being sent to another replica. Equal states have equal parts.
+/// A snapshot that is being sent to another replica. Equal states must produce equal parts.
 pub trait StateSnapshot {
-    /// The next part, and whether it is the last one. The first is there even if the state is empty.
+    /// Returns the next part, and whether it is the last one. Even an empty state has one part.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn next_part(&mut self) -> Result<(Command, bool), StateError>;
 }
 
@@ -234,7 +238,8 @@ impl<S> SentState<S> {
         Self { snapshot, after: None, part_bytes_max, is_pending: |_| false }
     }
 
-    /// The same snapshot, which reports the engine's errors of this kind as [`StateError::pending`].
+    /// Returns the same snapshot, changed to report the engine errors that match `is_pending` as
+    /// [`StateError::pending`].
     #[must_use]
     pub fn pending_if(self, is_pending: fn(&(dyn Error + 'static)) -> bool) -> Self {
         Self { is_pending, ..self }
@@ -258,7 +263,7 @@ where
 /// The result of staging a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Staging {
-    /// It is set aside.
+    /// The part has been staged.
     Done,
     /// The part is malformed or out of order.
     Refused,

@@ -1,4 +1,4 @@
-//! Reads back entries that a lagging peer needs and the core has already released.
+//! Reads back entries that a lagging peer needs but that the core has already released from memory.
 //!
 //! The most recent applied entries stay in a window in memory. Older ones are read from the
 //! write-ahead log, at the positions that `layout` records.
@@ -31,7 +31,8 @@ pub struct StoredRange {
     pub last: LogEnd,
     /// The leader's commit index.
     pub commit: LogIndex,
-    /// Where the log ends, if a candidate pulls these entries.
+    /// The end of this replica's log if the entries are for a candidate that pulls them, or `None`
+    /// for an ordinary append.
     pub(crate) pulled_from: Option<LogEnd>,
     /// Where to find the entries.
     parts: Vec<Part>,
@@ -47,9 +48,9 @@ pub enum StoredError {
     /// A record cannot be decoded.
     #[error("record at position {position} of the log: {source}")]
     Record {
-        /// Where it is.
+        /// The record's position in the log.
         position: Lsn,
-        /// What is wrong with it.
+        /// The decoding error.
         source: DecodeError,
     },
 }
@@ -66,8 +67,8 @@ impl StoredRange {
         Self { to, term, prev, last, commit, pulled_from: None, parts }
     }
 
-    /// Builds the messages that carry the entries that were read. There is no append if entries of the range are
-    /// missing, unless the read stopped at its limit on bytes.
+    /// Builds the messages that carry the entries that were read. Returns no append if entries of
+    /// the range are missing, unless the read stopped because it reached its size limit.
     fn messages(&self, Taken { entries, room, .. }: Taken) -> Vec<Message<Command>> {
         let wanted = self.last.index.0 - self.prev.index.0;
         let complete = entries.len() as u64 == wanted
@@ -100,11 +101,11 @@ pub struct StoredReader {
 #[derive(Debug)]
 struct Cursor {
     records: Records,
-    /// The append that was read last: the next range may start inside it.
+    /// The append record that was read last. It is kept because the next range may start inside it.
     held: Option<Append>,
 }
 
-/// A record that appends.
+/// A decoded append record.
 #[derive(Debug)]
 pub(crate) struct Append {
     position: Lsn,
@@ -113,12 +114,14 @@ pub(crate) struct Append {
 }
 
 impl Cursor {
-    /// Whether reading on from here soon reaches the entries of `part` from `next` on.
+    /// Returns whether continuing from this cursor soon reaches the entries of `part` from `next`
+    /// on, so that no seek is needed.
     ///
-    /// From a part's position on, records follow each other without a gap up to the part's last
-    /// entry, and no later record holds an entry of the part: it would have ended the part. So a
-    /// record behind the position that starts before `next` is one of those. Records before the
-    /// position may hold what was replaced since: they are skipped.
+    /// From a part's position on, the append records continue each other without a gap up to the
+    /// part's last entry. No later record holds an entry of the part, because such a record would
+    /// have ended the part. So if the cursor is at or after the part's position, and its record
+    /// starts before `next`, the cursor is within the part. Records before the part's position may
+    /// hold entries that have since been replaced, so the reader skips them.
     fn leads_to(&self, part: &Part, next: LogIndex) -> bool {
         let Some(held) = &self.held else { return false };
         match part.position.0.checked_sub(held.position.0) {
@@ -129,24 +132,25 @@ impl Cursor {
 }
 
 impl StoredReader {
-    /// A reader of the records of one stream.
+    /// Creates a reader for the records of one stream.
     #[must_use]
     pub fn new(log: WalReader, stream: u64) -> Self {
         Self { log, stream, cursor: None }
     }
 
-    /// Reads the entries and builds the messages that carry them. None if the log does not hold
-    /// exactly them: the leader will ask again.
+    /// Reads the entries of a range and builds the messages that carry them. Returns no messages if
+    /// the log does not hold exactly those entries. The leader will then request the read again.
     ///
     /// # Errors
-    /// When the log cannot be read: the node has lost what it promised to keep.
+    /// When the log cannot be read, which means that the node has lost data that it had made
+    /// durable.
     pub fn read(&mut self, range: &StoredRange) -> Result<Vec<Message<Command>>, StoredError> {
         // A candidate gets one message, and asks for the rest.
         let room = if range.pulled_from.is_some() { ENTRIES_LENGTH_MAX } else { usize::MAX };
         self.read_up_to(range, room)
     }
 
-    /// Reads the first entry of a range, and the following ones that fit in `room` bytes with it.
+    /// Reads entries from the start of a range, as many as fit in `room` bytes but at least one.
     pub(crate) fn read_up_to(
         &mut self,
         range: &StoredRange,
@@ -159,7 +163,7 @@ impl StoredReader {
                 break;
             }
             match self.read_part(part, &mut taken) {
-                // It was trimmed since it was asked for.
+                // The log has been trimmed since the read was requested.
                 Err(StoredError::Read(ReadError::Trimmed { .. })) => return Ok(Vec::new()),
                 done => done?,
             }
@@ -186,7 +190,8 @@ impl StoredReader {
                         cursor.held = Some(held);
                     }
                 }
-                // What was appended since the cursor was made is not in its records.
+                // An old cursor does not see the records that were appended after it was created,
+                // so seek again.
                 None if !is_fresh => (cursor, is_fresh) = (self.seek(part), true),
                 None => break,
             }
@@ -205,7 +210,7 @@ impl StoredReader {
 }
 
 impl Append {
-    /// The entries that a record appends, if it is an append or a copy of one.
+    /// Decodes an append record or a relocated copy of one. Returns `None` for any other record.
     pub(crate) fn of(found: &Record) -> Result<Option<Self>, StoredError> {
         let position = found.lsn;
         let payload = Copied::of(&found.payload).map_or(&found.payload[..], |copied| copied.record);
@@ -255,12 +260,14 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// Everything up to `applied` is in the log only.
+    /// Creates an empty window that ends at `applied`. The entries up to there exist only in the
+    /// log.
     pub(crate) fn recovered(applied: LogIndex) -> Self {
         Self { end: applied, ..Self::default() }
     }
 
-    /// Keeps an applied entry, the one after the last that was kept, and drops the oldest ones.
+    /// Adds the next applied entry to the window, and drops the oldest entries if the window is too
+    /// large.
     pub(crate) fn keep(&mut self, index: LogIndex, entry: Entry<Command>) {
         assert_eq!(index, self.end.next(), "entries are applied in order");
         self.end = index;
@@ -269,13 +276,14 @@ impl Stored {
         self.shrink_to(WINDOW_ENTRIES_MAX);
     }
 
-    /// No peer is known to lack an entry up to this one.
+    /// Shrinks the window, given that no peer is known to lack an entry up to `upto`.
     pub(crate) fn held_by_all(&mut self, upto: LogIndex) {
         let lacking = usize::try_from(self.end.0.saturating_sub(upto.0)).unwrap_or(usize::MAX);
         self.shrink_to(lacking.max(WINDOW_ENTRIES_MIN));
     }
 
-    /// Keeps only the last few entries, which spare an idle replica a read when its log is relocated.
+    /// Drops all but the last few entries. Keeping those saves an idle replica a disk read when its
+    /// log is relocated.
     pub(crate) fn shrink(&mut self) {
         self.shrink_to(WINDOW_ENTRIES_IDLE);
         self.window.shrink_to_fit();
@@ -288,19 +296,19 @@ impl Stored {
         }
     }
 
-    /// The state holds everything up to here, and the log begins after it.
+    /// Empties the window after a snapshot up to `start` has been installed.
     pub(crate) fn begin_after(&mut self, start: LogIndex) {
         self.window.clear();
         (self.end, self.bytes) = (start, 0);
     }
 
-    /// An entry, if it is in memory.
+    /// Returns an entry if it is in memory.
     pub(crate) fn entry(&self, index: LogIndex) -> Option<Entry<Command>> {
         let later = usize::try_from(self.end.0.checked_sub(index.0)?).ok()?;
         self.window.iter().nth_back(later).cloned()
     }
 
-    /// The entries after `prev` up to `last`, if all are in memory.
+    /// Returns the entries after `prev` up to `last`, if all of them are in memory.
     pub(crate) fn in_memory(&self, prev: LogIndex, last: LogIndex) -> Option<Vec<Entry<Command>>> {
         let before = self.end.0 - self.window.len() as u64;
         let skip = usize::try_from(prev.0.checked_sub(before)?).ok()?;

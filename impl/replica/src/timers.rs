@@ -1,5 +1,5 @@
-//! A replica's timers and their jitter, which the pure core cannot draw. Time is the driver's clock, in
-//! microseconds.
+//! A replica's timers. Their random jitter is chosen here, because the core is deterministic. Times
+//! are readings of the driver's clock, in microseconds.
 
 use crate::limits::{LATE_GRACE, LATE_MAX};
 use ringleader_core::group::Timer;
@@ -10,7 +10,7 @@ use ringleader_core::ids::Tick;
 struct Jitter(u64);
 
 impl Jitter {
-    /// A duration up to `bound`.
+    /// Returns a random duration of at most `bound`.
     fn up_to(&mut self, bound: Tick) -> u64 {
         self.next() % bound.0.saturating_add(1).max(1)
     }
@@ -24,10 +24,10 @@ impl Jitter {
     }
 }
 
-/// When which timer fires.
+/// The armed timers and their deadlines.
 #[derive(Clone, Debug)]
 pub struct Timers<T = Timer> {
-    /// In the order of their names: there are few.
+    /// The armed timers, sorted by timer. A vector is enough, because there are few.
     armed: Vec<(T, Armed)>,
     jitter: Jitter,
 }
@@ -35,19 +35,19 @@ pub struct Timers<T = Timer> {
 #[derive(Clone, Copy, Debug)]
 struct Armed {
     at: Tick,
-    /// It was late and has had its grace period.
+    /// Whether the timer was late and has already been given its grace period.
     deferred: bool,
 }
 
 impl<T: Ord> Timers<T> {
-    /// No timer is armed; the seed is that of the jitter.
+    /// Creates a set with no armed timer. `seed` seeds the jitter.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { armed: Vec::new(), jitter: Jitter(seed) }
     }
 
-    /// Lets a timer fire `delay` and a random share of `jitter` from `now` on, instead of when it
-    /// was to fire before.
+    /// Sets a timer to fire at `now` plus `delay` plus a random part of `jitter`. This replaces any
+    /// earlier deadline of the same timer.
     pub fn arm(&mut self, timer: T, delay: Tick, jitter: Tick, now: Tick) {
         let at = Tick(now.0.saturating_add(delay.0).saturating_add(self.jitter.up_to(jitter)));
         let armed = Armed { at, deferred: false };
@@ -57,12 +57,12 @@ impl<T: Ord> Timers<T> {
         }
     }
 
-    /// Where a timer is, or would be.
+    /// Returns a timer's index in `armed`, or the index at which to insert it.
     fn place(&self, timer: &T) -> Result<usize, usize> {
         self.armed.binary_search_by(|(armed, _)| armed.cmp(timer))
     }
 
-    /// Forgets a timer.
+    /// Cancels a timer.
     #[expect(clippy::needless_pass_by_value, reason = "a name is given as it is to `arm`")]
     pub fn disarm(&mut self, timer: T) {
         if let Ok(place) = self.place(&timer) {
@@ -70,18 +70,18 @@ impl<T: Ord> Timers<T> {
         }
     }
 
-    /// Forgets all timers.
+    /// Cancels all timers.
     pub fn disarm_all(&mut self) {
         self.armed.clear();
     }
 
-    /// When the next one fires.
+    /// Returns the earliest deadline.
     #[must_use]
     pub fn next(&self) -> Option<Tick> {
         self.armed.iter().map(|(_, armed)| armed.at).min()
     }
 
-    /// Takes the timer that has been due longest, so that none starves another.
+    /// Takes the timer that has been due the longest, so that no timer can starve another.
     pub(crate) fn take_earliest(&mut self, now: Tick) -> Option<T> {
         let earliest = self.next().filter(|&at| at <= now)?;
         let place = self.armed.iter().position(|(_, armed)| armed.at == earliest)?;
@@ -90,11 +90,11 @@ impl<T: Ord> Timers<T> {
 }
 
 impl Timers {
-    /// Takes one that is due.
+    /// Takes a timer that is due, if there is one.
     ///
-    /// A late election timer means that this thread did not run: it was writing the tree, or the
-    /// process was paused. The leader's heartbeats may still be in the socket, so the timer is
-    /// deferred once.
+    /// A late election timer means that this thread was not running, for example because it was
+    /// writing the tree or the process was paused. The leader's heartbeats may still be unread in
+    /// the socket, so the timer is deferred once.
     pub fn take_due(&mut self, now: Tick) -> Option<Timer> {
         let election = self.place(&Timer::Election).ok().map(|place| &mut self.armed[place].1);
         if let Some(election) = election
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(timers.take_due(late), Some(Timer::Heartbeat));
         assert_eq!(timers.take_due(late), None);
         assert_eq!(timers.next(), Some(Tick(late.0 + LATE_GRACE.0)));
-        // Late again, and now it fires.
+        // The election timer is late a second time, and now it fires.
         let later = Tick(late.0 + 2 * LATE_GRACE.0 + LATE_MAX.0);
         assert_eq!(timers.take_due(later), Some(Timer::Election));
     }

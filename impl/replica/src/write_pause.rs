@@ -1,14 +1,18 @@
 //! A short pause of writes that lets a membership change begin on a busy leader.
 //!
-//! The core promotes a learner only when it holds every committed entry, and removes a voter only
-//! when a majority of the rest does (`MEMBER-2`). Under steady writes a replica that is farther away
-//! than the fastest majority always lags by a few entries, so that moment never comes. The leader
-//! therefore queues new writes until the change has begun, for at most one election timeout.
+//! The core promotes a learner only when the learner holds every committed entry, and removes a
+//! voter only when a majority of the remaining voters do (`MEMBER-2`). Under steady writes that
+//! moment may never come, because a replica that is farther away than the fastest majority always
+//! lags by a few entries. The leader therefore queues new writes until the change has begun, for at
+//! most one election timeout.
 //!
-//! For a learner it does so only when the learner is close: when it has replicated, within one
-//! election timeout, all that was committed at the start of that time (the rounds of Ongaro's
-//! dissertation, section 4.2.1). To the core a pause is only a delay of requests, so it cannot affect
-//! safety. Time is counted in heartbeats.
+//! The leader pauses for a learner only once the learner has nearly caught up. As in section 4.2.1
+//! of Ongaro's dissertation, catching up proceeds in *rounds*: a round ends when the learner has
+//! replicated everything that was committed at the round's start. A round that takes at most one
+//! election timeout triggers the pause.
+//!
+//! To the core a pause is only a delay of requests, so it cannot affect safety. This module counts
+//! time in heartbeats.
 
 use crate::limits::WRITE_PAUSE_BACKOFF;
 use ringleader_core::group::{Change, Config, Group};
@@ -18,9 +22,9 @@ use ringleader_wire::Command;
 /// Whether writes are paused, and the requests that wait.
 #[derive(Debug)]
 pub(crate) struct WritePause {
-    /// Heartbeats in an election timeout.
+    /// The election timeout, in heartbeats.
     timeout: u64,
-    /// Heartbeats so far.
+    /// The number of heartbeats so far.
     heartbeats: u64,
     /// No pause begins before this heartbeat.
     allowed_from: u64,
@@ -32,12 +36,13 @@ pub(crate) struct WritePause {
 /// A pause in progress.
 #[derive(Debug)]
 pub(crate) struct Paused {
-    /// It ends at this heartbeat at the latest.
+    /// The heartbeat at which the pause ends at the latest.
     until: u64,
-    /// The removal that it is for, under the machine's number of the request. Otherwise it is for the
-    /// learner.
+    /// The removal that the pause is for, with the Raft machine's number for that request. `None`
+    /// if the pause is for promoting the learner.
     pub(crate) removal: Option<(RequestId, Change)>,
-    /// The queued writes, under the host's ids. They count against the limit of open requests.
+    /// The queued writes, with the host's request ids. They count against the limit of open
+    /// requests.
     pub(crate) writes: Vec<(RequestId, Command)>,
 }
 
@@ -47,12 +52,12 @@ impl WritePause {
         Self { timeout, heartbeats: 0, allowed_from: 0, round: None, paused: None }
     }
 
-    /// The queue that writes must join, during a pause.
+    /// Returns the queue for new writes if a pause is in progress.
     pub(crate) fn queue(&mut self) -> Option<&mut Vec<(RequestId, Command)>> {
         self.paused.as_mut().map(|paused| &mut paused.writes)
     }
 
-    /// The number of queued writes.
+    /// Returns the number of queued writes.
     pub(crate) fn queued(&self) -> usize {
         self.paused.as_ref().map_or(0, |paused| paused.writes.len())
     }
@@ -101,7 +106,7 @@ impl WritePause {
         self.take()
     }
 
-    /// Ends the pause in any case.
+    /// Ends the pause unconditionally.
     pub(crate) fn take(&mut self) -> Option<Paused> {
         self.paused.take()
     }

@@ -18,11 +18,13 @@
 //! This crate stores bytes and makes them survive crashes. The crates above it decide what a record or a
 //! value means.
 //!
-//! * [`disk`]: the file operations that storage needs, on a real directory or on a simulated one that can
-//!   produce every image a crash could leave;
+//! * [`disk`]: the file operations that storage needs, on a real directory or on a simulated one
+//!   that can produce every image a crash could leave;
 //! * [`wal`]: one write-ahead log for all replicas of a node, with group commit;
-//! * [`engine`]: the ordered map that holds the tables, with the index of the last applied log entry;
-//! * [`store`]: one such map for all replicas of a node, which never makes its caller wait for a disk.
+//! * [`engine`]: the ordered map that holds the tables, together with the index of the last applied
+//!   log entry;
+//! * [`store`]: a single ordered map shared by all replicas of a node, which never blocks its
+//!   caller on a disk.
 //!
 //! `docs/reference/storage-format.md` describes every file byte by byte.
 

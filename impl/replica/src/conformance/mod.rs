@@ -14,12 +14,12 @@
 //! | `SERVED` | drops a timer, an effect or a host request, so that a healthy group stalls |
 //! | `HALT` | gives the machine an impossible input, so that it halts |
 //!
-//! [`run`] never trims a log or changes the membership. If your driver supports these, also implement
-//! [`SnapshotDriver`] and call [`run_with_snapshots`]. Replicas then checkpoint at random times, and two
-//! new replicas replace two of the first three, which takes snapshots. In the end every voter must have
-//! applied every command.
+//! [`run`] never trims a log or changes the membership. If your driver supports these, also
+//! implement [`SnapshotDriver`] and call [`run_with_snapshots`]. Replicas then checkpoint at random
+//! times, and two new replicas replace two of the first three, which requires snapshot transfers.
+//! In the end every voter must have applied every command.
 //!
-//! `examples/journal` is such a driver, built on threads, channels and files.
+//! `examples/journal` is an example driver, built on threads, channels and files.
 
 mod random;
 mod trial;
@@ -34,35 +34,38 @@ use std::ops::Range;
 
 /// One replica under your driver. The test controls time, disk and network.
 pub trait Driver: Sized {
-    /// What the log carries.
+    /// The type of the commands in the log.
     type Command: Clone + Debug + Eq + Ord + Hash;
 
-    /// A command that carries this number, which [`Action::Done`] reports back.
+    /// Returns a command that carries `number`. [`Action::Done`] reports applied commands by these
+    /// numbers.
     fn command(number: u64) -> Self::Command;
 
-    /// Starts a replica from the writes that survived, in the order in which they were issued.
-    /// There are none at first.
+    /// Starts a replica. `disk` holds the writes that survived, in the order in which they were
+    /// issued, and is empty at the first start.
     fn start(config: &Config, disk: &[Write<Self::Command>], now: Tick) -> Self;
 
-    /// Takes one event. `now` never goes back.
+    /// Handles one event. `now` never decreases.
     fn handle(&mut self, now: Tick, event: Event<Self::Command>);
 
-    /// Hands over what is to be done, in order.
+    /// Takes the actions that the test should carry out, in order.
     fn take(&mut self) -> Vec<Action<Self::Command>>;
 
-    /// When its next timer is due; it is woken then.
+    /// Returns when the next timer is due. The test wakes the driver at that time.
     fn wakes(&self) -> Option<Tick>;
 }
 
 /// A driver that also stores checkpoints and snapshots, and passes on membership changes.
 ///
-/// The state machine's storage is a second disk. Its writes, *saves*, become durable in order, but
-/// independently of the log's. A crash keeps any prefix of those in flight.
+/// The test treats the state machine's storage as a second disk, whose writes are called *saves*.
+/// Saves become durable in order, but independently of the log's writes. After a crash, any prefix
+/// of the saves in flight may survive.
 pub trait SnapshotDriver: Driver {
     /// One atomic write to the state machine's storage, such as a checkpoint or a staged snapshot.
     type Save;
 
-    /// Replaces [`Driver::start`]. It also gets the saves that survived, in order.
+    /// Starts a replica like [`Driver::start`], which the test then does not call. `saves` holds
+    /// the saves that survived, in order.
     fn start_with_saves(
         config: &Config,
         disk: &[Write<Self::Command>],
@@ -70,16 +73,16 @@ pub trait SnapshotDriver: Driver {
         now: Tick,
     ) -> Self;
 
-    /// Begins a checkpoint of what is applied, unless there is a reason not to.
+    /// Begins a checkpoint of the applied state. The driver may decline.
     fn checkpoint(&mut self, now: Tick);
 
-    /// Hands over the saves that are to be made durable, in order.
+    /// Takes the saves that the test should make durable, in order.
     fn take_saves(&mut self) -> Vec<Self::Save>;
 
-    /// The oldest save in flight is durable.
+    /// Notifies the driver that its oldest save in flight is durable.
     fn saved(&mut self, now: Tick);
 
-    /// The numbers of all commands in the state machine, in order.
+    /// Returns the numbers of all commands in the state machine, in order.
     fn applied(&self) -> Vec<u64>;
 }
 
@@ -130,72 +133,72 @@ impl<D: Driver> SnapshotDriver for WithoutSnapshots<D> {
     }
 }
 
-/// What happens to a replica.
+/// An input that the test gives to a driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<C> {
-    /// The time that [`Driver::wakes`] named has come.
+    /// The time that [`Driver::wakes`] returned has come.
     Woken,
     /// A peer's message has arrived.
     Received {
-        /// Who sent it.
+        /// The sender.
         from: ReplicaId,
-        /// What it says.
+        /// The message.
         message: Message<C>,
     },
-    /// A client writes or reads.
+    /// A client's request has arrived.
     Asked {
-        /// Names the request in its one answer.
+        /// The request's id. The driver must answer the request at most once, under this id.
         id: RequestId,
-        /// What is asked: [`Request::Write`] or [`Request::Read`], and of a [`SnapshotDriver`] also
+        /// The request: [`Request::Write`] or [`Request::Read`]. A [`SnapshotDriver`] also gets
         /// [`Request::Change`].
         request: Request<C>,
     },
-    /// This many more of its writes are durable.
+    /// The given number of further writes have become durable.
     Synced(usize),
 }
 
-/// What a driver wants done.
+/// An action that a driver asks the test to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action<C> {
-    /// Make this durable, after everything before it.
+    /// Make this write durable, after all earlier writes.
     Write(Write<C>),
-    /// Hand this to the network.
+    /// Send a message to a peer.
     Send {
         /// The receiver.
         to: ReplicaId,
-        /// What to say.
+        /// The message.
         message: Message<C>,
     },
     /// A write or a membership change is applied, or a read is ready.
     Done {
-        /// Which request.
+        /// The request's id.
         id: RequestId,
-        /// The numbers of all commands that are applied now, in order.
+        /// The numbers of all commands that have been applied so far, in order.
         applied: Vec<u64>,
     },
-    /// A request has ended without the state machine.
+    /// A request has ended without reaching the state machine.
     Ended {
-        /// Which request.
+        /// The request's id.
         id: RequestId,
-        /// How.
+        /// How the request ended.
         answer: Answer,
     },
-    /// The machine has stopped itself.
+    /// The Raft machine has halted because the named invariant was violated.
     Halted(&'static str),
 }
 
 /// Counters that show what the runs covered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Runs.
+    /// The number of runs.
     pub runs: u64,
-    /// Requests that were done.
+    /// The number of requests that completed.
     pub done: u64,
-    /// Writes whose client does not know how they ended.
+    /// The number of writes whose outcome the client did not learn.
     pub unknown: u64,
-    /// Times that a node crashed.
+    /// The number of node crashes.
     pub crashes: u64,
-    /// Messages that arrived.
+    /// The number of messages that were delivered.
     pub messages: u64,
 }
 
@@ -205,7 +208,7 @@ pub struct Report {
 pub struct SnapshotReport {
     /// The counters that every run has.
     pub basic: Report,
-    /// Times that a log was trimmed.
+    /// The number of times that a log was trimmed.
     pub trims: u64,
     /// Snapshots that replaced a log.
     pub installs: u64,
@@ -217,17 +220,17 @@ pub struct SnapshotReport {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{promise}: {detail} (seed {seed}, after {} us)", at.0)]
 pub struct Violation {
-    /// Which one; see [the module](self).
+    /// The name of the check that failed. See [the module](self).
     pub promise: &'static str,
-    /// How it showed.
+    /// A description of what the check observed.
     pub detail: String,
     /// The seed. `run(seed..seed + 1)` reproduces the run.
     pub seed: u64,
-    /// When in the run.
+    /// The virtual time of the violation.
     pub at: Tick,
 }
 
-/// Runs these seeds.
+/// Runs the test once for each seed.
 ///
 /// # Errors
 /// The first violation.
@@ -235,7 +238,8 @@ pub fn run<D: Driver>(seeds: Range<u64>) -> Result<Report, Violation> {
     run_all::<WithoutSnapshots<D>>(seeds, false).map(|report| report.basic)
 }
 
-/// Runs these seeds with checkpoints, log trimming, snapshots and membership changes.
+/// Runs the test once for each seed, with checkpoints, log trimming, snapshots and membership
+/// changes.
 ///
 /// # Errors
 /// The first violation.

@@ -13,23 +13,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const MS: u64 = 1_000;
 const FOUNDERS: usize = 3;
-/// In a run with snapshots, so many replicas are added, and as many founders are removed.
+/// The number of initial members that a run with snapshots replaces with new replicas.
 const REPLACED: usize = 2;
 const CLIENTS: usize = 4;
-/// Operations of each client, and three times as many in a run with snapshots.
+/// The number of operations per client. A run with snapshots has three times as many.
 const OPERATIONS: u32 = 12;
 /// Crashes and network partitions per run.
 const FAULTS: usize = 8;
 /// All faults have healed by this time.
 const FAULTS_END: u64 = 3_000 * MS;
-/// Every client must be served within this time after that.
+/// The time after `FAULTS_END` within which every client must be served.
 const SERVED_WITHIN: u64 = 10_000 * MS;
 /// A client's request timeout.
 const REQUEST_TIMEOUT: u64 = 700 * MS;
 /// A run with more events than this counts as stuck.
 const EVENTS_MAX: u64 = 1_000_000;
 
-/// What happens next.
+/// A scheduled event of the simulation.
 enum Happening<C> {
     Arrives { from: ReplicaId, to: usize, message: Message<C> },
     Synced { node: usize, life: u32, upto: usize },
@@ -47,16 +47,16 @@ enum Happening<C> {
 struct Node<D: SnapshotDriver> {
     config: Config,
     driver: Option<D>,
-    /// Counts its starts.
+    /// The node's incarnation number, which each crash increments.
     life: u32,
-    /// All writes that it asked for; the first `synced` are durable.
+    /// All writes that the driver has issued. The first `synced` of them are durable.
     writes: Vec<Write<D::Command>>,
     synced: usize,
-    /// What the durable ones say.
+    /// The Raft state that the durable writes add up to.
     durable: Durable<D::Command>,
     /// When the last write in flight becomes durable.
     disk_free: u64,
-    /// All its saves; the first `saved` are durable.
+    /// All saves that the driver has issued. The first `saved` of them are durable.
     saves: Vec<D::Save>,
     saved: usize,
     /// When the last save in flight becomes durable.
@@ -65,21 +65,22 @@ struct Node<D: SnapshotDriver> {
     is_cut: bool,
 }
 
-/// A request on its way.
+/// A request in flight.
 #[derive(Clone, Copy)]
 struct Asked {
     node: usize,
     client: usize,
-    /// What it writes, unless it reads.
+    /// The number of the command to write, or `None` for a read.
     number: Option<u64>,
-    /// The number of commands that some client had seen when it was first requested.
+    /// The number of commands that clients had seen applied when this request was first sent.
     known: usize,
 }
 
 #[derive(Default)]
 struct Client {
     left: u32,
-    /// Its request: what it writes, and what was known when it began.
+    /// The client's open request: its id, the command number if it is a write, and the number of
+    /// commands that clients had seen when it began.
     at: Option<(RequestId, Option<u64>, usize)>,
     leader: usize,
 }
@@ -90,7 +91,7 @@ struct Trial<'a, D: SnapshotDriver> {
     random: Random,
     nodes: Vec<Node<D>>,
     clients: Vec<Client>,
-    /// By time, and among equal times by number.
+    /// The scheduled events, ordered by time and then by sequence number.
     queue: BTreeMap<(u64, u64), Happening<D::Command>>,
     arranged: u64,
     requests: u64,
@@ -98,7 +99,7 @@ struct Trial<'a, D: SnapshotDriver> {
     /// The commands that any replica is known to have applied, in order.
     order: Vec<u64>,
     applied: BTreeSet<u64>,
-    /// How many of them some client has seen.
+    /// The length of the longest prefix of `order` that any client has seen.
     seen: usize,
     /// The membership changes to make, of which the first `changed` are committed.
     changes: Vec<Change>,
@@ -108,7 +109,7 @@ struct Trial<'a, D: SnapshotDriver> {
     report: &'a mut SnapshotReport,
 }
 
-/// As the server's, with shorter times.
+/// Returns a Raft configuration like the server's, but with shorter timeouts.
 fn config(id: ReplicaId, has_snapshots: bool) -> Config {
     Config {
         id,
@@ -251,7 +252,8 @@ impl<'a, D: SnapshotDriver> Trial<'a, D> {
         self.arrange(at, Happening::ChangesMembers);
     }
 
-    /// Whether the membership is final, and every voter has applied every command.
+    /// Returns whether all membership changes are committed and every voter has applied every
+    /// command.
     fn has_settled(&mut self) -> Result<bool, Violation> {
         let mut lengths = Vec::new();
         for node in 0..self.nodes.len() {
@@ -262,13 +264,14 @@ impl<'a, D: SnapshotDriver> Trial<'a, D> {
         Ok(self.changed == self.changes.len() && lengths.iter().all(|&it| it == self.order.len()))
     }
 
-    /// Checks what a node's state machine holds, and returns how many commands that is.
+    /// Checks the order of the commands in a node's state machine, and returns their number.
     fn check_state(&mut self, node: usize) -> Result<usize, Violation> {
         let applied = self.nodes[node].driver.as_ref().map(D::applied).unwrap_or_default();
         self.check_order(node, &applied).map(|()| applied.len())
     }
 
-    /// Asks some node for the next membership change, until all are committed.
+    /// Sends the next membership change to a random node, and reschedules itself until all changes
+    /// are committed.
     fn change_members(&mut self) -> Result<(), Violation> {
         let Some(&change) = self.changes.get(self.changed) else { return Ok(()) };
         self.arrange(self.now + 25 * MS, Happening::ChangesMembers);
@@ -280,7 +283,7 @@ impl<'a, D: SnapshotDriver> Trial<'a, D> {
         self.handle(node, Event::Asked { id, request: Request::Change(change) })
     }
 
-    /// Ends a membership change, and returns whether the request is one.
+    /// Ends the request `id` if it is a membership change, and returns whether it was one.
     fn end_change(&mut self, node: usize, id: RequestId, is_committed: bool) -> bool {
         let Some((_, number)) = self.open_changes.remove(&id).filter(|it| it.0 == node) else {
             return false;
@@ -367,7 +370,8 @@ impl<'a, D: SnapshotDriver> Trial<'a, D> {
         self.handle(node, Event::Synced(count))
     }
 
-    /// Any prefix of the writes in flight survives, unreported.
+    /// Crashes a node. A random prefix of its writes in flight survives, although they were never
+    /// reported as durable.
     fn crash(&mut self, node: usize) {
         let it = &mut self.nodes[node];
         if it.driver.take().is_none() {
@@ -427,7 +431,7 @@ impl<'a, D: SnapshotDriver> Trial<'a, D> {
     fn write(&mut self, node: usize, write: Write<D::Command>) {
         self.report.trims += u64::from(matches!(write, Write::Trim { .. }));
         self.report.installs += u64::from(matches!(write, Write::Install { .. }));
-        // One sync in fifty takes long.
+        // One sync in fifty is slow.
         let most = if self.random.below(50) == 0 { 60 * MS } else { MS };
         let latency = 100 + self.random.below(most);
         let it = &mut self.nodes[node];
@@ -453,7 +457,7 @@ impl<'a, D: SnapshotDriver> Trial<'a, D> {
             return Ok(());
         }
         let (from, to) = (it.config.id, usize::from(to.0));
-        // One in thirty is lost, one comes twice, and one comes late.
+        // Out of thirty messages, one is lost, one is duplicated and one is delayed.
         let luck = self.random.below(30);
         let copies = match luck {
             0 => 0,
@@ -491,7 +495,7 @@ impl<'a, D: SnapshotDriver> Trial<'a, D> {
         self.handle(node, Event::Asked { id, request })
     }
 
-    /// An operation of a client is over.
+    /// Ends a client's current operation and schedules its next one.
     fn end(&mut self, client: usize, is_done: bool) {
         let it = &mut self.clients[client];
         let writes = it.at.take().is_some_and(|(_, number, _)| number.is_some());

@@ -1,4 +1,5 @@
-//! What the ledger and a driver need of either kind of machine, and of either adapter.
+//! Common interfaces to the two kinds of application state machine (in memory and on disk) and to
+//! their two adapters. `Ledger` and the drivers use them.
 
 use super::ledger::Ledger;
 use super::machine::{
@@ -11,7 +12,8 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// An application's machine of either kind. No method panics.
+/// An application's state machine, either in memory or on disk. The methods turn the machine's
+/// panics into errors.
 #[expect(clippy::missing_errors_doc, reason = "each error is a failure or a panic of the machine")]
 pub trait Application: 'static {
     /// Applies a batch.
@@ -20,13 +22,14 @@ pub trait Application: 'static {
     /// Answers a query.
     fn query(&self, query: &[u8]) -> Result<Vec<u8>, StateError>;
 
-    /// The hash of the state, if the application gives one.
+    /// Returns the hash of the state, if the application provides one.
     fn digest(&self) -> Result<Option<u64>, StateError>;
 
-    /// The whole state, with its applied index if the machine stores one. A state in memory is one record.
+    /// Returns the whole state as records, and the applied index if the machine stores one. An
+    /// in-memory state is a single record.
     fn records(&self) -> Result<(Option<u64>, Records), StateError>;
 
-    /// The application's own type.
+    /// Returns the machine as `Any`, for downcasting to the application's own type.
     fn as_any(&self) -> &dyn Any;
 }
 
@@ -94,8 +97,8 @@ pub(super) fn apply_batch(
     }
 }
 
-/// Where a machine is kept. Whoever needs the machine on another thread takes it out, and the state is pending until the
-/// machine is back.
+/// A shared slot that holds a machine. To use the machine on another thread, take it out of the
+/// slot. Calls that need the machine report that they are pending until it is put back.
 pub struct Place<A: ?Sized>(Rc<RefCell<Option<Box<A>>>>);
 
 impl<A: ?Sized> Place<A> {
@@ -103,7 +106,7 @@ impl<A: ?Sized> Place<A> {
         Self(Rc::new(RefCell::new(Some(machine))))
     }
 
-    /// Takes the machine out, unless it is away already.
+    /// Takes the machine out of the slot. Returns `None` if it has already been taken.
     #[must_use]
     pub fn take(&self) -> Option<Box<A>> {
         self.0.take()
@@ -118,10 +121,10 @@ impl<A: ?Sized> Place<A> {
         self.0.borrow().is_none()
     }
 
-    /// Uses the machine on this thread.
+    /// Runs `work` with the machine on the current thread.
     ///
     /// # Errors
-    /// Those of `work`, or [`StateError::pending`] while the machine is away.
+    /// The errors of `work`, or [`StateError::pending`] while the machine is out of the slot.
     pub fn with<T>(
         &self,
         work: impl FnOnce(&mut A) -> Result<T, StateError>,
@@ -136,7 +139,7 @@ impl<A: ?Sized> Clone for Place<A> {
     }
 }
 
-/// What a driver needs of either adapter.
+/// The interface through which a driver uses the in-memory adapter and the on-disk adapter.
 pub trait EmbeddedState: ReplicatedState + 'static {
     /// Whether the application keeps the state in storage of its own.
     const IS_ON_DISK: bool = false;
@@ -144,21 +147,21 @@ pub trait EmbeddedState: ReplicatedState + 'static {
     /// The application's machine.
     type Machine: Application + ?Sized;
 
-    /// Where the machine is kept.
+    /// Returns the slot that holds the machine.
     fn place(&self) -> &Place<Self::Machine>;
 
-    /// The library's own part of the state.
+    /// Returns the library's own part of the replicated state.
     fn ledger(&self) -> &Ledger;
 
-    /// The members.
+    /// Returns the replicated list of members.
     fn members(&self) -> &super::Members {
         &self.ledger().members
     }
 
-    /// Checks at a start that the application's state belongs to this replica's log.
+    /// Checks at startup that the application's state matches this replica's log.
     ///
     /// # Errors
-    /// When the state has lost commands, or holds some that this member has never had.
+    /// When the state has lost commands, or holds commands that this member has never had.
     fn check_start(&self, _raft: &Group<Command>) -> Result<(), StateError> {
         Ok(())
     }

@@ -1,8 +1,10 @@
-//! The file of a backup, and the first snapshot of a cluster that is founded from one.
+//! The backup file format, and the first snapshot of a cluster that is created from a backup.
 //!
-//! A backup holds the application's state and nothing of Raft, so it can never bring back an old vote or member. The file
-//! is `RLBACKUP`, the format version and a sequence of blocks. The first block is the [`Header`], each further one is a
-//! record, and the length 2^64 - 1 follows the last. Each block ends with the checksum of the file so far.
+//! A backup holds the application's state and no Raft state, so restoring it can never bring back
+//! an old vote or member. The file consists of the magic bytes `RLBACKUP`, the format version and a
+//! sequence of blocks. The first block is the [`Header`], and each further block is a record. A
+//! block with the length 2^64 - 1 marks the end. Each block ends with a running checksum of all
+//! blocks so far.
 
 use super::bridge::Bridge;
 use super::encoding::{Reader, THIRD_VERSION, Writer, later_version};
@@ -22,21 +24,21 @@ use std::rc::Rc;
 const MAGIC: &[u8; 8] = b"RLBACKUP";
 const END: u64 = u64::MAX;
 
-/// What a backup says about its state.
+/// The description of the state that a backup holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Whether it is the state of a [`DiskStateMachine`]. Any other is one record.
+    /// Whether the state comes from a [`DiskStateMachine`]. If not, the state is a single record.
     pub is_on_disk: bool,
-    /// The state holds the commands up to this index.
+    /// The index of the last command that the state includes.
     pub index: u64,
-    /// The highest version of the application that one of those commands has required.
+    /// The highest application version that any command up to `index` required.
     pub required: u64,
 }
 
 /// Writes a backup.
 ///
 /// # Errors
-/// When `out` fails, or the machine's records do.
+/// When writing to `out` fails, or the machine fails to produce a record.
 pub fn write(mut out: impl Write, header: Header, mut records: Records) -> io::Result<()> {
     out.write_all(MAGIC)?;
     out.write_all(&[THIRD_VERSION])?;
@@ -75,7 +77,7 @@ impl<R: Read> Backup<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// When the input fails, is damaged, or is no backup that this release reads.
+    /// When the input fails, is damaged, or is not a backup that this release can read.
     pub fn open(input: R) -> io::Result<Self> {
         let header = Header { is_on_disk: false, index: 0, required: 0 };
         let mut backup = Self { input, checksum: 0, header };
@@ -92,7 +94,7 @@ impl<R: Read> Backup<R> {
         Ok(backup)
     }
 
-    /// What the backup says about its state.
+    /// Returns the backup's header.
     pub fn header(&self) -> Header {
         self.header
     }
@@ -114,9 +116,12 @@ impl<R: Read> Backup<R> {
         if self.take(4)? == self.checksum.to_le_bytes() { Ok(content) } else { Err(damaged()) }
     }
 
-    /// Checks the whole backup, and makes it the checkpoint in a founder's empty view. Returns the backup's checksum, and
-    /// the records of a log that was trimmed at that checkpoint. So every member that joins later needs a snapshot. A
-    /// machine on disk must also get [`Backup::restore`] before its first start.
+    /// Verifies the whole backup and stores it as the checkpoint in `view`, the empty store view of
+    /// a founding member. Returns the backup's checksum, and the records of a log that is trimmed
+    /// at that checkpoint. Because the log starts out trimmed, every member that joins later needs
+    /// a snapshot.
+    ///
+    /// For a machine on disk, also call [`Backup::restore`] before its first start.
     ///
     /// # Errors
     /// When the backup is damaged, or the store fails.
@@ -153,7 +158,7 @@ impl<R: Read> Backup<R> {
 }
 
 impl<R: Read + Send + 'static> Backup<R> {
-    /// Replaces the state of a machine on disk by the backup's, and syncs it.
+    /// Replaces the state of a machine on disk with the backup's state, and syncs the machine.
     ///
     /// # Errors
     /// When the backup is damaged, or the machine fails.

@@ -1,34 +1,37 @@
-//! What a state and its own member tell each other without the log. Nothing here is replicated.
+//! A local channel between the replicated state and the member that runs it. It carries answers,
+//! digests and snapshot failures, none of which are replicated.
 
 use crate::state::StateError;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
-/// The digests that a member keeps, so that it can be compared with one that lags by this many comparisons.
+/// The number of digests that a member keeps, so that it can still be compared with a member that
+/// is this many comparisons behind.
 const DIGESTS_MAX: usize = 16;
 
 /// The number of a batch, and the answers to its commands.
 type Answers = (u64, Vec<Vec<u8>>);
 
-/// See the module's documentation. The default has version 0, and takes no answers.
+/// The local channel between the replicated state and the member that runs it. The default value
+/// has application version 0 and collects no answers.
 #[derive(Default)]
 pub struct Bridge {
     /// The version of the application in this process.
     pub(super) version: u64,
-    /// This member's caller, and how to tell that answers have arrived for it.
+    /// The id of this member's caller, and the callback that wakes the caller when answers arrive.
     caller: Option<(u64, Box<dyn Fn()>)>,
-    /// The answers that the caller has not taken. Its open batches bound them.
+    /// The answers that the caller has not taken yet. There is at most one entry per open batch.
     answers: RefCell<Vec<Answers>>,
-    /// The latest digests, each after the index at which it was taken.
+    /// The latest digests, as pairs of log index and digest.
     digests: RefCell<VecDeque<(u64, u64)>>,
-    /// How often the machine has failed to give a snapshot, and the last failure.
+    /// The number of times that the machine has failed to produce a snapshot.
     failures: Cell<u64>,
     last_failure: RefCell<Option<String>>,
 }
 
 impl Bridge {
-    /// The bridge of a member with this version of the application. The state keeps the answers to the batches of
-    /// `caller`, and calls `wake` after each.
+    /// Creates the bridge for a member that runs this version of the application. The state stores
+    /// the answers to each batch of `caller` in the bridge, and then calls `wake`.
     pub fn new(version: u64, caller: u64, wake: impl Fn() + 'static) -> Self {
         Self { version, caller: Some((caller, Box::new(wake))), ..Self::default() }
     }
@@ -44,7 +47,7 @@ impl Bridge {
         }
     }
 
-    /// Takes the answers that this member's copy of the machine has given to this member's batches.
+    /// Takes the answers that the local machine has produced for this member's own batches.
     pub fn take_answers(&self) -> Vec<Answers> {
         self.answers.take()
     }
@@ -57,7 +60,7 @@ impl Bridge {
         digests.push_back((index, digest));
     }
 
-    /// The latest digests, oldest first, each after the index at which it was taken.
+    /// Returns the latest digests as pairs of log index and digest, oldest first.
     pub fn digests(&self) -> Vec<(u64, u64)> {
         self.digests.borrow().iter().copied().collect()
     }
@@ -67,7 +70,7 @@ impl Bridge {
         self.last_failure.replace(Some(error.to_string()));
     }
 
-    /// How often the machine has failed to give a snapshot, and the last failure.
+    /// Returns how often the machine has failed to produce a snapshot, and the last error message.
     pub fn snapshot_failures(&self) -> (u64, Option<String>) {
         (self.failures.get(), self.last_failure.borrow().clone())
     }

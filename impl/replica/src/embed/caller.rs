@@ -1,4 +1,4 @@
-//! The client's side of a session: it numbers commands, and knows when a retry is safe.
+//! The client's side of a session. It numbers commands and decides whether a retry is safe.
 
 use super::encoding::{CommandId, Commands, Items, Request, SessionId};
 use ringleader_wire::Command;
@@ -12,7 +12,8 @@ pub struct Caller {
     open: BTreeSet<u64>,
 }
 
-/// One command or batch on its way. Give it back to [`Caller::end`], so that the table can drop its answer.
+/// One command or batch in flight. Pass it to [`Caller::end`] when it is over, so that the session
+/// table can drop its answer.
 #[derive(Debug)]
 pub struct Call {
     session: SessionId,
@@ -21,7 +22,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Its number, which grows with each call of its caller.
+    /// Returns the call's number. Each call of a caller has a higher number than the one before.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
@@ -32,7 +33,7 @@ impl Call {
         self.is_in_doubt = true;
     }
 
-    /// Whether some attempt may have been applied, or may still be.
+    /// Returns whether an earlier attempt may have been applied, or may still be applied.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.is_in_doubt
@@ -40,27 +41,30 @@ impl Call {
 }
 
 impl Caller {
-    /// A caller with an id that no other has had, such as a random one.
+    /// Creates a caller. `id` must never have been used by another caller, so a random number is a
+    /// good choice.
     #[must_use]
     pub fn new(id: u64) -> Self {
         Self { session: SessionId { caller: id, since: 0 }, last_number: 0, open: BTreeSet::new() }
     }
 
-    /// Numbers a new command.
+    /// Begins a call and assigns it the next number.
     pub fn begin(&mut self) -> Call {
         self.last_number += 1;
         self.open.insert(self.last_number);
         Call { session: self.session, number: self.last_number, is_in_doubt: false }
     }
 
-    /// The write for an attempt of a call, in the first version. It may be sent any number of times.
+    /// Encodes a call with a single command, in the first version of the request format. The
+    /// request may be sent any number of times.
     #[must_use]
     pub fn request(&self, call: &Call, command: &[u8]) -> Command {
         Request::Apply(self.id_of(call), command).encode()
     }
 
-    /// The same for a batch of commands that need the version `required` of the application. Every attempt of the call
-    /// must carry the same commands.
+    /// Encodes a call with a batch of commands that need version `required` of the application. The
+    /// request may be sent any number of times, but every attempt of the call must carry the same
+    /// commands.
     #[must_use]
     pub fn batch<'a>(
         &self,
@@ -83,11 +87,13 @@ impl Caller {
         CommandId { session: call.session, number: call.number, first_open }
     }
 
-    /// Handles [`Response::Expired`](super::Response::Expired), and returns whether the call may go on. One
-    /// that is in doubt may not: it would get a new id, and could be applied twice.
+    /// Handles [`Response::Expired`](super::Response::Expired), and returns whether the call may be
+    /// retried. A call that is in doubt may not be retried, because it would get a new id and could
+    /// be applied twice.
     #[must_use]
     pub fn renew(&mut self, call: &mut Call, index: u64) -> bool {
-        // Perhaps only its answer was evicted. The session then lives on, and still orders the later calls.
+        // Keep the session. Perhaps only this call's answer was evicted, in which case the session
+        // still exists and orders the later calls.
         if call.is_in_doubt {
             return false;
         }

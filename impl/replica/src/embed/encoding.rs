@@ -1,5 +1,5 @@
-//! The bytes of requests and responses. Logs and snapshots store them, so they never change within a
-//! version: see `docs/reference/storage-format.md`.
+//! The binary encoding of requests and responses. Logs and snapshots store these bytes, so the
+//! encoding must never change within a format version. See `docs/reference/storage-format.md`.
 
 use super::members::{Amendment, TableEdit};
 use crate::state::StateError;
@@ -13,21 +13,24 @@ use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 pub const BYTES_MAX: usize = 4 << 20;
 const _: () = assert!(BYTES_MAX + 64 <= COMMAND_LENGTH_MAX && BYTES_MAX < ANSWER_LENGTH_MAX);
 
-/// The most bytes of answers in the response to a batch, unless the first answer alone is longer. The caller takes the
-/// other answers from its own member's copy of the machine.
+/// The limit on the total size of the answers in the response to a batch. The first answer is
+/// always included, however long it is. The caller gets the answers that do not fit from its own
+/// member's copy of the machine.
 pub const ANSWERS_BYTES_MAX: usize = 1 << 20;
 
-/// The first byte of a request. It tells an embedded cluster's requests from those of the database.
+/// The first byte of every request. It distinguishes an embedded cluster's requests from the
+/// database's.
 const MAGIC: u8 = b'E';
-/// The first version of requests and snapshots. It is still written for all that it can express, so that an earlier
-/// release can share a cluster with this one.
+/// The first format version of requests and snapshots. Everything that this version can express is
+/// still written in it, so that an earlier release can share a cluster with this one.
 pub(super) const VERSION: u8 = 1;
 /// The version that adds the member table and states on disk.
 pub(super) const SECOND_VERSION: u8 = 2;
-/// The version that adds batches, the cluster's id, versions of the application, digests and amendments.
+/// The format version that adds batches, the cluster id, application versions, digests and member
+/// amendments.
 pub(super) const THIRD_VERSION: u8 = 3;
 
-/// A sequence of byte strings, each after its length in four bytes.
+/// A sequence of byte strings, each prefixed with its length as four bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Items<'a>(pub &'a [u8]);
 
@@ -60,32 +63,33 @@ impl<'a> Iterator for Items<'a> {
 /// The commands of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Commands<'a> {
-    /// The version of the application that they need.
+    /// The application version that the commands need.
     pub(super) required: u64,
     pub(super) count: u64,
     pub(super) items: Items<'a>,
 }
 
 impl Commands<'_> {
-    /// Whether there are as many commands as the count says, and at least one.
+    /// Returns whether the batch is not empty and holds exactly `count` commands.
     pub(super) fn is_well_formed(&self) -> bool {
         let mut items = self.items;
         self.count > 0 && items.by_ref().count() as u64 == self.count && items.0.is_empty()
     }
 }
 
-/// Names a command or a batch, so that a retry is recognized.
+/// Identifies a command or a batch, so that a retry can be recognized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandId {
     pub(super) session: SessionId,
     pub(super) number: u64,
-    /// The caller no longer waits for any command with a lower number.
+    /// The caller's lowest open call number. The caller is not waiting for any command with a lower
+    /// number.
     pub(super) first_open: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SessionId {
-    /// Random for each caller.
+    /// The caller's random id.
     pub(super) caller: u64,
     /// A log index that precedes every command of the session.
     pub(super) since: u64,
@@ -95,36 +99,39 @@ pub(super) struct SessionId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Request<'a> {
-    /// Writes: applies a command once.
+    /// A write that applies a command exactly once.
     Apply(CommandId, &'a [u8]),
-    /// Writes: reserves an unused id for the member at this address. Repeating it changes nothing.
+    /// A write that reserves an unused id for the member at this address. Repeating it changes
+    /// nothing.
     Register(ReplicaId, &'a str),
-    /// Writes: marks a founder's or a registered id as used up.
+    /// A write that marks the id of a founder or a registered member as used up.
     Retire(ReplicaId),
-    /// Reads the state machine.
+    /// A read that queries the state machine.
     Query(&'a [u8]),
-    /// Reads the [`Members`](super::Members) in the encoding of the first version.
+    /// A read that returns the [`Members`](super::Members) in the first format version.
     Members,
-    /// Reads the same in the encoding of the second version.
+    /// A read that returns the members, including the member table, in the second format version.
     Table,
-    /// Reads the index of the last applied command.
+    /// A read that returns the log index of the last applied request.
     Applied,
-    /// Writes: changes the member table.
+    /// A write that changes the member table.
     Edit(TableEdit<'a>),
-    /// Writes: applies commands once, and only after the session's earlier batches.
+    /// A write that applies a batch of commands exactly once, and only after the session's earlier
+    /// batches.
     Batch(CommandId, Commands<'a>),
-    /// Writes: gives the cluster its id, unless it has one.
+    /// A write that sets the cluster id, unless the cluster already has one.
     Found([u8; 16]),
-    /// Writes: records the version of the application that a member runs.
+    /// A write that records which application version a member runs.
     Announce(NodeId, u64),
-    /// Writes: has every member take a digest of its state.
+    /// A write that makes every member compute a digest of its state.
     Compare,
-    /// Writes: changes what a member is to be, or its address. The set holds the founders, for the conversion.
+    /// A write that changes a member's intended role or its address. The set holds the founders,
+    /// which are needed if the member list must first be converted to a member table.
     Amend(ReplicaSet, NodeId, Amendment<'a>),
 }
 
 impl<'a> Request<'a> {
-    /// The request as a command of the host.
+    /// Encodes the request as a command for the host.
     #[must_use]
     pub fn encode(&self) -> Command {
         let mut out = Writer(Vec::with_capacity(self.length_hint()));
@@ -169,7 +176,8 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// How many indexes an entry takes beyond its own. Each command of a batch has one, whether it is applied or not.
+    /// Returns how many application indexes an entry uses in addition to its own. Each command of a
+    /// batch uses one index, whether or not it is applied.
     pub(super) fn extra_indexes(bytes: &[u8]) -> u64 {
         match Request::decode(bytes) {
             Ok(Some(Request::Batch(_, commands))) => commands.count.saturating_sub(1),
@@ -188,8 +196,9 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// `None` for bytes that are no request. A later version is an error: the members that understand it
-    /// apply it, so this one must not skip it.
+    /// Decodes a request, or returns `None` if the bytes are malformed. A later format version is
+    /// an error: members that understand the request will apply it, so this member must not skip
+    /// it.
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Option<Self>, StateError> {
         match bytes {
             [MAGIC, VERSION, body @ ..] => Ok(Self::decode_body(Reader(body))),
@@ -242,28 +251,29 @@ pub(super) fn later_version(of: &str, found: u8) -> StateError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Response<'a> {
-    /// The answer.
+    /// The request succeeded with this answer.
     Done(&'a [u8]),
-    /// The state machine has run, and its answer of this length exceeds [`BYTES_MAX`].
+    /// The state machine ran the request, but its answer exceeds [`BYTES_MAX`]. Holds the answer's
+    /// length.
     TooLong(u64),
-    /// At this log index the session table no longer knew whether the command was applied. This attempt
-    /// has had no effect.
+    /// The session table could not determine whether the command had been applied before, so this
+    /// attempt had no effect. Holds the log index of the attempt.
     Expired(u64),
-    /// The request has had no effect, for this reason.
+    /// The request was refused for the given reason, and had no effect.
     Refused(&'a str),
     /// The command was applied before, and this member no longer has its answer.
     Lost,
-    /// A batch was applied by this entry. The items are the responses to its first commands: see
-    /// [`ANSWERS_BYTES_MAX`].
+    /// A batch was applied. Holds the log index of the entry that applied it, and the responses to
+    /// as many of its first commands as fit in [`ANSWERS_BYTES_MAX`].
     Answers(u64, Items<'a>),
     /// An earlier batch of the session has not been applied yet. This attempt has had no effect.
     Early,
-    /// A batch has had no effect, because it needs a later version of the application than some member runs.
+    /// A batch had no effect, because it needs a later application version than some member runs.
     NeedsUpgrade(&'a str),
 }
 
 impl<'a> Response<'a> {
-    /// The response that carries an answer of the machine.
+    /// Wraps an answer of the machine in a response, or returns `TooLong` if it exceeds the limit.
     #[must_use]
     pub fn of_answer(answer: &'a [u8]) -> Self {
         if answer.len() > BYTES_MAX {
@@ -291,18 +301,18 @@ impl<'a> Response<'a> {
         self.with_parts(|parts| parts.concat().into())
     }
 
-    /// Appends the response as one of some [`Items`].
+    /// Appends the encoded response to a sequence of [`Items`].
     pub fn push_to(&self, items: &mut Vec<u8>) {
         self.with_parts(|parts| Items::push(items, parts));
     }
 
-    /// The response in a host's answer, or `None` if it holds none.
+    /// Decodes the response from a host's answer. Returns `None` if it is malformed.
     #[must_use]
     pub fn decode(answer: &'a Command) -> Option<Self> {
         Self::from_bytes(answer.as_bytes())
     }
 
-    /// The response in an item, or `None` if it holds none.
+    /// Decodes the response from an item. Returns `None` if it is malformed.
     #[must_use]
     pub fn from_bytes(bytes: &'a [u8]) -> Option<Self> {
         let mut answer = Reader(bytes);
@@ -333,7 +343,7 @@ impl Writer {
         self.rest(&value.to_le_bytes())
     }
 
-    /// A set of slots, as the bits of a number.
+    /// Appends a set of slots as a bit mask.
     pub(super) fn set(&mut self, set: ReplicaSet) -> &mut Self {
         self.u64(set.iter().map(|id| 1 << id.0).sum())
     }
@@ -342,19 +352,19 @@ impl Writer {
         self.u64(session.caller).u64(session.since).u64(number).u64(first_open)
     }
 
-    /// A byte string after its length.
+    /// Appends a byte string, prefixed with its length.
     pub(super) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         self.u64(bytes.len() as u64).rest(bytes)
     }
 
-    /// A byte string that reaches to the end.
+    /// Appends bytes without a length prefix.
     pub(super) fn rest(&mut self, bytes: &[u8]) -> &mut Self {
         self.0.extend_from_slice(bytes);
         self
     }
 }
 
-/// Takes what a [`Writer`] has appended.
+/// Reads the values that a [`Writer`] has appended.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {

@@ -1,16 +1,20 @@
-//! The id that tells a cluster from an earlier one with the same name and founders.
+//! The cluster id, which distinguishes a cluster from an earlier one with the same name and
+//! founders.
 //!
-//! Members compare ids in the same handshake as the nodes of the database. A member begins with a *provisional* id, which
-//! follows from its settings, and which earlier releases keep for ever. The first leader that may do so draws the
-//! *final* id, and commits it to the log. Members also learn that id from each other. Both ends of a connection call
-//! [`Lineage::meet`], and either can refuse.
+//! Members compare ids in the same handshake that the database's nodes use. A member starts with a
+//! *provisional* id that is derived from its settings (earlier releases keep that id forever). The
+//! first leader that is allowed to do so generates a random *final* id and commits it to the log.
+//! Members also learn the final id from each other. Both ends of a connection call
+//! [`Lineage::meet`], and either end can refuse the connection.
 //!
-//! | Bytes | Content of every id but the hash of the settings itself |
+//! The provisional id is normally just the hash of the settings. Every other id has this layout:
+//!
+//! | Bytes | Content |
 //! |---|---|
 //! | 0 to 4 | A part of the hash of the settings |
 //! | 5 | How the cluster began: as a new one, under an earlier release, or from a backup |
 //! | 6 to 9 | The checksum of the backup, or 0 |
-//! | 10 to 15 | Random bits, or 0 in the provisional id of a cluster that is founded from a backup |
+//! | 10 to 15 | Random bits, or 0 in the provisional id of a cluster that is created from a backup |
 //!
 //! Invariants:
 //! * `LINEAGE-1` members with different final ids never connect.
@@ -23,27 +27,28 @@ const NEW: u8 = 1;
 const UPGRADED: u8 = 2;
 const RESTORED: u8 = 3;
 
-/// Where the random bits begin.
+/// The offset of the random bytes in an id.
 const RANDOM: usize = 10;
 
-/// How a member's directory began.
+/// How a member's data directory was initialized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Origin {
-    /// An earlier release has used it.
+    /// An earlier release has used the directory.
     Earlier,
-    /// It is a founder's, and began empty.
+    /// The directory belongs to a founder, and started empty.
     Founder,
-    /// It began empty, and its member has met one that an earlier release runs or has run.
+    /// The directory started empty, and its member has met a peer that runs or has run an earlier
+    /// release.
     Mixed,
-    /// It is that of a member which joins, and began empty.
+    /// The directory belongs to a member that joins an existing cluster, and started empty.
     Joiner,
-    /// It is a founder's, and began with the backup that has this checksum.
+    /// The directory belongs to a founder, and was initialized from the backup with this checksum.
     Backup(u32),
 }
 
 impl Origin {
-    /// The store's record of an origin.
+    /// Encodes the origin as a record for the store.
     #[must_use]
     pub fn encode(self) -> Vec<u8> {
         match self {
@@ -68,25 +73,26 @@ impl Origin {
         })
     }
 
-    /// Whether such a leader may draw the final id before it has heard from every member. Otherwise a member that is down
-    /// might run an earlier release, and would be locked out.
+    /// Returns whether a leader with this origin may generate the final id before it has heard from
+    /// every member. With any other origin the leader must wait, because a member that is down
+    /// might run an earlier release and would be locked out.
     #[must_use]
     pub fn founds_at_once(self) -> bool {
         matches!(self, Self::Founder | Self::Backup(_))
     }
 }
 
-/// The ids that one member may have.
+/// The inputs from which a member derives its provisional and final cluster ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lineage {
     /// The hash of the cluster's name, its founders and its kind of state.
     pub settings: Id,
-    /// How the member's directory began.
+    /// How the member's data directory was initialized.
     pub origin: Origin,
 }
 
 impl Lineage {
-    /// The id of this member until it learns the final one.
+    /// Returns the id that this member uses until it learns the final id.
     #[must_use]
     pub fn provisional(self) -> Id {
         if let Origin::Backup(checksum) = self.origin {
@@ -96,7 +102,7 @@ impl Lineage {
         }
     }
 
-    /// The final id that this member proposes as the leader.
+    /// Generates the final id that this member proposes when it is the leader.
     #[must_use]
     pub fn draw(self, random: u64) -> Id {
         let mut id = match self.origin {
@@ -108,16 +114,18 @@ impl Lineage {
         id
     }
 
-    /// Whether an id of this member is the final one.
+    /// Returns whether `id` is a final id rather than a provisional one.
     #[must_use]
     pub fn is_final(self, id: Id) -> bool {
         id != self.settings && id[RANDOM..].iter().any(|&byte| byte != 0)
     }
 
-    /// The id that this member has after it has met another, or `None` if that one belongs to another cluster.
+    /// Compares this member's id with a peer's during the handshake. Returns the id that this
+    /// member should use from now on, or `None` if the peer belongs to another cluster.
     #[must_use]
     pub fn meet(self, own: Id, theirs: Id) -> Option<Id> {
-        // A member that still has the hash of its settings decides for itself.
+        // If the peer's id is still the hash of the settings, the peer's own call of `meet` decides
+        // whether it may join.
         if theirs == own || theirs == self.settings {
             return Some(own);
         }
@@ -137,8 +145,9 @@ impl Lineage {
         }
     }
 
-    /// An id without its random bits. Its first byte is inverted, so that no hash of the same name and founders looks like
-    /// it. The last byte of that hash tells the two kinds of state apart.
+    /// Builds an id without its random bits. The first byte is inverted, so that the id cannot be
+    /// mistaken for a hash of the same name and founders. The last byte of the hash is included
+    /// because it distinguishes the two kinds of state.
     fn id(self, beginning: u8, checksum: u32) -> Id {
         let mut id = Id::default();
         id[..4].copy_from_slice(&self.settings[..4]);

@@ -1,7 +1,9 @@
 //! The replicated list of members and their addresses.
 //!
-//! A cluster begins in the form of the first version: each member is a voter, and its id is its slot in Raft. The first
-//! learner, id above 63, amendment or recovery converts that to a [`MemberTable`], for good.
+//! A cluster starts with the member list of the first format version, in which each member is a
+//! voter and its id is its slot in Raft. The list is permanently converted to a [`MemberTable`] the
+//! first time that the cluster needs one: for a learner, an id above 63, an amendment or a
+//! recovery. The comments below call this *the conversion*.
 
 use super::encoding::{Reader, Writer};
 use ringleader_core::host::member_table::{Edit, EditRefusal, MemberTable, Standing};
@@ -11,11 +13,12 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_wire::codec;
 use std::collections::BTreeMap;
 
-/// Why a request of the first version is refused after the conversion. The caller sends an [`Edit`] instead.
+/// The reason for refusing a first-version request once the cluster has a member table. The caller
+/// then sends an [`Edit`] instead.
 pub const NEEDS_TABLE: &str = "the cluster has a member table";
-/// Why a new member is refused until slots have been released.
+/// The reason for refusing a new member while all slots are taken. Slots must be released first.
 pub const NO_FREE_SLOT: &str = "no slot is free";
-/// Why an edit is refused that has come too early or too late. The caller tries again.
+/// The reason for refusing an edit that arrived too early or too late. The caller tries again.
 pub const OUTDATED: &str = "the members have changed meanwhile";
 
 const USED_ID: &str = "another member has or had this id; choose an unused one";
@@ -23,7 +26,8 @@ const UNKNOWN_ID: &str = "no member has or had this id";
 const LAST_VOTER: &str = "no member would be left to vote";
 const TOO_LATE: &str = "this member no longer votes, so it is too late to cancel the change";
 
-/// The table grows by a few bytes with each former member, so this suffices for 400,000 of them.
+/// The size limit of the encoded member table. The table grows by a few bytes with each former
+/// member, so this is enough for 400,000 of them.
 const TABLE_BYTES_MAX: usize = super::BYTES_MAX;
 
 /// The members of a cluster, as of the last applied entry.
@@ -32,22 +36,25 @@ const TABLE_BYTES_MAX: usize = super::BYTES_MAX;
 pub struct Members {
     /// The slots that vote.
     pub voters: ReplicaSet,
-    /// Before the conversion: the ids whose removal was requested.
+    /// The ids whose removal was requested. Used only until the cluster has a member table.
     pub retired: ReplicaSet,
-    /// Before the conversion: the addresses of the members that are no founders.
+    /// The addresses of the members other than the founders. Used only until the cluster has a
+    /// member table.
     pub addresses: BTreeMap<ReplicaId, String>,
-    /// After the conversion: the table, and the addresses of its members that are no founders.
+    /// The member table, once the cluster has one, and the addresses of its members other than the
+    /// founders.
     table: Option<(MemberTable, BTreeMap<NodeId, String>)>,
 }
 
-/// An edit of the member table, with what else it needs.
+/// An edit of the member table, together with the data needed to apply it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TableEdit<'a> {
-    /// The founders, for the conversion.
+    /// The founders, which are needed if this edit creates the member table.
     pub founders: ReplicaSet,
     /// The edit.
     pub edit: Edit,
-    /// The address of a member that is admitted. It may be empty if that member is listed already.
+    /// The address of the member that the edit admits. It may be empty if that member is already
+    /// listed.
     pub address: &'a str,
 }
 
@@ -64,15 +71,15 @@ impl<'a> TableEdit<'a> {
     }
 }
 
-/// A change of a listed member that the second version lacks.
+/// A change to a listed member that the second format version cannot express.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Amendment<'a> {
-    /// The member is to be a learner.
+    /// Make the member a learner.
     Demote,
-    /// The member, which still votes, is to stay a voter.
+    /// Keep the member as a voter. It must still be voting.
     Reinstate,
-    /// The member, which does not vote, is at this address.
+    /// Change the member's address. It must not be voting.
     Move(&'a str),
 }
 
@@ -95,7 +102,8 @@ impl<'a> Amendment<'a> {
     }
 }
 
-/// The response to a refused edit. The sessions of no version store it, so its wording may change.
+/// Returns the message for a refused edit. No version stores these messages in its session table,
+/// so the wording may change.
 fn explain(refusal: EditRefusal) -> &'static str {
     match refusal {
         EditRefusal::UsedId => USED_ID,
@@ -110,13 +118,13 @@ fn explain(refusal: EditRefusal) -> &'static str {
 }
 
 impl Members {
-    /// The member table, once there is one.
+    /// Returns the member table, if the cluster has one.
     #[must_use]
     pub fn table(&self) -> Option<&MemberTable> {
         self.table.as_ref().map(|(table, _)| table)
     }
 
-    /// The members that are listed, in either form.
+    /// Returns the listed members, whether or not the cluster has a member table.
     #[must_use]
     pub fn listed(&self) -> Vec<(Member, Standing)> {
         match self.table() {
@@ -125,20 +133,21 @@ impl Members {
         }
     }
 
-    /// A member that is listed.
+    /// Looks up a listed member by its id.
     #[must_use]
     pub fn member(&self, node: NodeId) -> Option<(Member, Standing)> {
         self.listed().into_iter().find(|(member, _)| member.node == node)
     }
 
-    /// Whether a member with this id has left.
+    /// Returns whether the member with this id has left the cluster.
     #[must_use]
     pub fn has_left(&self, node: NodeId) -> bool {
         let is_gone = |slot| self.retired.contains(slot) && !self.voters.contains(slot);
         self.table().map_or_else(|| node.configured().is_some_and(is_gone), |it| it.has_left(node))
     }
 
-    /// The members that are to receive the log and do not vote, whether or not they are meant to vote later.
+    /// Returns the members that receive the log but do not vote, whether or not they are meant to
+    /// vote later.
     #[must_use]
     pub fn learners(&self) -> Vec<PeerId> {
         let all = self.table().into_iter().flat_map(MemberTable::members);
@@ -146,7 +155,7 @@ impl Members {
         staying.filter(|it| !self.voters.contains(it.slot)).collect()
     }
 
-    /// The addresses of the members that are no founders.
+    /// Returns the addresses of the members other than the founders.
     #[must_use]
     pub fn added(&self) -> BTreeMap<NodeId, String> {
         let first = || self.addresses.iter().map(|(&id, it)| (id.into(), it.clone())).collect();
@@ -186,7 +195,8 @@ impl Members {
         MemberTable::new(slots, (all.collect(), self.retired), (self.voters, index))
     }
 
-    /// Applies the entry `index`. An edit that is refused converts nothing, unless it needs slots to be released.
+    /// Applies the edit in the entry `index`, creating the member table if there is none. A refused
+    /// edit does not create the table, unless it was refused because slots must be released first.
     pub(super) fn edit(
         &mut self,
         index: LogIndex,
@@ -215,7 +225,8 @@ impl Members {
         result
     }
 
-    /// Applies the entry `index`. An amendment that is refused converts nothing.
+    /// Applies the amendment in the entry `index`, creating the member table if there is none. A
+    /// refused amendment does not create the table.
     pub(super) fn amend(
         &mut self,
         (index, founders): (LogIndex, ReplicaSet),
@@ -247,7 +258,7 @@ impl Members {
         Ok(())
     }
 
-    /// Their encoding in the first version, which leaves out the table.
+    /// Encodes the members in the first format version, which leaves out the member table.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
@@ -270,7 +281,7 @@ impl Members {
         Some(Self { voters, retired, addresses, table: None })
     }
 
-    /// Their encoding in the second version.
+    /// Encodes the members in the second format version, which includes the member table.
     #[expect(clippy::missing_panics_doc, reason = "the encoding has no limit")]
     #[must_use]
     pub fn encode_with_table(&self) -> Vec<u8> {

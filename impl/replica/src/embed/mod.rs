@@ -1,25 +1,26 @@
 //! Turns an application's [`StateMachine`] or [`DiskStateMachine`] into the state of a [`Host`](crate::host::Host).
 //!
-//! Applications use `ringleader_node::embed`, which runs it over TCP, and `ringleader_sim::embed`, which
-//! runs it under faults. Everything here but the traits and their types is for those two drivers.
+//! Applications use this module through one of two drivers: `ringleader_node::embed` runs the
+//! machine over TCP, and `ringleader_sim::embed` runs it in a simulation with faults. Apart from
+//! the traits and their types, everything here is meant only for those two drivers.
 //!
-//! A [`Caller`] numbers a batch of commands and encodes it as a [`Request`]. The host replicates that, and
-//! the state applies it unless its session table shows that it has done so before. The caller sends
-//! the same request again until a [`Response`] arrives.
+//! A [`Caller`] numbers a batch of commands and encodes it as a [`Request`]. The host replicates
+//! the request, and the state applies it unless the session table shows that it was applied before.
+//! The caller resends the same request until a [`Response`] arrives.
 //!
 //! | Module | Contents |
 //! |---|---|
 //! | `machine` | the two traits, and the guard against their panics |
 //! | `typed` | the same traits for types that serde encodes |
-//! | `application` | what the ledger and a driver need of either kind of machine |
+//! | `application` | the common interface to both kinds of machine |
 //! | `encoding` | requests, responses, and the integers and byte strings of a snapshot |
-//! | `sessions` | the replicated table of answers, which makes a retry apply once and in order |
+//! | `sessions` | the replicated table of answers, which makes retried commands apply once and in order |
 //! | `members` | the replicated list of members and their addresses |
-//! | `identity` | the id that tells a cluster from an earlier one with the same settings |
+//! | `identity` | the id that distinguishes a cluster from an earlier one with the same settings |
 //! | `caller` | the client's side of a session |
-//! | `bridge` | what a state tells its own member without the log |
-//! | `ledger` | the replicated state of the library itself, and its image in the store |
-//! | `backup` | the file of a backup, and the first snapshot of a cluster that is founded from one |
+//! | `bridge` | local, unreplicated data that the state passes to the member that runs it |
+//! | `ledger` | the library's own replicated state, and its image in the store |
+//! | `backup` | the backup file, and the first snapshot of a cluster that is created from a backup |
 //! | `state` | the adapter for a machine in memory |
 //! | `on_disk` | the adapter for a machine with its own storage, and the transfer of its snapshots |
 
@@ -66,12 +67,12 @@ use ringleader_core::host::GroupId;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
 
-/// The one group of an embedded cluster. A member's id is its node id.
+/// The only Raft group of an embedded cluster. A member's replica id equals its node id.
 #[doc(hidden)]
 pub const GROUP: GroupId = GroupId(0);
 
-/// The server's Raft settings, with ticks of a microsecond. There are no leader leases, so reads are
-/// linearizable whatever the clocks do.
+/// Returns the Raft settings that the server uses, with one tick per microsecond. Leader leases are
+/// off, so reads are linearizable however the clocks behave.
 #[doc(hidden)]
 #[must_use]
 pub fn group_config(id: ReplicaId, founders: ReplicaSet, election_timeout: Tick) -> Config {

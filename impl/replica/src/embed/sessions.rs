@@ -1,24 +1,26 @@
 //! The replicated table of client sessions (Ongaro's dissertation, 2014, section 6.3).
 //!
-//! A session keeps the answer to each command until its caller no longer waits for it. The table is
-//! bounded: it evicts the least recently used session, or that session's oldest answers.
+//! A session keeps the answer to each command for as long as its caller may be waiting for it. The
+//! table is bounded: when it is full, it evicts the least recently used session, or that session's
+//! oldest answers.
 //!
-//! Unlike in the source, no entry opens a session. A session's id holds a log index that precedes all its
-//! commands, and the table remembers the last index at which any evicted session was used. An unknown
-//! session that began at or after that index cannot have been evicted, so it is new.
+//! Unlike in the dissertation, opening a session does not take a log entry. Instead, a session's id
+//! contains a log index that precedes all its commands, and the table remembers the last index at
+//! which any evicted session was used. An unknown session that began at or after that index cannot
+//! have been evicted, so it must be new.
 //!
 //! A batch counts as one command here.
 //!
 //! Invariants:
 //! * `ONCE-1` a command id is applied at most once, whatever was evicted.
-//! * `ORDER-1` a batch is applied only after each earlier batch of its session has been applied or given up. One that
-//!   was given up is not applied after a later one.
+//! * `ORDER-1` a batch is applied only after each earlier batch of its session has been applied or
+//!   abandoned by the caller. An abandoned batch is never applied after a later batch.
 
 use super::encoding::{CommandId, Reader, Response, SessionId, Writer};
 use ringleader_wire::Command;
 use std::collections::BTreeMap;
 
-/// What an answer costs beside its bytes.
+/// The number of bytes that each stored answer is charged in addition to its length.
 const ANSWER_OVERHEAD: usize = 64;
 
 #[derive(Debug, Default)]
@@ -26,15 +28,16 @@ pub(super) struct Sessions {
     by_id: BTreeMap<SessionId, Session>,
     /// The last index at which a session that is now evicted was used.
     evicted_upto: u64,
-    /// The cost of all answers.
+    /// The total size of all stored answers, including their overhead.
     bytes: usize,
 }
 
 #[derive(Debug, Default)]
 struct Session {
-    /// The index of its last command.
+    /// The index of the session's last command.
     used: u64,
-    /// Commands below this number are not applied any more, and have no answer here.
+    /// The lowest command number that the session still accepts. Answers to lower numbers have been
+    /// dropped.
     first_kept: u64,
     answers: BTreeMap<u64, Command>,
 }
@@ -56,8 +59,10 @@ impl Session {
 }
 
 impl Sessions {
-    /// The response to the command at `index`, or `None` if that command is certainly new. It must then be applied, and
-    /// [`Sessions::record`] must follow. With `in_order`, a command that has overtaken another gets [`Response::Early`].
+    /// Decides whether the command at `index` may be applied. Returns `None` if the command is
+    /// certainly new: the caller must then apply it and call [`Sessions::record`]. Otherwise
+    /// returns the response to send instead. If `in_order` is set, a command that has overtaken an
+    /// earlier one gets [`Response::Early`].
     pub(super) fn admit(&mut self, index: u64, id: CommandId, in_order: bool) -> Option<Command> {
         if id.session.since < self.evicted_upto && !self.by_id.contains_key(&id.session) {
             return Some(Response::Expired(index).encode());
@@ -76,7 +81,7 @@ impl Sessions {
         (in_order && !is_next).then(|| Response::Early.encode())
     }
 
-    /// Keeps the response to a command that was admitted.
+    /// Stores the response to a command that was admitted.
     pub(super) fn record(&mut self, id: CommandId, response: Command) {
         self.bytes += cost(&response);
         let session = self.by_id.get_mut(&id.session).expect("nothing was evicted meanwhile");
@@ -92,8 +97,10 @@ impl Sessions {
         }
     }
 
-    /// The same for a state on disk. Its members may hold [`Response::Lost`] in place of different answers, so only the
-    /// number of answers may decide which commands are still accepted.
+    /// Evicts sessions and answers like `evict`, but for a state on disk. With such a state, each
+    /// member may hold [`Response::Lost`] in place of different answers, so the sizes of the
+    /// answers differ between members. All members must accept the same commands, so eviction
+    /// depends only on the number of answers.
     pub(super) fn evict_by_count(&mut self, sessions_max: usize, bytes_max: usize) {
         self.evict_sessions(sessions_max);
         if self.bytes <= bytes_max {

@@ -1,4 +1,5 @@
-//! Walks a value before it is encoded, to find what would not be decoded as it was.
+//! Walks a value before it is encoded, to detect anything that would not survive encoding and
+//! decoding.
 
 use super::machine::BoxError;
 use serde::Serialize;
@@ -6,9 +7,11 @@ use serde::ser::{self, Error as _};
 
 type Error = rmp_serde::encode::Error;
 
-/// Counts the `Some`s of a value whose content is encoded as nil, which is also the encoding of `None`.
+/// Counts the `Some`s in a value whose content is encoded as nil. They are ambiguous, because
+/// `None` is encoded as nil too.
 ///
-/// Fails if the value has `levels` levels or more. The walk ends there, so no value can overflow the stack.
+/// Fails if the value is nested `levels` or more levels deep. The walk stops at that depth, so no
+/// value can overflow the stack.
 pub(super) fn ambiguous_options(value: &impl Serialize, levels: usize) -> Result<usize, BoxError> {
     let mut count = 0;
     value.serialize(Walk { count: &mut count, depth: 0, levels, is_in_some: false })?;
@@ -17,7 +20,8 @@ pub(super) fn ambiguous_options(value: &impl Serialize, levels: usize) -> Result
 
 struct Walk<'a> {
     count: &'a mut usize,
-    /// The arrays and maps around this place in the encoding, and the first number of them that is refused.
+    /// The number of arrays and maps around the current position in the encoding. The walk fails
+    /// when this reaches `levels`.
     depth: usize,
     levels: usize,
     /// Whether a `Some` begins at this place in the encoding.
@@ -39,7 +43,7 @@ impl Walk<'_> {
     }
 }
 
-/// Methods for values that contain no other.
+/// Generates the serializer methods for scalar values.
 macro_rules! leaves {
     ($($method:ident($($argument:ty),*))*) => {$(
         fn $method(self, $(_: $argument),*) -> Result<(), Error> {
@@ -48,7 +52,8 @@ macro_rules! leaves {
     )*};
 }
 
-/// Methods that begin a container, each with the levels that its encoding has.
+/// Generates the serializer methods that begin a container. The number after each method is how
+/// many nesting levels its encoding adds.
 macro_rules! containers {
     ($($method:ident($($argument:ty),*) $levels:literal)*) => {$(
         fn $method(self, $(_: $argument),*) -> Result<Self, Error> {
@@ -95,13 +100,14 @@ impl ser::Serializer for Walk<'_> {
         self.serialize_none()
     }
 
-    /// Its encoding is an empty array.
+    /// Counts one nesting level, because a unit struct is encoded as an empty array.
     fn serialize_unit_struct(self, _: &'static str) -> Result<(), Error> {
         self.enter(1).map(drop)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
-        // Nested options add nothing to the encoding, but a type can recurse through them alone.
+        // Nested options add no level to the encoding. Count them anyway, because a type can
+        // recurse through options alone.
         let levels = usize::from(self.is_in_some);
         value.serialize(Self { is_in_some: true, ..self.enter(levels)? })
     }
@@ -124,13 +130,14 @@ impl ser::Serializer for Walk<'_> {
         value.serialize(self.enter(1)?)
     }
 
-    /// Types such as addresses must take the same form as for the encoder.
+    /// Returns false like the real encoder, so that types such as IP addresses serialize in the
+    /// same form for both.
     fn is_human_readable(&self) -> bool {
         false
     }
 }
 
-/// The traits for the contents of containers.
+/// Implements serde's traits for the contents of containers.
 macro_rules! contents {
     ($($name:ident { $($method:ident($($key:ty)?))* })*) => {$(
         impl ser::$name for Walk<'_> {

@@ -1,4 +1,5 @@
-//! The adapter between a [`StateMachine`] and the host. The machine's snapshot is part of the ledger's image.
+//! The adapter between an in-memory [`StateMachine`] and the host. The machine's snapshot is stored
+//! as part of the image of the library's own state (the `Ledger`).
 
 use super::application::{Application, EmbeddedState, InMemory, Place};
 use super::bridge::Bridge;
@@ -19,15 +20,18 @@ use std::rc::Rc;
 pub struct Embedded<M> {
     machine: Place<InMemory<M>>,
     ledger: Ledger,
-    /// Whether a replica has changed the machine, so that no other may have it. A new member with an id below 64 starts
-    /// with a replica in the slot of that id, which the member table may replace.
+    /// Whether a replica has changed the machine, after which no other replica may open it. A
+    /// second replica is possible because a new member with an id below 64 starts with a replica in
+    /// the slot of that id, and the member table may then replace that replica.
     is_used: Rc<Cell<bool>>,
-    /// Whether a checkpoint waits for the machine, or for the end of a batch.
+    /// Whether a requested checkpoint is waiting for the machine to come back, or for the end of a
+    /// batch.
     owes_checkpoint: bool,
 }
 
 impl<M: StateMachine + 'static> Embedded<M> {
-    /// The states of a host with this one machine. It is restored from the store, if that has a snapshot.
+    /// Returns the `States` for a host that runs only this machine. The machine is restored from
+    /// the store if the store has a snapshot.
     pub fn states(machine: M, store: Store, limits: Limits, bridge: Rc<Bridge>) -> States<Self> {
         let (machine, is_used) = (Place::new(Box::new(InMemory(machine))), Rc::default());
         let open = move |_, view| {
@@ -56,8 +60,10 @@ impl<M: StateMachine + 'static> Embedded<M> {
         &mut self.ledger.view
     }
 
-    /// Puts an image into the view, and returns false if that has to wait. A `snapshot` that panics has changed nothing,
-    /// so the member goes on with its log and its last image.
+    /// Writes an image of the state to the view. Returns false if that is not possible yet, because
+    /// the machine is on another thread or a batch is partly applied. A panic in the machine's
+    /// `snapshot` changes nothing, so the member then continues with its log and its previous
+    /// image.
     fn save(&mut self) -> Result<bool, StateError> {
         if self.machine.is_empty() || self.ledger.is_within_batch() {
             return Ok(false);
@@ -144,7 +150,8 @@ impl<M: StateMachine + 'static> ReplicatedState for Embedded<M> {
         self.view().checkpointed().map(LogIndex).map_err(failed)
     }
 
-    /// A member that stops within a batch keeps its last image, and applies the log again at its next start.
+    /// Saves an image and makes it durable. A member that stops in the middle of a batch keeps its
+    /// previous image instead, and replays the log at its next start.
     fn checkpoint(&mut self) -> Result<(), StateError> {
         self.save()?;
         self.view().checkpoint().map(drop).map_err(failed)

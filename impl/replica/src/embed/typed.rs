@@ -1,7 +1,8 @@
 //! State machines whose commands, answers and queries are Rust types.
 //!
-//! Values are encoded with serde as `MessagePack`, with the names of fields and variants. So a later release can add a
-//! variant, or a field with `#[serde(default)]`, and still read the commands and snapshots of this one.
+//! Values are encoded with serde as `MessagePack`, including the names of fields and variants. A
+//! later release of the application can therefore add a variant, or a field with
+//! `#[serde(default)]`, and still read older commands and snapshots.
 
 use super::machine::{self, BoxError, Halt, Records};
 use super::shape::ambiguous_options;
@@ -9,10 +10,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 
-/// The state that every member of a cluster holds a copy of. It lives in memory, and its snapshot is its serde encoding.
+/// The application's state, of which every member of a cluster holds a copy. The state lives in
+/// memory, and its serde encoding serves as its snapshot.
 ///
-/// `query` runs on a thread of its own, and commands wait meanwhile. `apply`, `digest` and the encoding of a snapshot run
-/// on the thread that also sends heartbeats, so one call must take less than the election timeout.
+/// `query` runs on a separate thread, and commands wait until it returns. `apply`, `digest` and the
+/// encoding of a snapshot run on the thread that also sends heartbeats, so each call must take less
+/// than the election timeout.
 ///
 /// A state without `apply` does not compile:
 ///
@@ -29,20 +32,21 @@ use std::marker::PhantomData;
 /// }
 /// ```
 pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
-    /// What changes the state.
+    /// A command that changes the state.
     type Command: Serialize + DeserializeOwned;
-    /// What a command returns. Make it a `Result` if a command can be invalid.
+    /// The result of a command. Make it a `Result` if a command can be invalid.
     type Answer: Serialize + DeserializeOwned;
-    /// What reads the state.
+    /// A query that reads the state.
     type Query: Serialize + DeserializeOwned;
-    /// What a query returns.
+    /// The result of a query.
     type Reply: Serialize + DeserializeOwned;
 
-    /// Changes the state and returns the answer for the caller. The index is the same on every member and grows with each
-    /// command, which makes it a fencing token.
+    /// Changes the state and returns the answer for the caller. The index is the same on every
+    /// member and grows with each command, so it can serve as a fencing token.
     ///
-    /// Every member applies the same commands in the same order, and again after a restart. So the result must depend on
-    /// nothing but the state and the arguments: no clock, no random number, no I/O and no iteration over a `HashMap`.
+    /// Every member applies the same commands in the same order, and applies them again after a
+    /// restart. The result must therefore depend only on the state and the arguments: do not use a
+    /// clock, random numbers, I/O or the iteration order of a `HashMap`.
     ///
     /// # Errors
     /// [`Halt`] stops this member and no other. A member also halts at a command that it cannot decode.
@@ -51,31 +55,32 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// Answers a query. A panic fails only that query.
     fn query(&self, query: Self::Query) -> Self::Reply;
 
-    /// The version of the application that a member needs for this command. The command is refused until every member
-    /// has announced that version.
+    /// Returns the application version that a member needs in order to apply this command. The
+    /// command is refused until every member has announced that version.
     fn required_version(_command: &Self::Command) -> u64 {
         0
     }
 
-    /// A hash of the state: see [`machine::StateMachine::digest`].
+    /// Returns a hash of the state. See [`machine::StateMachine::digest`].
     fn digest(&self) -> Option<u64> {
         None
     }
 }
 
-/// [`machine::DiskStateMachine`] with typed commands and queries. Its documentation says what each method must do.
+/// A variant of [`machine::DiskStateMachine`] with typed commands and queries. See that trait for
+/// what each method must do.
 #[expect(clippy::missing_errors_doc, reason = "the untyped trait's documentation covers them")]
 pub trait DiskStateMachine: Send + 'static {
-    /// What changes the state.
+    /// A command that changes the state.
     type Command: Serialize + DeserializeOwned;
-    /// What a command returns. Make it a `Result` if a command can be invalid.
+    /// The result of a command. Make it a `Result` if a command can be invalid.
     type Answer: Serialize + DeserializeOwned;
-    /// What reads the state.
+    /// A query that reads the state.
     type Query: Serialize + DeserializeOwned;
-    /// What a query returns.
+    /// The result of a query.
     type Reply: Serialize + DeserializeOwned;
 
-    /// The index of the last command that the state holds, or 0 for a new state.
+    /// Returns the index of the last command that the state holds, or 0 for a new state.
     fn applied(&self) -> Result<u64, BoxError>;
 
     /// Applies the batch with [`Batch::run`], and stores the index that it returns, all in one transaction.
@@ -87,10 +92,10 @@ pub trait DiskStateMachine: Send + 'static {
     /// Makes the state durable.
     fn sync(&mut self) -> Result<(), BoxError>;
 
-    /// Begins to read the whole state as it is now.
+    /// Returns an iterator over a frozen view of the whole state as it is now.
     fn snapshot(&self) -> Result<Records, BoxError>;
 
-    /// Replaces the whole state, and stores `index` as the last applied command.
+    /// Replaces the whole state, and stores `index` as the last applied index.
     fn restore(&mut self, index: u64, records: Records) -> Result<(), BoxError>;
 
     /// See [`StateMachine::required_version`].
@@ -98,7 +103,7 @@ pub trait DiskStateMachine: Send + 'static {
         0
     }
 
-    /// A hash of the state: see [`machine::StateMachine::digest`].
+    /// Returns a hash of the state. See [`machine::StateMachine::digest`].
     fn digest(&self) -> Result<Option<u64>, BoxError> {
         Ok(None)
     }
@@ -121,7 +126,8 @@ impl<C: DeserializeOwned, A: Serialize> Batch<'_, C, A> {
     }
 }
 
-/// A typed machine as an untyped one, for example for the simulator. Its commands and queries come from [`encode`].
+/// Wraps a typed machine as an untyped one, for example for the simulator. Use [`encode`] to
+/// produce its commands and queries.
 #[derive(Clone, Debug, Default)]
 pub struct Encoded<M>(pub M);
 
@@ -135,10 +141,11 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, BoxError> {
     Ok(bytes)
 }
 
-/// [`encode`] for a value that must arrive as it is.
+/// Encodes a value like [`encode`], and checks that decoding will not change it.
 ///
 /// # Errors
-/// Also when the value is nested too deeply, or one of its `Some`s would be decoded as `None`.
+/// When the value's `Serialize` fails, the value is nested too deeply, or one of its `Some`s would
+/// be decoded as `None`.
 #[doc(hidden)]
 pub fn encode_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, BoxError> {
     encode_within(value, DEPTH_MAX, decode)
@@ -150,7 +157,8 @@ fn encode_within<T: Serialize>(
     decode: fn(&[u8]) -> Result<T, BoxError>,
 ) -> Result<Vec<u8>, BoxError> {
     let (ambiguous, bytes) = (ambiguous_options(value, levels)?, encode(value)?);
-    // A type may tell the two apart by itself, for example by leaving a field out if it is `None`.
+    // Decode the value to see whether a `Some` is really lost. A type may distinguish it from
+    // `None` by itself, for example by omitting a field that is `None`.
     if ambiguous > 0 && ambiguous_options(&decode(&bytes)?, levels)? < ambiguous {
         let why = "it holds a value such as `Some(None)` or `Some(())`, which would be decoded as `None`; \
                    use an enum of your own in place of the outer `Option`";
@@ -169,20 +177,22 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
     Ok(T::deserialize(&mut decoder)?)
 }
 
-/// A command, a query or an answer has fewer levels than this. A deeper value might overflow the stack of a member's thread.
+/// The nesting limit (exclusive) for commands, queries and answers. A deeper value might overflow
+/// the stack of a member's thread.
 const DEPTH_MAX: usize = 256;
 
-/// A snapshot is written only of a state with fewer levels than this.
+/// The nesting limit (exclusive) for the state. No snapshot is written of a deeper state.
 const STATE_DEPTH_MAX: usize = 1024;
 
-/// The stack on which a state is decoded, of which only the used part takes memory. A level takes some kilobytes in a debug
-/// build.
+/// The stack size of the thread that decodes a state. Each nesting level takes a few kilobytes in a
+/// debug build. Only the part of the stack that is used occupies memory.
 const STATE_STACK_BYTES: usize = 128 << 20;
 
 fn decode_state<M: StateMachine>(snapshot: &[u8]) -> Result<M, BoxError> {
     let decode = || {
         let mut decoder = rmp_serde::Deserializer::from_read_ref(snapshot);
-        // A stored snapshot may have been written without the limit.
+        // Allow much deeper nesting here, because a stored snapshot may have been written without
+        // the limit.
         decoder.set_max_depth(8 * STATE_DEPTH_MAX);
         Ok(M::deserialize(&mut decoder)?)
     };
@@ -193,7 +203,8 @@ fn decode_state<M: StateMachine>(snapshot: &[u8]) -> Result<M, BoxError> {
     })
 }
 
-/// The first byte of an answer or a reply. A value follows, or the text of a failure.
+/// The first byte of an answer or a reply: `VALUE` if an encoded value follows, or `FAILURE` if an
+/// error message follows.
 const VALUE: u8 = 0;
 const FAILURE: u8 = 1;
 
@@ -207,7 +218,7 @@ fn output<T: Serialize + DeserializeOwned>(result: Result<T, BoxError>) -> Vec<u
     }
 }
 
-/// Decodes what [`Encoded`] has answered to a command or a query.
+/// Decodes the answer of [`Encoded`] to a command or a query.
 ///
 /// # Errors
 /// When the machine could not decode the query or encode the value, or the bytes hold no value of this type.
@@ -220,7 +231,8 @@ pub fn decode_output<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
     }
 }
 
-/// A member that skipped a command which the others understand would differ from them for ever, so it halts.
+/// Decodes a command, and halts the member if that fails. Skipping a command that the other members
+/// understand would make this member's state diverge permanently.
 fn decode_command<C: DeserializeOwned>(command: &[u8]) -> Result<C, Halt> {
     decode(command).map_err(|error| {
         Halt::new(format!("cannot decode a command, perhaps one of a later release: {error}"))

@@ -1,4 +1,5 @@
-//! What a driver does for a host, and the disk work that it runs on other threads.
+//! The actions that a driver carries out for a host, and the disk tasks that it runs on other
+//! threads.
 
 use super::log_reads::{LogRead, LogReadDone};
 use crate::action::{LogRecord, Outcome};
@@ -12,67 +13,70 @@ use ringleader_wire::packet::Packet;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// An output of a host. The driver carries them out in order.
+/// An output of a host. The driver carries out the actions in order.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum HostAction {
-    /// Hand this to the network; it may be lost.
+    /// Send a packet to another node. The network may lose it.
     Send {
         /// The receiver.
         to: NodeId,
-        /// For its [`super::Host::receive`].
+        /// The packet, which the receiver passes to [`super::Host::receive`].
         packet: Packet,
     },
-    /// Make this durable, after all records before it, and report it by [`super::Host::durable`].
+    /// Make this record durable after all earlier records, then report it with
+    /// [`super::Host::durable`].
     Log {
         /// The stream of the shared log.
         stream: u64,
         /// The record.
         record: LogRecord,
     },
-    /// No replica needs the records before this position any more.
+    /// Trim the shared log. No replica needs the records before `below` anymore.
     TrimLog {
-        /// The first record that is needed.
+        /// The position of the first record that is still needed.
         below: Lsn,
     },
     /// A [`super::Host::request`] has ended.
     Reply {
-        /// Its group.
+        /// The group that the request was for.
         group: GroupId,
         /// The request.
         id: RequestId,
-        /// How it ended.
+        /// The request's outcome.
         outcome: Outcome,
     },
     /// A [`super::Host::assign`] has ended. After a success, its effect is durable.
     Assigned {
         /// The request.
         id: RequestId,
-        /// How it ended.
+        /// Whether the peer list was accepted, or why it was refused.
         result: Result<(), AssignRefusal>,
     },
-    /// Run this on another thread, and pass the result to [`super::Host::complete`].
+    /// Run this task on another thread, and pass the result to [`super::Host::complete`].
     Run(Task),
-    /// This node's replica of a group has started or was removed, or has another term, role, leader,
-    /// configuration or peer list.
+    /// This node's replica of a group has started or was removed, or its term, role, leader,
+    /// configuration or peer list has changed.
     Changed {
         /// The group.
         group: GroupId,
     },
-    /// An invariant is broken: this replica has stopped and refuses requests. The others go on.
+    /// An invariant was violated, so one replica has stopped and refuses requests. The node's other
+    /// replicas keep running.
     Halted {
-        /// Its group.
+        /// The group of the stopped replica.
         group: GroupId,
         /// The invariant.
         invariant: &'static str,
     },
 }
 
-/// What a [`Task`] does. A short kind must not queue behind a long one.
+/// The kind of work that a [`Task`] does. The driver must not queue short kinds of task behind long
+/// ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum TaskKind {
-    /// Reads from the store what a request waits for.
+    /// Reads data from the store that a request is waiting for.
     Fetch,
     /// Writes the store's changes to its files.
     Flush,
@@ -88,7 +92,7 @@ pub struct Task(pub(super) Work);
 pub(super) enum Work {
     Job(Job),
     Read(Box<LogRead>),
-    /// Reads the entries that the relocation of these streams needs.
+    /// Reads from the log the entries that are needed to relocate these streams.
     Gather(BTreeMap<u64, Released>),
 }
 
@@ -106,7 +110,7 @@ impl Task {
         Self(Work::Job(job))
     }
 
-    /// What it does.
+    /// Returns the kind of work that the task does.
     #[must_use]
     pub fn kind(&self) -> TaskKind {
         match &self.0 {

@@ -1,8 +1,9 @@
 //! Flow control: passes a leader's appends through its followers' [send windows](super::window), and sends the
 //! entries that a window has withheld once there is room.
 //!
-//! Withheld entries are not queued, but taken from the log again. Raft's safety requires that every append built here is a
-//! slice of the leader's log with the leader's commit index. The simulator runs this code, but no model does.
+//! Withheld entries are not queued. They are read from the log again when they can be sent. For
+//! Raft's safety, every append built here must be a slice of the leader's log and carry the
+//! leader's commit index. The simulator exercises this code, but the model checker does not.
 
 use super::action::HostAction;
 use super::hosted::HostedReplica;
@@ -37,7 +38,8 @@ struct Follower {
 }
 
 impl Windows {
-    /// Brings the windows up to date, and drops those of followers that are no longer served from the log.
+    /// Updates the windows from the Raft machine's progress, and drops the windows of followers
+    /// that are not being sent log entries anymore.
     fn follow(&mut self, raft: &Group<Command>) {
         if std::mem::replace(&mut self.term, raft.term()) != raft.term() {
             self.followers.clear();
@@ -50,7 +52,7 @@ impl Windows {
         });
     }
 
-    /// Frees the memory of the windows that have nothing to remember.
+    /// Drops the idle windows to free their memory.
     pub(super) fn shrink(&mut self) {
         self.followers.retain(|it| !it.window.is_idle());
         self.followers.shrink_to_fit();
@@ -65,12 +67,13 @@ impl Windows {
     }
 }
 
-/// The progress of a follower, if this replica leads and sends that follower entries.
+/// Returns a follower's progress, if this replica is the leader and is sending log entries to that
+/// follower.
 fn log_progress(raft: &Group<Command>, to: ReplicaId) -> Option<Progress> {
     raft.progress(to).filter(|it| matches!(it.flow, Flow::Stream | Flow::Probe))
 }
 
-/// What the replicas of a host share for sending.
+/// The flow control state that all replicas of a host share.
 #[derive(Default)]
 pub(super) struct FlowControl {
     pub(super) log_reads: LogReads,
@@ -78,7 +81,8 @@ pub(super) struct FlowControl {
 }
 
 impl<S: ReplicatedState> Host<S> {
-    /// Gives a replica a message. An answer to an append also updates the windows of that follower and its node.
+    /// Delivers a message to a replica. A response to an append also updates the send windows of
+    /// that follower and of its node.
     pub(super) fn deliver(
         &mut self,
         now: Now,
@@ -107,7 +111,8 @@ impl<S: ReplicatedState> Host<S> {
         replica.accept(now.clock, Event::Receive { from, message })
     }
 
-    /// Lets the groups that wait for the window of a node send, one append at a time, while there is room.
+    /// Gives turns to the groups that are waiting for room in a node's window. Each turn allows one
+    /// append, and turns continue while there is room.
     pub(super) fn serve_waiting_groups(&mut self, now: Now) -> Result<(), StateError> {
         while let Some(group) = self.flow.nodes.values_mut().find_map(|it| it.next_turn(now.timers))
         {
@@ -135,12 +140,14 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
         Self { group, hosted, shared }
     }
 
-    /// Addresses a message, unless the receiver's window withholds it.
+    /// Returns the action that sends a message, or `None` if the receiver's window withholds the
+    /// message.
     pub(super) fn send(&mut self, to: ReplicaId, message: Message<Command>) -> Option<HostAction> {
         self.admits(to, &message, false).then(|| self.hosted.send(self.group, to, message))?
     }
 
-    /// Addresses a message that was read from the disk, unless the receiver's window withholds it.
+    /// Returns the action that sends a message read from the disk, or `None` if the receiver's
+    /// window withholds the message.
     pub(super) fn send_stored(
         &mut self,
         to: ReplicaId,
@@ -149,7 +156,8 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
         self.admits(to, &message, true).then(|| self.hosted.send(self.group, to, message))?
     }
 
-    /// Starts or queues a read that the Raft machine asks for, unless the receiver is paced.
+    /// Starts or queues a log read that the Raft machine has requested. Drops the request if the
+    /// receiver is paced, because pacing issues its own reads.
     pub(super) fn read(&mut self, range: StoredRange) -> Option<HostAction> {
         if self.hosted.windows.get(range.to).is_some_and(|it| it.window.withholds()) {
             return None;
@@ -165,7 +173,8 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
         }
         let (raft, bytes) = (replica.group(), length_of(entries));
         let Some(progress) = log_progress(raft, to).filter(|_| *term == raft.term()) else {
-            // No acknowledgement of this append would count any more.
+            // The append is stale: an acknowledgment of it would be ignored. Send it only if it is
+            // small.
             return bytes < BULKY_APPEND_BYTES;
         };
         if windows.get(to).is_none()
@@ -184,14 +193,16 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
         })
     }
 
-    /// Sends each paced follower the entries that it has room for, or else the heartbeat that it is owed.
+    /// Sends each paced follower the entries that fit in its window, or otherwise a heartbeat if
+    /// one is due.
     pub(super) fn pace(&mut self, actions: &mut Vec<HostAction>) {
         for place in 0..self.hosted.windows.followers.len() {
             self.pace_one(place, actions);
         }
     }
 
-    /// Sends one follower what is due. Returns `None` if the follower is not paced, or its cursor has left the log.
+    /// Sends the entries or the heartbeat that are due for one follower. Returns `None` if the
+    /// follower is not paced, or if its cursor is not in the log anymore.
     fn pace_one(&mut self, place: usize, actions: &mut Vec<HostAction>) -> Option<()> {
         loop {
             let HostedReplica { replica, windows, stream, .. } = &mut *self.hosted;
@@ -230,8 +241,8 @@ impl<'a, S: ReplicatedState> Sender<'a, S> {
     }
 }
 
-/// The first of the entries after `prev` up to `last`, as many as fit in one append. The result is
-/// empty only if the first entry must be read from the disk.
+/// Returns the entries after `prev`, up to `last`, as far as they are in memory and fit in one
+/// append. The result is empty only if the first entry must be read from the disk.
 fn entries_in_memory<S: ReplicatedState>(
     replica: &Replica<S>,
     prev: LogIndex,

@@ -1,4 +1,4 @@
-//! One replica of a host, with its timers, its peer list and its places in the host's queues.
+//! One replica of a host, with its timers, its peer list and its entries in the host's queues.
 
 use super::action::HostAction;
 use super::flow::Windows;
@@ -16,46 +16,52 @@ use ringleader_wire::Command;
 use ringleader_wire::packet::{Envelope, Packet};
 use std::collections::BTreeMap;
 
-/// The terms without a leader that have the plain election timeout: the one at a start, and one with a split vote.
+/// The number of consecutive leaderless terms that use the normal election timeout. This allows for
+/// one election at startup and one split vote.
 const PLAIN_ELECTIONS: u32 = 2;
 
-/// How often each further term doubles that timeout.
+/// The maximum number of times that the election timeout is doubled. Each leaderless term beyond
+/// `PLAIN_ELECTIONS` doubles it once.
 const DOUBLINGS_MAX: u32 = 4;
 
-/// An election timeout lasts at least this many round trips. A voter hears from the winner one round trip after its vote,
-/// and the jitter must be several times longer than a message takes, or most votes are split.
+/// The minimum election timeout, in round trips. A voter hears from the winner one round trip after
+/// it has voted. The jitter must also be several times a message's transit time, or most votes
+/// would be split.
 const ELECTION_ROUND_TRIPS: u64 = 4;
 
-/// What [`HostAction::Changed`] is about. The last field is the peer list's version.
+/// The properties whose change triggers a [`HostAction::Changed`]. The last field is the peer
+/// list's version.
 type Summary = (Term, Role, Option<ReplicaId>, ReplicaSet, u64);
 
 pub(super) struct HostedReplica<S: ReplicatedState> {
     pub(super) replica: Replica<S>,
-    /// Its durable record in the registry.
+    /// The replica's durable record in the registry.
     pub(super) record: Record,
-    /// Its stream of the log, which is also the id of its view of the store.
+    /// The id of the replica's log stream, which is also the id of its view of the store.
     pub(super) stream: u64,
     pub(super) timers: Timers,
     pub(super) windows: Windows,
-    /// Its place in the timer queue.
+    /// The time of the replica's entry in the host's timer queue.
     pub(super) queued_at: Option<Tick>,
-    /// Whether it is in the queue of turns.
+    /// Whether the replica is queued for a turn in `Host::work`.
     pub(super) is_ready: bool,
-    /// Whether it is in the list of replicas that may have actions.
+    /// Whether the replica is in the host's list of replicas that may have actions.
     pub(super) is_touched: bool,
-    /// Whether its timers are withheld.
+    /// Whether the replica is asleep, in which case its timers are not armed.
     pub(super) is_asleep: bool,
-    /// The commit index in the last append that it sent.
+    /// The commit index in the last append that the replica sent.
     pub(super) announced: LogIndex,
-    /// When it may send its peer list again.
+    /// The earliest time at which the replica may send its peer list again.
     pub(super) peer_list_due: Tick,
-    /// How often it may still campaign early for the first leadership of its group.
+    /// How many more times the replica may campaign without waiting for a timeout, in order to
+    /// become its group's first leader.
     pub(super) first_campaigns: u8,
-    /// The last term in which it has armed a timer, and how many terms in a row have had no established leader.
+    /// The last term in which the replica armed a timer, and the number of consecutive terms
+    /// without an established leader.
     leaderless: (Term, u32),
-    /// The longest round trip to another member, if that is slow.
+    /// The longest round-trip time to another member over a slow link, or 0 if no link is slow.
     round_trip: Tick,
-    /// A relocation that follows its next actions.
+    /// A relocation to carry out right after the replica's next actions are collected.
     pub(super) relocation: Option<Released>,
     reported: Option<Summary>,
 }
@@ -82,7 +88,8 @@ impl<S: ReplicatedState> HostedReplica<S> {
         }
     }
 
-    /// Addresses a message. One for a slot without a holder is lost.
+    /// Returns the action that sends a message to the node in slot `to`. Drops the message if the
+    /// peer list has no node in that slot.
     pub(super) fn send(
         &mut self,
         group: GroupId,
@@ -98,14 +105,17 @@ impl<S: ReplicatedState> HostedReplica<S> {
         Some(HostAction::Send { to: holder.node, packet: Packet::Raft(envelope, message) })
     }
 
-    /// Takes the longest of these round trips to its members for its next timers.
+    /// Sets `round_trip` to the longest round-trip time to any member of the group. Timers that are
+    /// armed later take it into account.
     pub(super) fn follow_links(&mut self, round_trips: &BTreeMap<NodeId, Tick>) {
         let members = self.record.roster.members.iter();
         let longest = members.filter_map(|it| round_trips.get(&it.node)).max();
         self.round_trip = longest.copied().unwrap_or(Tick(0));
     }
 
-    /// Arms a timer. Raft is safe whenever a timer fires, so a new group need not wait for a timeout.
+    /// Arms a timer, adjusting its delay. The delay is shortened for a new group's first election,
+    /// and lengthened for slow links and after repeated failed elections. Raft is safe no matter
+    /// when a timer fires.
     pub(super) fn arm(&mut self, timer: Timer, delay: Tick, jitter: Tick, now: Tick) {
         if self.is_asleep {
             return;
@@ -119,7 +129,8 @@ impl<S: ReplicatedState> HostedReplica<S> {
             return self.timers.arm(timer, delay, Tick(0), now);
         }
         let (term, count) = self.leaderless;
-        // A leader is established only once it has committed an entry, which needs the same disks as its election.
+        // A leader counts as established only once it has committed an entry, because that commit
+        // waits for the same disks as its election did.
         let is_new_leader =
             raft.is_leader() && raft.log().term_at(raft.commit()) != Some(raft.term());
         let count = if raft.leader().is_some() && !is_new_leader {
@@ -128,9 +139,11 @@ impl<S: ReplicatedState> HostedReplica<S> {
             count.saturating_add((raft.term() > term).into())
         };
         self.leaderless = (raft.term(), count);
-        // Votes must be durable, so on a slow disk every election would time out. A pre-vote needs no disk.
+        // Back off while waiting for votes. Votes must be made durable, so on a slow disk every
+        // election would otherwise time out. A pre-vote needs no disk write.
         let waits_for_votes = timer == Timer::Election && !raft.is_asking();
-        // Until its first commit, a leader gets only answers that wait for a disk, and check-quorum would depose it.
+        // Back off the quorum timer too. Until a leader's first commit, every response to it waits
+        // for a follower's disk, so check-quorum would otherwise depose it.
         let doublings = if waits_for_votes || timer == Timer::Quorum {
             count.saturating_sub(PLAIN_ELECTIONS).min(DOUBLINGS_MAX)
         } else {
@@ -149,12 +162,12 @@ impl<S: ReplicatedState> HostedReplica<S> {
         self.timers.arm(timer, delay, jitter, now);
     }
 
-    /// Whether it has stopped leading since the last [`HostAction::Changed`].
+    /// Returns whether the replica has stopped leading since the last [`HostAction::Changed`].
     pub(super) fn has_resigned(&self) -> bool {
         matches!(self.reported, Some((_, Role::Leader, ..))) && !self.replica.group().is_leader()
     }
 
-    /// Whether a [`HostAction::Changed`] is due.
+    /// Returns whether a [`HostAction::Changed`] is due, and marks the change as reported.
     pub(super) fn take_change(&mut self) -> bool {
         let status = self.replica.status();
         let version = self.record.roster.version;

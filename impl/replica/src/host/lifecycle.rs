@@ -1,7 +1,8 @@
 //! Creates, forks and removes replicas, and changes their peer lists, as the core's [`Registry`] decides.
 //!
-//! Each decision is written to the store at once, in the same flush as the data that it concerns. It takes
-//! effect when that flush is durable. So a replica never votes before its state and its record are safe.
+//! Each decision is written to the store immediately, so that it is part of the same flush as the
+//! data that it concerns. The decision takes effect when that flush is durable. A replica therefore
+//! never votes before its state and its registry record are on disk.
 //!
 //! | key of the record | value |
 //! |---|---|
@@ -20,28 +21,30 @@ use ringleader_wire::{codec, full_recording};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const PREFIX: u8 = b'g';
-/// A peer list has at most 64 members.
+/// The size limit of an encoded registry record. It suffices because a peer list has at most 64
+/// members.
 const RECORD_LENGTH_MAX: usize = 1 << 16;
 
-/// What happens when a version of the store is durable.
+/// A step that is deferred until some version of the store is durable.
 #[derive(Debug)]
 enum Due {
-    /// The replica with this view starts, or gets this peer list if it runs.
+    /// Start the replica with this view, or update its peer list if it is already running.
     Record(GroupId, u64, ringleader_core::host::Record),
-    /// The records of a removed replica's stream may be trimmed.
+    /// Allow the records of a removed replica's stream to be trimmed.
     Release(u64),
     Answer(RequestId),
 }
 
 pub(super) struct Lifecycle<S> {
-    /// It includes the changes that are not durable yet.
+    /// The registry, including the changes that are not durable yet.
     pub(super) registry: Registry,
     open: Option<Opener<S>>,
     /// The views of the replicas that have not started yet.
     unstarted: BTreeMap<GroupId, u64>,
-    /// Those of them whose parent this node led.
+    /// The unstarted replicas that were forked from a group that this node led. They campaign
+    /// early.
     favoured: BTreeSet<GroupId>,
-    /// By the store's version, oldest first.
+    /// The deferred steps, each with the store version that it waits for, oldest first.
     due: VecDeque<(u64, Due)>,
 }
 
@@ -51,7 +54,7 @@ impl<S> Lifecycle<S> {
         Self { registry, open, unstarted, favoured, due }
     }
 
-    /// How often a replica that starts now may campaign without waiting for a timeout.
+    /// Returns how many times a replica that starts now may campaign without waiting for a timeout.
     pub(super) fn first_campaigns(&mut self, group: GroupId) -> u8 {
         if self.favoured.remove(&group) { FIRST_CAMPAIGNS_MAX } else { 0 }
     }
@@ -79,13 +82,14 @@ fn write_entry(
     Ok(())
 }
 
-/// Keeps a configured node from starting its first replica of a home group in a new store (`REGISTRY-1`).
+/// Writes a tombstone for a home group, so that a configured node with a new store does not start
+/// its initial replica of that group (`REGISTRY-1`).
 #[doc(hidden)]
 pub fn give_up_configured(store: &Store, home: GroupId) -> Result<(), StateError> {
     write_entry(store, home, home.0, &Registered::Tombstone(0))
 }
 
-/// The stored registry, and the view of each replica in it.
+/// Loads the registry from the store, and returns it with the view id of each replica.
 pub(super) fn load(
     store: &Store,
     node: NodeId,
@@ -107,9 +111,9 @@ pub(super) fn load(
 }
 
 impl<S: ReplicatedState> Host<S> {
-    /// Gives this node a group's peer list. With `create`, the node also makes an empty replica if it lacks the
-    /// one that the peer list lists. A replica that a newer peer list does not list is removed. A
-    /// [`HostAction::Assigned`] follows.
+    /// Gives this node a group's peer list. If `create` is set and the list includes a replica on
+    /// this node that does not exist yet, the node creates it empty. An existing replica is removed
+    /// if a newer peer list does not include it. The outcome arrives as a [`HostAction::Assigned`].
     ///
     /// # Errors
     /// When the store has failed.
@@ -122,7 +126,8 @@ impl<S: ReplicatedState> Host<S> {
         create: bool,
     ) -> Result<(), StateError> {
         let result = self.take_peer_list(now, group, &{ roster }, create)?;
-        // An earlier call may have made the same change, and it may not be durable yet.
+        // Reply only once all pending changes are durable. Even if this call changed nothing, an
+        // earlier call may have made the same change.
         match (result, self.lifecycle.due.back()) {
             (Ok(()), Some(&(version, _))) => {
                 self.lifecycle.due.push_back((version, Due::Answer(id)));
@@ -163,7 +168,8 @@ impl<S: ReplicatedState> Host<S> {
         Ok(Ok(()))
     }
 
-    /// Starts a group again without its state: see [`Registry::recreate`]. A replica that is about to start stays.
+    /// Restarts a group with an empty state. See [`Registry::recreate`]. Does nothing if a replica
+    /// of the group is already about to start.
     #[doc(hidden)]
     pub fn recreate(&mut self, now: Now, group: GroupId, version: u64) -> Result<(), StateError> {
         let Some(store) = self.store.clone() else { return Ok(()) };
@@ -173,13 +179,13 @@ impl<S: ReplicatedState> Host<S> {
             return Ok(());
         }
         let mut view = store.new_view();
-        // Like a forked state, it stands for the first entry.
+        // Mark entry 1 as applied, as in a forked state.
         view.apply(1, &[]).map_err(StateError::new)?;
         self.replace_replica(now, &store, group, view.id())
     }
 
-    /// Stores the registry's new record of a group, whose state is in `view`. Deletes the replica that the node has held
-    /// of that group, if there is one.
+    /// Stores the registry's new record for a group whose state is in `view`. Deletes the node's
+    /// previous replica of that group, if there is one.
     fn replace_replica(
         &mut self,
         now: Now,
@@ -199,7 +205,7 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    /// Whether a new replica or peer list waits for the disk.
+    /// Returns whether a new replica or peer list is waiting to become durable.
     #[doc(hidden)]
     #[must_use]
     pub fn is_registry_changing(&self) -> bool {
@@ -235,7 +241,8 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    /// A replica has applied a fork. `leads` says whether it leads the parent.
+    /// Creates the replica of a new group after a replica of its parent has applied the fork.
+    /// `leads` says whether this node leads the parent.
     pub(super) fn on_fork(&mut self, now: Now, fork: &Fork, leads: bool) -> Result<(), StateError> {
         let Some(store) = &self.store.clone() else { return Ok(()) };
         if !self.lifecycle.registry.fork(&fork.birth) {
@@ -248,7 +255,7 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    /// Carries out the changes that are durable by now.
+    /// Carries out the deferred steps whose store version has become durable.
     pub(super) fn carry_out_durable_changes(&mut self, now: Now) -> Result<(), StateError> {
         let Some(store) = self.store.clone() else { return Ok(()) };
         let durable = store.durable_version();

@@ -14,7 +14,7 @@ use ringleader_wire::Command;
 use ringleader_wire::limits::ENTRIES_LENGTH_MAX;
 use std::collections::{BTreeMap, VecDeque};
 
-/// A stream, and the peer for which it is read.
+/// A log stream, and the peer for which it is read.
 type Key = (u64, ReplicaId);
 
 /// The task that reads one append.
@@ -42,17 +42,20 @@ fn task(key: Key, range: StoredRange, reader: Option<StoredReader>) -> HostActio
     HostAction::Run(Task(Work::Read(Box::new(LogRead { key, range, reader }))))
 }
 
+/// The host's readers of old log entries.
+///
 /// Invariant: `busy` and `idle` together have at most [`LOG_READERS_MAX`] keys.
 #[derive(Default)]
 pub(super) struct LogReads {
-    /// The appends that wait for a running task.
+    /// The keys that have a running task, each with the reads that are queued behind that task.
     busy: BTreeMap<Key, VecDeque<StoredRange>>,
-    /// The unused readers, and when they are dropped.
+    /// The idle readers, each with the time at which it will be dropped.
     idle: BTreeMap<Key, (StoredReader, Tick)>,
 }
 
 impl LogReads {
-    /// Starts or queues a read. One that does not fit is lost, like a message.
+    /// Starts or queues a read. If the queue is full or no reader is free, drops the read, which
+    /// has the same effect as a lost message.
     pub(super) fn ask(&mut self, stream: u64, range: StoredRange) -> Option<HostAction> {
         let key = (stream, range.to);
         if let Some(queue) = self.busy.get_mut(&key) {
@@ -89,7 +92,7 @@ impl<S: ReplicatedState> Host<S> {
         let mut paced_group = None;
         if let Some(&group) = self.streams.get(&stream)
             && let Some(hosted) = self.replicas.get_mut(&group)
-            // A read that has found nothing is repeated at the next heartbeat, and not at once.
+            // If the read found nothing, do not retry it at once. The next heartbeat retries it.
             && !messages.is_empty()
         {
             let mut sender = Sender::new(group, hosted, &mut self.flow);

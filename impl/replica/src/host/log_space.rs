@@ -1,5 +1,6 @@
-//! Bounds the shared log. It is trimmed up to the first record that some replica needs, and a replica that
-//! needs a very old record has its log relocated.
+//! Bounds the size of the shared log. The log is trimmed up to the first record that any replica
+//! needs. If a replica needs a very old record, its log is *relocated*: copied to the end of the
+//! shared log, so that the old records can be trimmed.
 
 use super::action::{HostAction, Task, Work};
 use super::{Host, Now};
@@ -11,16 +12,16 @@ use ringleader_storage::wal::{Lsn, Recovered};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which records of the log are needed.
+/// Tracks which records of the shared log are still needed.
 #[derive(Debug)]
 pub(super) struct LogSpace {
     /// The first record that each stream needs.
     needed: BTreeMap<u64, Lsn>,
-    /// The same, oldest first.
+    /// The contents of `needed`, ordered by position.
     oldest: BTreeSet<(Lsn, u64)>,
-    /// The last record that is durable.
+    /// The position of the last durable record.
     end: Lsn,
-    /// Where the last [`HostAction::TrimLog`] has let the log begin.
+    /// The position in the last [`HostAction::TrimLog`].
     trimmed: Lsn,
     /// How far the log may grow beyond the first record that a stream needs.
     lag_max: u64,
@@ -51,7 +52,7 @@ impl LogSpace {
         self.end = self.end.max(position);
     }
 
-    /// A stream needs its records from `position` on.
+    /// Records that a stream needs its records from `position` on.
     pub(super) fn hold(&mut self, stream: u64, position: Lsn) {
         assert!(position >= self.trimmed, "HOST-2: stream {stream} needs a trimmed record");
         self.forget(stream);
@@ -59,21 +60,22 @@ impl LogSpace {
         self.oldest.insert((position, stream));
     }
 
-    /// A stream no longer needs its records before `below`.
+    /// Records that a stream does not need its records before `below` anymore.
     pub(super) fn release(&mut self, stream: u64, below: Lsn) {
         if self.needed.get(&stream).is_some_and(|&needed| needed < below) {
             self.hold(stream, below);
         }
     }
 
-    /// A stream needs nothing any more.
+    /// Records that a stream does not need any of its records anymore.
     pub(super) fn forget(&mut self, stream: u64) {
         if let Some(position) = self.needed.remove(&stream) {
             self.oldest.remove(&(position, stream));
         }
     }
 
-    /// Where the log may begin, if that has advanced.
+    /// Returns the position up to which the log may be trimmed, if it has advanced since the last
+    /// call.
     pub(super) fn take_trim(&mut self) -> Option<Lsn> {
         let below = self.oldest.first().map_or(self.end, |&(position, _)| position);
         (below > self.trimmed).then(|| {
@@ -82,13 +84,15 @@ impl LogSpace {
         })
     }
 
-    /// How far the log may grow beyond the first record of a stream with a tiny log.
+    /// Returns how far the shared log may grow beyond the first record of a stream whose own log is
+    /// tiny.
     fn tiny_lag_max(&self) -> u64 {
         let interval = self.lag_max / LOG_PER_RELOCATION;
         (2 * interval + self.needed.len() as u64 * RELOCATION_BYTES_TINY).min(self.lag_max)
     }
 
-    /// The streams that lag, and by how much, if it is time to look for them.
+    /// Returns the streams that hold up trimming, each with its distance from the end of the log.
+    /// Returns no streams unless the log has grown enough since the last search.
     fn take_lagging(&mut self) -> Vec<(u64, u64)> {
         let lag_max = self.tiny_lag_max();
         if self.is_gathering || self.end.0 - self.searched.0 < lag_max / 4 {
@@ -121,8 +125,9 @@ impl<S: ReplicatedState> Host<S> {
             let (bytes, lag_max) = (replica.log_bytes(), self.log_space.lag_max);
             let will_be_trimmed = bytes > RELOCATION_BYTES_CHEAP && replica.leader().is_some();
             let is_early = lag <= lag_max && bytes > RELOCATION_BYTES_TINY;
-            // Copies must free more than they write. Each one makes the other streams lag, so they count together.
-            // The limit for tiny logs already grows with their number.
+            // A relocation must free more space than it writes. Each copy makes the other streams
+            // lag further, so compare the lag with the size of all logs together. Tiny logs are
+            // exempt, because their lag limit already grows with the number of streams.
             let copied = if bytes > RELOCATION_BYTES_TINY { *all_bytes } else { bytes };
             if is_early || lag < 2 * copied || (will_be_trimmed && lag < 4 * lag_max) {
                 continue;

@@ -1,12 +1,15 @@
-//! The host: all replicas of one node, over one log, one store and one timer queue. Like [`Replica`], it does
-//! no I/O. The server and the simulator both run it.
+//! The host runs all replicas of one node over one shared log, one store and one timer queue. Like
+//! [`Replica`], it does no I/O. Both the server and the simulator run it.
 //!
-//! The path of one write, on its leader:
-//! 1. [`Host::request`] passes it to the group's replica, which appends it together with its neighbours.
+//! A write takes this path on its leader:
+//! 1. [`Host::request`] passes the write to the group's replica, which batches it with adjacent
+//!    writes and appends them.
 //! 2. [`Host::take_actions`] yields a log record, and an append for each follower.
-//! 3. [`Host::durable`] reports the record, and [`Host::receive`] the followers' acknowledgements. With a
-//!    majority the entry is committed, and the group joins the queue of turns.
-//! 4. [`Host::work`] applies the entry. If the store must read its disk first, the group waits for a [`Task`].
+//! 3. [`Host::durable`] reports that the record is on disk, and [`Host::receive`] delivers the
+//!    followers' acknowledgments. Once a majority has the entry, it is committed, and the group is
+//!    queued for a turn in `work`.
+//! 4. [`Host::work`] applies the entry. If the store must read its disk first, the group waits for
+//!    a [`Task`].
 //! 5. [`Host::take_actions`] yields the reply.
 //!
 //! A driver repeats four steps:
@@ -16,28 +19,29 @@
 //! 3. [`Host::take_actions`] yields the packets, log records, replies and disk tasks.
 //! 4. It waits for an input or for [`Host::next_deadline`], unless `work` has returned true.
 //!
-//! Only a group that has had an input costs time in a turn.
+//! A pass of this loop spends time only on the groups that have had an input.
 //!
-//! Invariants, beside those of the core's registry:
+//! Invariants, in addition to those in the core's registry:
 //! * `HOST-1` each stream of the log belongs to one replica.
 //! * `HOST-2` the log is never trimmed beyond a record that a replica needs.
-//! * `HOST-3` a running replica keeps its peer id, and the version of its peer list never falls.
-//! * `HOST-4` a replica has at most one place in the timer queue.
+//! * `HOST-3` a running replica keeps its peer id, and the version of its peer list never
+//!   decreases.
+//! * `HOST-4` a replica has at most one entry in the timer queue.
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | `action` | what a driver does for the host |
+//! | `action` | the actions that a driver carries out for the host |
 //! | `hosted` | one replica with its timers and its peer list |
 //! | `start` | recovery, in one pass over the log |
 //! | `lifecycle` | peer lists; creating, forking and removing replicas |
 //! | `peers` | addresses and admission of packets |
-//! | `sleep` | beats between nodes; withholding the timers of idle groups |
+//! | `sleep` | node-level heartbeats; suspending the timers of idle groups |
 //! | `log_space` | trimming the shared log, and relocation |
 //! | `flow`, `window`, `node_window` | bounding the bytes in flight to followers |
 //! | `log_reads` | reading old entries for peers that lag |
 //! | `recorder` | the events of a full flight recording |
 //! | `recovery` | forcing a configuration after the loss of a majority |
-//! | `self_managed` | lasting learners, checkpoints on request, and states with their own disk threads |
+//! | `self_managed` | permanent learners, checkpoints on request, and states with their own disk threads |
 
 mod action;
 mod flow;
@@ -89,28 +93,31 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// The readings of a driver's two clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// The clock of leases. It keeps running while the machine is suspended.
+    /// The time on the clock that leases use. This clock keeps running while the computer is
+    /// suspended.
     pub clock: Tick,
-    /// The clock of timers, and of [`Host::next_deadline`].
+    /// The time on the clock that timers and [`Host::next_deadline`] use.
     pub timers: Tick,
 }
 
 /// The replicas of one node. See the module's documentation.
 ///
-/// After an error of any method the store or the log has failed, and the host must not be used any more.
+/// If any method returns an error, the store or the log has failed, and the host must not be used
+/// again.
 pub struct Host<S: ReplicatedState> {
     config: HostConfig,
     level: FeatureLevel,
     peers: BTreeSet<NodeId>,
-    /// The round trips to the peers whose links are slow.
+    /// The round-trip times to the peers whose links are slow.
     round_trips: BTreeMap<NodeId, Tick>,
-    /// `None` with [`States::Fixed`].
+    /// The shared store, or `None` with [`States::Fixed`].
     store: Option<Store>,
     replicas: BTreeMap<GroupId, Box<HostedReplica<S>>>,
     /// The group of each stream of the log.
     streams: BTreeMap<u64, GroupId>,
     lifecycle: Lifecycle<S>,
-    /// For each group with a timer, one moment at or before its earliest.
+    /// The timer queue. Each group with an armed timer has one entry, at or before the deadline of
+    /// its earliest timer.
     timers: BTreeSet<(Tick, GroupId)>,
     /// The groups that may have something to apply or to answer, in the order of their turns.
     ready: VecDeque<GroupId>,
@@ -124,10 +131,11 @@ pub struct Host<S: ReplicatedState> {
     log_space: LogSpace,
     flow: FlowControl,
     actions: Vec<HostAction>,
-    /// Empty between calls, and kept for its allocation.
+    /// A buffer for one replica's actions. It is empty between calls, and is kept only to reuse its
+    /// allocation.
     scratch: Vec<Action>,
     recorder: Option<Box<Recorder>>,
-    /// Present during a recovery.
+    /// The filter that decides which writes are accepted. It is set only during a recovery.
     write_filter: Option<WriteFilter>,
 }
 
@@ -144,8 +152,9 @@ impl<S: ReplicatedState> Host<S> {
         self.sleeping.neighbors = None;
     }
 
-    /// Sets the round trips to the peers whose links are slow. The groups with a member there get election timeouts of
-    /// several round trips, if the configured one is shorter. Leases keep their length, so safety does not rest on this.
+    /// Sets the round-trip times to the peers whose links are slow. A group with a member on such a
+    /// peer raises its election timeout to several round trips, if the configured timeout is
+    /// shorter. Leases keep their length, so safety does not depend on these times.
     pub fn set_round_trips(&mut self, round_trips: impl IntoIterator<Item = (NodeId, Tick)>) {
         let round_trips: BTreeMap<_, _> = round_trips.into_iter().collect();
         if round_trips != self.round_trips {
@@ -154,8 +163,8 @@ impl<S: ReplicatedState> Host<S> {
         }
     }
 
-    /// Passes a request to this node's replica of a group; a [`HostAction::Reply`] ends it. Returns false if
-    /// there is no such replica.
+    /// Passes a request to this node's replica of a group. The outcome arrives later as a
+    /// [`HostAction::Reply`]. Returns false if the node has no replica of the group.
     pub fn request(&mut self, now: Now, group: GroupId, event: Event) -> Result<bool, StateError> {
         if let Event::Write { id, .. } = event
             && self.is_behind(group)
@@ -177,7 +186,7 @@ impl<S: ReplicatedState> Host<S> {
         self.feed(now, group, event)
     }
 
-    /// Records of a stream are durable.
+    /// Reports that records of a stream have become durable.
     pub fn durable(&mut self, now: Now, stream: u64, written: Written) -> Result<(), StateError> {
         if let Some(&position) = written.positions.last() {
             self.log_space.log_reaches(position);
@@ -188,7 +197,7 @@ impl<S: ReplicatedState> Host<S> {
         self.feed(now, group, written.into_event()).map(drop)
     }
 
-    /// A [`Task`] has run.
+    /// Reports the result of a [`Task`] that the driver has run.
     pub fn complete(&mut self, now: Now, done: Done) -> Result<(), StateError> {
         match done.0 {
             Finished::Job(done) => {
@@ -214,7 +223,8 @@ impl<S: ReplicatedState> Host<S> {
     /// Fires the timers that are due. Then applies entries and answers reads, group after group, until `more`
     /// returns false. Returns whether work is left.
     pub fn work(&mut self, now: Now, mut more: impl FnMut() -> bool) -> Result<bool, StateError> {
-        // An input may have armed a timer again, which then has not fired.
+        // Collect the replicas' actions first. An input may have re-armed a timer, which must then
+        // not fire at its old deadline.
         self.collect(now)?;
         self.beat(now)?;
         self.fire_timers(now)?;
@@ -229,7 +239,7 @@ impl<S: ReplicatedState> Host<S> {
         Ok(!self.ready.is_empty())
     }
 
-    /// Moves everything that the driver is to do to `actions`.
+    /// Appends all actions that the driver must carry out to `actions`.
     pub fn take_actions(
         &mut self,
         now: Now,
@@ -249,7 +259,7 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    /// When [`Host::work`] must be called next, by the clock of timers.
+    /// Returns when [`Host::work`] must be called next, on the timers' clock.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Tick> {
         let timer = self.timers.first().map(|&(at, _)| at);
@@ -260,7 +270,8 @@ impl<S: ReplicatedState> Host<S> {
             .min()
     }
 
-    /// Makes everything that is applied durable, and waits for that. No task may be running.
+    /// Makes all applied entries durable in the store, and blocks until they are. No task may be
+    /// running.
     pub fn checkpoint(&mut self) -> Result<(), StateError> {
         let store = self.store.clone();
         let mut all = || {
@@ -273,8 +284,9 @@ impl<S: ReplicatedState> Host<S> {
         }
     }
 
-    /// Has a leader tell its followers the commit index now, unless entries in flight will soon do so. A
-    /// client that has written through a follower often reads there next.
+    /// Makes a leader send the commit index to its followers now, unless entries in flight will
+    /// soon carry it. This helps a client that has written through a follower, because it often
+    /// reads from that follower next.
     pub fn announce_commit(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
         let Some(hosted) = self.replicas.get(&group) else { return Ok(()) };
         let raft = hosted.replica.group();
@@ -284,7 +296,7 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    /// Advances a repair's snapshot transfer: see [`Replica::donate`].
+    /// Advances the transfer of a repair snapshot. See [`Replica::donate`].
     pub fn donate(
         &mut self,
         group: GroupId,
@@ -293,47 +305,49 @@ impl<S: ReplicatedState> Host<S> {
         self.touch(group).map_or(Ok(Offer::Withdrawn), |it| it.replica.donate(transfer))
     }
 
-    /// This node's replica of a group.
+    /// Returns this node's replica of a group.
     #[must_use]
     pub fn replica(&self, group: GroupId) -> Option<&Replica<S>> {
         self.replicas.get(&group).map(|hosted| &hosted.replica)
     }
 
-    /// The groups of which this node holds a replica.
+    /// Returns the groups of which this node holds a replica.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> {
         self.replicas.keys().copied()
     }
 
-    /// The groups whose replicas have stopped because an invariant is broken.
+    /// Returns the groups whose replicas have stopped because an invariant was violated.
     pub fn halted(&self) -> impl Iterator<Item = GroupId> {
         self.replicas.iter().filter(|(_, it)| it.replica.is_halted()).map(|(&group, _)| group)
     }
 
-    /// The durable peer list of this node's replica. A home group begins without one.
+    /// Returns the durable peer list of this node's replica of a group. A home group starts without
+    /// a peer list.
     #[must_use]
     pub fn roster(&self, group: GroupId) -> Option<&PeerList> {
         Some(&self.replicas.get(&group)?.record.roster).filter(|roster| roster.version > 0)
     }
 
-    /// The node that holds a slot of a group.
+    /// Returns the node that holds a slot of a group.
     #[must_use]
     pub fn node_of(&self, group: GroupId, slot: ReplicaId) -> Option<NodeId> {
         Some(self.replicas.get(&group)?.record.roster.in_slot(slot)?.node)
     }
 
-    /// The node that leads a group, if this node's replica knows it.
+    /// Returns the node that leads a group, if this node's replica knows the leader.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         let hosted = self.replicas.get(&group)?;
         Some(hosted.record.roster.in_slot(hosted.replica.leader()?)?.node)
     }
 
-    /// Whether this node leads a group and throttles its writes because the store or the state machine
-    /// does not keep up. The control group's few writes are always taken.
+    /// Returns whether this node leads the group and is throttling its writes, because the store or
+    /// the state machine cannot keep up. The control group has few writes and is never throttled.
     #[must_use]
     pub fn is_behind(&self, group: GroupId) -> bool {
         self.replica(group).is_some_and(|replica| {
-            // A fixed state applies without delay, so only the log can hold it up. The driver watches that.
+            // A state without a store (`States::Fixed`) applies entries immediately, so only the
+            // log can slow it down, and the driver monitors the log.
             let lags =
                 self.store.is_some() && replica.applying.unapplied_bytes > UNAPPLIED_BYTES_MAX;
             let is_slow = self.is_full() || lags;
@@ -345,7 +359,8 @@ impl<S: ReplicatedState> Host<S> {
         self.store.as_ref().is_some_and(Store::is_full)
     }
 
-    /// The replica of a group, which then gets a turn and has its actions collected.
+    /// Returns the replica of a group, and queues the group for a turn and for the collection of
+    /// its actions.
     fn touch(&mut self, group: GroupId) -> Option<&mut HostedReplica<S>> {
         let hosted = self.replicas.get_mut(&group)?;
         if !std::mem::replace(&mut hosted.is_ready, true) {
@@ -391,8 +406,9 @@ impl<S: ReplicatedState> Host<S> {
             self.touched.push(group);
         }
         let replica = &mut hosted.replica;
-        // A leader applies what it has accepted, so no client is left without an answer. That is bounded,
-        // because it accepts nothing more.
+        // Only followers pause when the store is full. A leader applies the writes that it has
+        // accepted, so that no client is left without an answer. That work is bounded, because the
+        // leader accepts no more writes.
         replica.applying.is_paused =
             is_full && !replica.group().is_leader() && group != GroupId::CONTROL;
         hosted.is_ready = replica.apply_while(now.clock, more)?;
@@ -467,7 +483,8 @@ impl<S: ReplicatedState> Host<S> {
             self.actions.extend(action);
         }
         sender.pace(&mut self.actions);
-        // A timer that is armed for later keeps its place in the queue, so most inputs cost no update.
+        // Requeue the group only if its deadline has moved earlier. Most inputs move it later, and
+        // so do not touch the queue.
         if let Some(at) = hosted.timers.next()
             && hosted.queued_at.is_none_or(|queued| at < queued)
         {

@@ -1,27 +1,29 @@
 //! The send window of one node. All groups share it, because they share the connection to that node.
 //!
-//! A connection delivers in order, so the acknowledgement of an append frees the room of all earlier appends, whichever
-//! group sent them and whether or not they arrived. While the window is full, the groups wait and take turns.
+//! A connection delivers in order. So when an append is acknowledged, no earlier append can still
+//! be in flight, and the room of all of them is freed, whichever group sent them and whether or not
+//! they arrived. While the window is full, the groups wait and then send in round-robin turns.
 
 use crate::limits::{FULL_WINDOW_PROBE_INTERVAL, INFLIGHT_BYTES_MAX};
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::Tick;
 use std::collections::BTreeSet;
 
-/// The number of bytes of entries that were sent to a node up to some point.
+/// A position in the stream of entries sent to a node, as the total number of bytes sent so far.
 pub(super) type Offset = u64;
 
 #[derive(Debug, Default)]
 pub(super) struct NodeWindow {
     sent: Offset,
-    /// Nothing up to here is in flight any more. Invariant: at most `sent`.
+    /// The offset up to which no bytes are in flight anymore. Invariant: at most `sent`.
     acknowledged: Offset,
     waiting: BTreeSet<GroupId>,
-    /// The next turn goes to the first waiting group from this number on.
+    /// The round-robin position. The next turn goes to the first waiting group whose id is at least
+    /// this number.
     next_group: u64,
     /// Whether a group has a turn that it has not used yet.
     has_turn: bool,
-    /// Since when the window has been full without an acknowledgement or a probe.
+    /// The time since which the window has been full, without an acknowledgment or a probe.
     stalled_since: Option<Tick>,
 }
 
@@ -30,7 +32,7 @@ impl NodeWindow {
         self.sent - self.acknowledged >= INFLIGHT_BYTES_MAX as u64
     }
 
-    /// Whether the calling group may send an append of any length.
+    /// Returns whether the calling group may send an append, regardless of the append's length.
     pub(super) fn is_open(&self) -> bool {
         self.has_turn || self.waiting.is_empty() && !self.is_full()
     }
@@ -54,22 +56,24 @@ impl NodeWindow {
         self.waiting.insert(group);
     }
 
-    /// Ends the present turn, if there is one, because its group has sent an append or begun to read one.
+    /// Ends the current turn, if there is one, because its group has sent an append or has begun to
+    /// read one from the disk.
     pub(super) fn use_turn(&mut self) {
         if std::mem::take(&mut self.has_turn) {
             self.stalled_since = None;
         }
     }
 
-    /// Ends the present turn, whether or not its group had anything to send.
+    /// Ends the current turn, whether or not its group had anything to send.
     pub(super) fn end_turn(&mut self) {
         self.has_turn = false;
     }
 
     /// Begins the next turn, and returns its group.
     ///
-    /// The appends that fill the window may be for a replica that never answers. So a full window still gives a turn
-    /// now and then, like the window probe of TCP, and the acknowledgement of that append frees the whole window.
+    /// The window may be filled by appends for a replica that never answers. So even a full window
+    /// gives a turn at intervals, like TCP's window probe. The acknowledgment of that append then
+    /// frees the whole window.
     pub(super) fn next_turn(&mut self, now: Tick) -> Option<GroupId> {
         if self.is_full()
             && now.0 < self.stalled_since.get_or_insert(now).0 + FULL_WINDOW_PROBE_INTERVAL.0

@@ -13,8 +13,8 @@ use ringleader_wire::full_recording;
 use ringleader_wire::packet::{Envelope, Packet};
 
 impl<S: ReplicatedState> Host<S> {
-    /// Handles a packet from another node. One for a group that this node lacks is dropped: no packet
-    /// creates a replica.
+    /// Handles a packet from another node. Drops the packet if this node has no replica of its
+    /// group, because a packet never creates a replica.
     ///
     /// # Errors
     /// When the store has failed.
@@ -50,7 +50,8 @@ impl<S: ReplicatedState> Host<S> {
         let is_full = self.is_full() && group != GroupId::CONTROL;
         let replica = &hosted.replica;
         let limit = if is_full { UNAPPLIED_BYTES_WHILE_FULL } else { UNAPPLIED_BYTES_MAX };
-        // Without committed entries to apply, waiting would free nothing.
+        // Drop entries only if there are committed entries left to apply. Otherwise waiting would
+        // not free any memory.
         let lags = replica.applying.unapplied_bytes > limit && replica.applied < replica.apply_upto;
         let drops_part = matches!(message, Message::SnapshotPart { .. })
             && (is_full || !replica.state.has_room_for_part());
@@ -71,7 +72,8 @@ impl<S: ReplicatedState> Host<S> {
             full_recording::Event::Received(from.slot, message)
         });
         if lags && let Message::Append { entries, .. } = &mut message {
-            // The rest is a heartbeat. The leader sends the entries again.
+            // Without its entries the append acts as a heartbeat. The leader will send the entries
+            // again.
             entries.clear();
         }
         self.deliver(now, group, from.slot, message)

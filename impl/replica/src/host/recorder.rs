@@ -1,7 +1,8 @@
 //! Collects the events of a [full flight recording](ringleader_wire::full_recording), if the driver has asked for one.
 //!
-//! Writes and messages are taken from the actions that the driver gets, and a write is decoded from the bytes of its
-//! record. So the recording shows what the interpreter did, whatever the Raft machine had asked for.
+//! Writes and messages are recorded from the actions that the driver receives, and each write is
+//! decoded from the bytes of its log record. The recording therefore shows what the interpreter
+//! really did, even if that differs from what the Raft machine requested.
 
 use super::Host;
 use super::action::HostAction;
@@ -21,12 +22,12 @@ pub(super) struct Recorder {
     streams: BTreeMap<u64, GroupId>,
     /// The groups whose state may have changed in this turn.
     pub(super) touched: BTreeSet<GroupId>,
-    /// The last state that was recorded of each replica.
+    /// The last recorded state of each replica.
     states: BTreeMap<GroupId, State>,
 }
 
 impl Recorder {
-    /// Records a replica that has had no input yet.
+    /// Records the initial state of a replica that has had no input yet.
     pub(super) fn start<S: ReplicatedState>(&mut self, group: GroupId, hosted: &HostedReplica<S>) {
         let raft = hosted.replica.group();
         let log = raft.log().clone().map(&mut |command| digest(&command));
@@ -42,7 +43,8 @@ impl Recorder {
                 let message = message.clone().map(&mut |command| digest(&command));
                 Some((envelope.group, Event::Sent(envelope.to.slot, message)))
             }
-            // A base or a copy of the log is no write: it only repeats earlier ones.
+            // A base record or a relocated copy of the log does not decode as a write, and is
+            // skipped. Both only repeat earlier writes.
             HostAction::Log { stream, record } => {
                 let write =
                     record::decode(&record.bytes).ok()?.map(&mut |command| digest(&command));
@@ -72,7 +74,8 @@ impl<S: ReplicatedState> Host<S> {
         self.take_recorded()
     }
 
-    /// Takes what was recorded since the last call. The driver stores it before it carries out the actions in it.
+    /// Takes the events recorded since the last call. The driver must store them before it carries
+    /// out the actions that they describe.
     #[doc(hidden)]
     pub fn take_recorded(&mut self) -> Turn {
         self.recorder.as_mut().map(|it| std::mem::take(&mut it.turn)).unwrap_or_default()

@@ -1,4 +1,5 @@
-//! What a recovery from the loss of a majority does on a host. See [`ringleader_core::recovery`].
+//! The host's part in recovering a group that has lost its majority. See
+//! [`ringleader_core::recovery`].
 
 use super::{Host, Now};
 use crate::action::Event;
@@ -9,18 +10,18 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_core::recovery::{Force, Survivor};
 use ringleader_wire::Command;
 
-/// Whether a group may take a write during a recovery.
+/// A predicate that decides whether a group may accept a write during a recovery.
 #[doc(hidden)]
 pub type WriteFilter = Box<dyn Fn(GroupId, &Command) -> bool>;
 
 #[doc(hidden)]
 impl<S: ReplicatedState> Host<S> {
-    /// Begins a recovery, or with `None` ends it.
+    /// Begins a recovery with the given write filter, or ends the recovery if `filter` is `None`.
     pub fn set_recovering(&mut self, filter: Option<WriteFilter>) {
         self.write_filter = filter;
     }
 
-    /// Whether a recovery has begun and not ended.
+    /// Returns whether a recovery is in progress.
     #[must_use]
     pub fn is_recovering(&self) -> bool {
         self.write_filter.is_some()
@@ -49,14 +50,17 @@ impl<S: ReplicatedState> Host<S> {
         })
     }
 
-    /// Has a replica append a forced configuration, unless its log has changed.
+    /// Makes a replica append a forced configuration, unless its log has changed since the recovery
+    /// was planned.
     pub fn force(&mut self, now: Now, group: GroupId, force: Force) -> Result<(), StateError> {
         let message = self.replica(group).and_then(|it| force.message(it.group()));
-        // Raft needs a sender. No voter must get the acknowledgement.
+        // The message needs a sender. Choose a slot that is not a voter, because no voter may
+        // receive the acknowledgment.
         let from =
             (0..ReplicaSet::IDS).map(ReplicaId).rfind(|&it| !force.members.voters.contains(it));
         let Some((from, message)) = from.zip(message) else { return Ok(()) };
-        // A request alone would leave a follower asleep, and so without elections, while its old leader's node lives.
+        // Show the message to the sleep rules too. A request alone would not wake a follower, which
+        // would then hold no election for as long as its old leader's node is alive.
         self.consult(now, group, |sleep, local, out| {
             sleep.on_message(local, force.node, &message, out)
         })?;

@@ -1,4 +1,5 @@
-//! What a group needs of its host if it has no control plane, and a state with storage of its own.
+//! Host methods for a self-managed group: one that has no control plane, and whose state has its
+//! own storage.
 
 use super::{Host, Now};
 use crate::state::{ReplicatedState, StateError};
@@ -7,8 +8,9 @@ use ringleader_core::host::{GroupId, PeerId};
 
 #[doc(hidden)]
 impl<S: ReplicatedState> Host<S> {
-    /// Names a group's lasting learners. Those that the replica's peer list lacks are ignored, and a leader forgets
-    /// them all when it steps down, so the driver repeats the call.
+    /// Sets a group's permanent learners. Learners that are not in the replica's peer list are
+    /// ignored, and a leader forgets all learners when it steps down, so the driver must repeat
+    /// this call.
     pub fn set_learners(
         &mut self,
         now: Now,
@@ -25,7 +27,7 @@ impl<S: ReplicatedState> Host<S> {
         self.touch(group).map_or(Ok(()), |it| it.replica.set_learners(now.clock, slots))
     }
 
-    /// Has a replica begin a checkpoint in its next turn.
+    /// Makes a replica begin a checkpoint in its next turn.
     pub fn request_checkpoint(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
         if let Some(hosted) = self.touch(group) {
             hosted.replica.snapshots.interval.request();
@@ -33,7 +35,8 @@ impl<S: ReplicatedState> Host<S> {
         self.consult(now, group, Sleep::on_request).map(drop)
     }
 
-    /// Has a replica repeat what was pending, because its state's own storage has made progress.
+    /// Makes a replica retry its pending calls. Call this when the state's own storage has made
+    /// progress.
     pub fn repeat_pending(&mut self, group: GroupId) {
         if let Some(hosted) = self.touch(group) {
             hosted.replica.resume();

@@ -1,5 +1,9 @@
-//! Lets idle groups sleep, as the core's [`Sleep`] decides: sends this node's beats, and withholds and
-//! restarts the timers of replicas. Nothing sleeps below feature level 3, where peers know no beats.
+//! Lets idle groups sleep, as the core's [`Sleep`] decides. A sleeping replica runs no timers.
+//! Instead, its node sends one *beat* (a node-level heartbeat) to each peer on behalf of all
+//! groups.
+//!
+//! This module sends the beats, and suspends and restarts the replicas' timers. No group sleeps
+//! below feature level 3, because peers at those levels do not understand beats.
 
 use super::action::HostAction;
 use super::start::HostConfig;
@@ -14,10 +18,10 @@ use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::packet::Packet;
 use std::collections::BTreeSet;
 
-/// The core's machine, and the timer that drives it.
+/// The core's sleep state machine, and the timer that drives it.
 pub(super) struct Sleeping {
     pub(super) rules: Sleep,
-    /// When the next beat is due, by the clock of timers.
+    /// When the next beat is due, on the timers' clock.
     beat_due: Tick,
     /// Caches the peers that get beats. Any change of the peers, the replicas or a peer list resets it to `None`.
     pub(super) neighbors: Option<Vec<NodeId>>,
@@ -31,7 +35,8 @@ impl Sleeping {
 }
 
 impl<S: ReplicatedState> Host<S> {
-    /// Whether this node's replica of a group sleeps: it has no timer running.
+    /// Returns whether this node's replica of a group is asleep, which means that it has no timer
+    /// running.
     #[must_use]
     pub fn is_asleep(&self, group: GroupId) -> bool {
         self.sleeping.rules.is_asleep(group)
@@ -50,7 +55,8 @@ impl<S: ReplicatedState> Host<S> {
         let Some(due) = self.beat_deadline().filter(|&due| due <= now.timers) else {
             return Ok(());
         };
-        // Missed ticks are not made up for: after a pause, the peers' beats may still be in the socket.
+        // Do not catch up on missed ticks. After a pause the peers' beats may still be unread in
+        // the socket, so a burst of ticks could make live peers look silent.
         let interval = self.config.group.heartbeat_interval.0;
         self.sleeping.beat_due = Tick((due.0 + interval).max(now.timers.0 + interval.div_ceil(2)));
         let beat = self.sleeping.rules.beat();
@@ -63,7 +69,7 @@ impl<S: ReplicatedState> Host<S> {
         self.obey(now, outputs)
     }
 
-    /// The peers that share a group with this node. No other peer has a use for its beats.
+    /// Returns the peers that share a group with this node. Only these peers need its beats.
     fn find_neighbors(&self) -> Vec<NodeId> {
         let peer_lists = || self.replicas.values().map(|it| &it.record.roster);
         let listed: BTreeSet<_> =
@@ -88,7 +94,8 @@ impl<S: ReplicatedState> Host<S> {
         group: GroupId,
         notice: Notice,
     ) -> Result<(), StateError> {
-        // The rules must know of a resignation first.
+        // Collect the replica's actions first, so that the sleep rules see a resignation before
+        // they handle the notice.
         self.collect_from(now, group)?;
         let Some(applied) = self.replica(group).map(|replica| replica.applied) else {
             return Ok(());
@@ -99,7 +106,8 @@ impl<S: ReplicatedState> Host<S> {
         .map(drop)
     }
 
-    /// Whether a timer that is due reaches its replica. A leader that tries to sleep skips its heartbeat.
+    /// Returns whether a due timer should be delivered to its replica. A leader that is trying to
+    /// fall asleep skips its heartbeat.
     pub(super) fn admits_timer(
         &mut self,
         now: Now,
@@ -117,7 +125,8 @@ impl<S: ReplicatedState> Host<S> {
         Ok(false)
     }
 
-    /// Asks the rules about a replica, and does what they say. `None` if they do not apply to it.
+    /// Calls `ask` with the sleep rules and a replica's local state, and carries out the resulting
+    /// outputs. Returns `None` if sleeping is disabled, or if the replica is missing or halted.
     pub(super) fn consult<T>(
         &mut self,
         now: Now,
@@ -154,7 +163,7 @@ impl<S: ReplicatedState> Host<S> {
     }
 
     fn pause(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
-        // Shrinking drops what was not collected.
+        // Collect the replica's actions first, because `shrink` would drop them.
         self.collect_from(now, group)?;
         let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
         hosted.is_asleep = true;

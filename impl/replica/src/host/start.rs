@@ -1,4 +1,5 @@
-//! Starts a host: opens every replica's state, and folds all their logs in one pass.
+//! Starts a host. Opens every replica's state, and rebuilds all their Raft logs in one pass over
+//! the shared log.
 
 use super::flow::FlowControl;
 use super::hosted::HostedReplica;
@@ -18,30 +19,34 @@ use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-/// The streams of the log that belong to no replica. The driver uses them, and keeps their records from being
-/// trimmed.
+/// The log streams that are reserved for the driver and belong to no replica. The driver itself
+/// must keep their records from being trimmed.
 pub const JOURNALS: Range<u64> = 64..128;
 
-/// The stream of the records with which a driver measures an idle disk. Nothing reads them.
+/// The stream of the probe records that a driver writes to measure an idle disk. These records are
+/// never read.
 #[doc(hidden)]
 pub const PROBES: u64 = 1 << 62;
 
-/// Opens the state machine of a group's replica on its view of the store. For a replica that starts at run
-/// time it may report [`StateError::pending`], and is then called again.
+/// A function that opens the state machine of a group's replica on its view of the store. For a
+/// replica that is created at run time, the function may return [`StateError::pending`], and is
+/// then called again.
 pub type Opener<S> = Box<dyn Fn(GroupId, View) -> Result<S, StateError>>;
 
 /// Where the state machines of a host come from.
 #[non_exhaustive]
 pub enum States<S> {
-    /// One for each home group, with its own storage. The set of groups is fixed.
+    /// One state machine for each home group, each with its own storage. The set of groups is
+    /// fixed.
     Fixed(Vec<S>),
-    /// All live in one store, which also holds the registry. Groups come and go at run time.
+    /// All state machines live in one store, which also holds the registry. Groups can be created
+    /// and removed at run time.
     Stored {
         /// The node's store.
         store: Store,
         /// How many home groups the cluster has.
         home_groups: u32,
-        /// Opens a state machine.
+        /// The function that opens a state machine.
         open: Opener<S>,
     },
 }
@@ -52,23 +57,25 @@ pub enum States<S> {
 pub struct HostConfig {
     /// This node.
     pub node: NodeId,
-    /// The members of the home groups, and the limits and timing of every group. Its id is not used.
+    /// The members of the home groups, and the limits and timing of every group. The `id` field is
+    /// not used.
     pub group: Config,
-    /// When checkpoints are made, and the like.
+    /// The replicas' tuning parameters, such as the checkpoint interval.
     pub tuning: Tuning,
-    /// Random for each process. It seeds the jitter of timers, and tells peers that this node has restarted.
+    /// A random number that differs for each process. It seeds the jitter of timers, and lets peers
+    /// detect that this node has restarted.
     pub seed: u64,
 }
 
 impl HostConfig {
-    /// The settings with these fields.
+    /// Creates the settings from their fields.
     #[must_use]
     pub const fn new(node: NodeId, group: Config, tuning: Tuning, seed: u64) -> Self {
         Self { node, group, tuning, seed }
     }
 }
 
-/// A replica whose records are being folded.
+/// A replica whose log is being rebuilt from its records.
 struct Recovering<S> {
     group: GroupId,
     record: Record,
@@ -77,7 +84,7 @@ struct Recovering<S> {
 }
 
 impl<S: ReplicatedState> Host<S> {
-    /// Starts a host from what its disk holds, and waits for the disk while it does. Also returns the
+    /// Starts a host from the contents of its disk, blocking on disk reads. Also returns the
     /// records of the [`JOURNALS`].
     ///
     /// # Errors
@@ -151,7 +158,8 @@ impl<S: ReplicatedState> Host<S> {
             let Some(record) = self.lifecycle.registry.record(group).cloned() else { continue };
             let config = record.config(&self.config.group);
             let applied = (!config.log_replicas.contains(config.id)).then(|| state.applied());
-            // Any other stream begins with a copy of its first log.
+            // Only an untrimmed stream of a configured replica holds its whole history. Any other
+            // stream must be recovered from a base record or from a copy of its log.
             let is_whole = !log.trimmed && record.origin == Origin::Configured;
             let fold = Fold::new(is_whole, applied);
             streams.insert(stream, Recovering { group, record, state, fold });
@@ -170,7 +178,7 @@ impl<S: ReplicatedState> Host<S> {
             }
         }
         if let Some(store) = &self.store {
-            // A store that was rebuilt must not take up the streams of the one before it.
+            // A rebuilt store must not reuse the stream ids of the store that it replaces.
             store.reserve_views(last_stream + 1);
         }
         for (stream, Recovering { group, record, state, fold }) in streams {
@@ -186,7 +194,8 @@ impl<S: ReplicatedState> Host<S> {
         Ok(journals)
     }
 
-    /// Starts a replica that has never run. Its first records are a copy of its first log.
+    /// Starts a replica that has never run. The first records that it writes are a copy of its
+    /// initial log.
     pub(super) fn start_new(
         &mut self,
         now: Now,
@@ -195,7 +204,8 @@ impl<S: ReplicatedState> Host<S> {
         state: S,
     ) -> Result<(), StateError> {
         let disk = (OnDisk::of(record.first_log()), self.log_space.end());
-        // It has confirmed no lease, so it need not wait one out from now.
+        // Start at `Tick(0)` rather than now. The replica has never confirmed a lease, so it does
+        // not have to wait for one to expire.
         self.start(Tick(0), ids, record, state, disk)?;
         if let Some(hosted) = self.replicas.get_mut(&ids.0) {
             hosted.relocation = Some(hosted.replica.released());

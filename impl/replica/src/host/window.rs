@@ -1,15 +1,19 @@
 //! The send window of one follower, which bounds the bytes of entries in flight.
 //!
-//! The Raft machine counts entries, because it does not know their sizes. Its appends pass unchanged until this window
-//! or [that of the node](super::node_window) is full, or until the follower needs bulky appends to catch up. From then
-//! on the follower is *paced*: the window keeps a cursor, and only the append that continues at the cursor may leave,
-//! when there is room for it. Pacing ends when the cursor reaches the end of the log.
+//! The Raft machine limits only the number of entries in flight, because it does not know their
+//! sizes. Its appends pass through unchanged until this window or [that of the
+//! node](super::node_window) is full, or until the follower needs large appends to catch up.
+//!
+//! From then on the follower is *paced*. The window keeps a *cursor*, which is the last entry sent.
+//! Only the append that continues at the cursor may be sent, and only when there is room for it.
+//! Pacing ends when the cursor reaches the end of the log.
 //!
 //! Invariants:
-//! * `WINDOW-1` no append in flight ends beyond the cursor. A heartbeat names the cursor, so its answer either
-//!   acknowledges everything in flight or reveals a loss.
-//! * `WINDOW-2` a paced probe carries entries only after the follower has accepted a heartbeat at the cursor. The
-//!   rejections of all earlier appends have arrived by then, so one loss causes one retransmission.
+//! * `WINDOW-1` no append in flight ends beyond the cursor. A heartbeat carries the cursor as its
+//!   previous index, so the response either acknowledges everything in flight or reveals a loss.
+//! * `WINDOW-2` a paced probe carries entries only after the follower has accepted a heartbeat at
+//!   the cursor. The rejections of all earlier appends have arrived by then, so one loss causes one
+//!   retransmission.
 
 use super::node_window::{NodeWindow, Offset};
 use crate::limits::{BULKY_APPEND_BYTES, INFLIGHT_BYTES_MAX};
@@ -17,7 +21,7 @@ use ringleader_core::group::{Flow, Progress};
 use ringleader_core::ids::LogIndex;
 use std::collections::VecDeque;
 
-/// An append with entries, as the window sees it.
+/// The index range and size of an append that carries entries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     pub(super) prev: LogIndex,
@@ -38,10 +42,12 @@ struct InFlight {
 /// What a leader has in flight to one follower.
 #[derive(Debug, Default)]
 pub(super) struct SendWindow {
-    /// The last entries strictly grow, so the Raft machine's limit on entries in flight bounds the queue.
+    /// The unacknowledged appends, oldest first. Their `last` indexes strictly increase, so the
+    /// Raft machine's limit on entries in flight also bounds this queue.
     in_flight: VecDeque<InFlight>,
     bytes: usize,
-    /// The end of the appends that were given up. They may fill the connection until the next acknowledgement.
+    /// The node window's offset at the end of the abandoned appends. They may still occupy the
+    /// connection, so their room is freed only by the next acknowledgment.
     abandoned: Offset,
     /// The last entry sent, while the follower is paced.
     cursor: Option<LogIndex>,
@@ -60,7 +66,8 @@ impl SendWindow {
         self.in_flight.is_empty() && self.cursor.is_none()
     }
 
-    /// Keeps the cursor within what the Raft machine wants sent.
+    /// Moves the cursor into the range that the Raft machine's `progress` allows, and abandons the
+    /// appends beyond it.
     pub(super) fn follow(&mut self, progress: Progress) {
         let Some(cursor) = self.cursor else { return };
         let named = progress.next.previous();
@@ -73,7 +80,8 @@ impl SendWindow {
         self.abandon_after(cursor);
     }
 
-    /// The entry up to which a paced follower may be served now, from a log that ends at `end`.
+    /// Returns the last entry that may be sent to a paced follower now, or `None` if no entry may
+    /// be sent. `end` is the last entry of the log.
     pub(super) fn due(&self, progress: Progress, end: LogIndex) -> Option<LogIndex> {
         let last = if progress.flow == Flow::Probe && self.is_confirmed {
             progress.next.min(end)
@@ -83,9 +91,10 @@ impl SendWindow {
         (self.cursor? < last && self.bytes < INFLIGHT_BYTES_MAX).then_some(last)
     }
 
-    /// Returns whether an append may leave, and if so counts it as in flight.
+    /// Returns whether an append may be sent, and if so counts it as in flight.
     pub(super) fn admits(&mut self, node: &mut NodeWindow, progress: Progress, span: Span) -> bool {
-        // A read for a paced follower began in its group's turn.
+        // A disk read for a paced follower was started during its group's turn, so the resulting
+        // append does not need another turn.
         let has_turn = node.is_open() || span.is_stored && self.cursor.is_some();
         if self.cursor.is_none() && self.needs_pacing(node, progress, span) {
             let sent = self.in_flight.back().map_or(span.prev, |it| it.last.max(span.prev));
@@ -116,7 +125,8 @@ impl SendWindow {
     }
 
     fn needs_pacing(&self, node: &NodeWindow, progress: Progress, span: Span) -> bool {
-        // The Raft machine repeats a probe with every heartbeat, and its heartbeats overtake reads of the disk.
+        // These appends may be sent several times. The Raft machine repeats a probe with every
+        // heartbeat, and a heartbeat can overtake an append that is still being read from the disk.
         let may_be_repeated = progress.flow == Flow::Probe || span.is_stored;
         may_be_repeated && span.bytes >= BULKY_APPEND_BYTES
             || self.bytes >= INFLIGHT_BYTES_MAX
@@ -129,7 +139,7 @@ impl SendWindow {
         self.owes_heartbeat
     }
 
-    /// Returns whether a heartbeat that names the cursor must be sent now.
+    /// Returns whether a heartbeat at the cursor must be sent now, and clears that flag.
     pub(super) fn take_heartbeat(&mut self) -> bool {
         std::mem::take(&mut self.owes_heartbeat)
     }
@@ -152,10 +162,12 @@ impl SendWindow {
         self.is_confirmed |= self.cursor == Some(matched);
     }
 
-    /// Goes back after the follower has rejected an append that followed `prev`. `before` and `after` are the
-    /// follower's progress around the Raft machine's step. A stale rejection changes nothing.
+    /// Rewinds the window after the follower has rejected the append that followed `prev`. `before`
+    /// and `after` are the follower's progress before and after the Raft machine handled the
+    /// rejection. A stale rejection changes nothing.
     pub(super) fn on_rejected(&mut self, prev: LogIndex, before: Progress, after: Progress) {
-        // The Raft machine ignores this rejection, because it believes that its heartbeats repeat the probe.
+        // A rejected heartbeat at the cursor means that the probe was lost. The Raft machine
+        // ignores that rejection, because it assumes that its heartbeats repeat the probe.
         let lacks_probe = self.cursor == Some(prev);
         if after.flow == Flow::Probe && (after != before || lacks_probe) {
             self.abandon_after(after.next.previous());
@@ -186,7 +198,8 @@ mod tests {
         Progress { matched: LogIndex(matched), next: LogIndex(next), flow }
     }
 
-    /// Offers each of the entries in an append of its own, and returns those that may leave.
+    /// Offers each entry to the window in a separate append, and returns the entries that the
+    /// window admits.
     fn offer(
         (window, node): (&mut SendWindow, &mut NodeWindow),
         progress: Progress,

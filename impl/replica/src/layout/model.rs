@@ -1,7 +1,9 @@
-//! A stateright model of `LAYOUT-1`: every sequence of up to seven appends, suffix replacements,
-//! trims, snapshot installs and bases, with records deleted as early as [`Layout`] allows.
+//! A stateright model of `LAYOUT-1`. It explores every sequence of up to seven appends, suffix
+//! replacements, trims, snapshot installs and base records, and deletes records as early as
+//! [`Layout`] allows.
 //!
-//! The models of the protocol assume that a replica can read its own log. This one checks that.
+//! The protocol models assume that a replica can read its own log. This model checks that
+//! assumption.
 
 use super::{Extent, Layout, LogIndex, Lsn, POSITION_STRIDE};
 use stateright::{Checker, Model, Property};

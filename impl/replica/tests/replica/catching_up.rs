@@ -1,4 +1,5 @@
-//! Snapshot transfers, membership changes and log pulls finish, also under steady writes.
+//! Tests that snapshot transfers, membership changes and log pulls finish, even under steady
+//! writes.
 
 use crate::cluster::{Cluster, ELECTION_TIMEOUT, HEARTBEAT, Link};
 use ringleader_core::group::{Change, ChangeRefusal, Timer};
@@ -9,15 +10,15 @@ use ringleader_wire::Command;
 
 const LEARNER: ReplicaId = ReplicaId(3);
 
-/// The entries that the leader's log may hold while a learner is stalled: the 100 writes of
-/// `held_back_bytes`, and a few checkpoint intervals.
+/// The maximum number of entries in the leader's log while a learner is stalled: the 100 writes
+/// that `held_back_bytes` allows, plus a few checkpoint intervals.
 const STALLED_LOG_MAX: u64 = 160;
 
 fn done() -> Outcome {
     Outcome::Done(Command::default())
 }
 
-/// A cluster whose state takes ten snapshot parts and whose log is trimmed.
+/// Returns a cluster whose state takes ten snapshot parts and whose log is trimmed.
 fn filled(learner: Link) -> Cluster {
     let mut cluster = Cluster::new(ReplicaSet::default());
     cluster.write_for(240);
@@ -63,8 +64,8 @@ fn an_interrupted_transfer_resumes_with_the_part_that_was_lost() {
     assert_eq!(cluster.parts_sent, [0, 1, 2, 3, 4, 4, 5, 6, 7, 8, 9]);
 }
 
-/// The learner keeps what it has staged, and answers part 0 with how far it is. Reading up to there
-/// in one step would keep the leader from sending heartbeats.
+/// The learner keeps the parts that it has staged, and responds to part 0 with its position. If the
+/// leader read up to that position in one step, it could not send heartbeats meanwhile.
 #[test]
 fn a_resumed_add_skips_the_staged_parts_a_few_at_a_time() {
     let mut cluster = filled(Link::FAST);
@@ -83,7 +84,8 @@ fn a_resumed_add_skips_the_staged_parts_a_few_at_a_time() {
     assert!(cluster.most_parts_read <= 4, "{} parts in one call", cluster.most_parts_read);
 }
 
-/// The copy takes 400 writes, four times as many as a stalled learner may hold back.
+/// The copy lasts for 400 writes, four times as many as the leader would wait for a stalled
+/// learner.
 #[test]
 fn a_slow_copy_finishes_under_steady_writes() {
     let mut cluster = filled(Link { per_part: 40, ..Link::FAST });
@@ -142,7 +144,7 @@ fn a_voter_that_is_absent_within_the_budget_catches_up_from_the_log() {
     assert!(log_length(&cluster) < 60);
 }
 
-/// It acknowledges entries all the time, but only half as fast as they are written.
+/// The learner keeps acknowledging entries, but only half as fast as they are written.
 #[test]
 fn the_log_stays_bounded_while_a_learner_falls_behind() {
     let mut cluster = filled(Link { per_entry: 2, ..Link::FAST });
@@ -222,8 +224,9 @@ fn a_repeated_add_waits_for_the_transfer_in_progress() {
     assert_eq!(cluster.parts_sent, (0..10).collect::<Vec<_>>());
 }
 
-/// The log replica's whole log is trimmed and its records are deleted. It must still find the
-/// entries that come next, because the only other survivor cannot lead without them.
+/// The log replica's whole log is trimmed, and its records are deleted. The log replica must still
+/// be able to read the entries that it appends afterward, because the only other survivor needs
+/// them to become the leader.
 #[test]
 fn a_candidate_pulls_from_a_log_replica_whose_log_was_once_trimmed_to_its_end() {
     let mut cluster = Cluster::new(ReplicaSet::default().with(ReplicaId(2)));

@@ -1,7 +1,7 @@
 //! A cluster in virtual time, with links that keep their order and have a latency and a bandwidth.
 //!
-//! Unlike the random schedules of `world`, it can keep writes in flight all the time, which is what
-//! snapshot transfers and membership changes must cope with.
+//! Unlike the random schedules in `world`, this cluster can keep writes in flight all the time.
+//! Snapshot transfers and membership changes must cope with exactly that.
 
 use crate::list::{self, Kept, List, PARTS_READ};
 use ringleader_core::group::{
@@ -51,7 +51,7 @@ pub(crate) struct Node {
     wal: Wal,
     /// Messages on their way to this node: the tick at which each arrives, and its sender.
     inbox: VecDeque<(u64, ReplicaId, Message<Command>)>,
-    /// The link to this node is occupied until then.
+    /// The tick until which the link to this node is occupied.
     busy_until: u64,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Cluster {
     pub(crate) now: u64,
     /// The number of each snapshot part that was sent.
     pub(crate) parts_sent: Vec<u32>,
-    /// The most snapshot parts that one call of a replica has read.
+    /// The largest number of snapshot parts that a replica has read in a single call.
     pub(crate) most_parts_read: u32,
     /// The longest time that a write waited for its answer.
     pub(crate) slowest_write: u64,
@@ -73,7 +73,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Three voters, of which replica 0 leads, and replica 3, which is not a member yet.
+    /// Creates three voters with replica 0 as their leader, and a replica 3 that is not a member
+    /// yet.
     pub(crate) fn new(log_replicas: ReplicaSet) -> Self {
         let mut cluster = Self {
             nodes: (0..4).map(|id| Node::new(ReplicaId(id), log_replicas)).collect(),
@@ -92,7 +93,7 @@ impl Cluster {
         cluster
     }
 
-    /// The leader's machine.
+    /// Returns the leader's Raft machine.
     pub(crate) fn group(&self) -> &Group<Command> {
         self.nodes[self.leader].replica.group()
     }

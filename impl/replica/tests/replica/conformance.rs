@@ -1,4 +1,5 @@
-//! The driver of the example keeps the contract, and each way to break it is noticed.
+//! Tests that the example's driver passes the conformance suite, and that the suite detects each
+//! way of breaking the contract.
 
 #[path = "../../examples/journal/host.rs"]
 mod host;
@@ -18,22 +19,22 @@ struct Tested<const FLAW: u8> {
 }
 
 const NONE: u8 = 0;
-/// Takes writes for durable as soon as they are asked for.
+/// The flaw of reporting writes as durable as soon as they are issued.
 const HASTY: u8 = 1;
 const ANSWERS_TWICE: u8 = 2;
 const FORGETS_TIMERS: u8 = 3;
-/// Starts with an empty disk each time.
+/// The flaw of starting with an empty disk each time.
 const FORGETS_DISK: u8 = 4;
-/// Answers with the journal as it was a line ago.
+/// The flaw of answering with a journal that lacks its last line.
 const LAGS: u8 = 5;
 const SWAPS_LINES: u8 = 6;
-/// Takes saves for durable as soon as they are asked for.
+/// The flaw of reporting saves as durable as soon as they are issued.
 const SAVES_HASTILY: u8 = 7;
-/// Loses a staged snapshot in a crash.
+/// The flaw of losing a staged snapshot in a crash.
 const FORGETS_STAGED: u8 = 8;
 const SENDS_SHORT_PARTS: u8 = 9;
 const SENDS_NO_SNAPSHOT: u8 = 10;
-/// Sends only to the first three replicas.
+/// The flaw of sending only to the first three replicas.
 const IGNORES_NEW_MEMBERS: u8 = 11;
 
 impl<const FLAW: u8> Driver for Tested<FLAW> {
@@ -172,7 +173,7 @@ fn each_broken_promise_of_snapshots_and_membership_is_named() {
 fn the_example_keeps_the_contract() {
     let report = run::<Tested<NONE>>(0..400).unwrap();
     println!("{report:?}");
-    // Something happens in these runs.
+    // Check that the runs are not vacuous.
     let least = [report.done > 400 * 30, report.crashes > 400, report.unknown > 100];
     assert_eq!(least, [true; 3], "{report:?}");
 }
@@ -184,6 +185,7 @@ fn each_broken_promise_is_named() {
     assert_eq!(promise(run::<Tested<FORGETS_TIMERS>>(0..50)), "SERVED");
     assert_eq!(promise(run::<Tested<LAGS>>(0..50)), "RECENT");
     assert_eq!(promise(run::<Tested<SWAPS_LINES>>(0..50)), "ORDER");
-    // What a replica that lost its log does wrong first depends on the run.
+    // Which check a replica that has lost its log fails first depends on the run, so accept any
+    // violation.
     assert!(run::<Tested<FORGETS_DISK>>(0..50).is_err());
 }

@@ -1,6 +1,6 @@
-//! The state machine of the tests: a list of numbers. Appending returns the position; reading
-//! returns the length. It is durable only as far as it was checkpointed, and a checkpoint takes a
-//! while.
+//! The state machine for these tests: a list of numbers. Appending returns the new number's
+//! position, and reading returns the length. Only the checkpointed part of the list is durable, and
+//! a checkpoint takes a while to finish.
 
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
@@ -9,10 +9,10 @@ use ringleader_wire::Command;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-/// Numbers in one part of a snapshot.
+/// The number of values in one part of a snapshot.
 const PART: usize = 24;
 
-/// How often one has to look until a checkpoint is done.
+/// The number of times that a checkpoint must be polled before it finishes.
 const LOOKS: u32 = 3;
 
 thread_local! {
@@ -20,14 +20,14 @@ thread_local! {
     pub(crate) static PARTS_READ: Cell<u32> = const { Cell::new(0) };
 }
 
-/// A list up to an entry.
+/// The last applied entry, and the list at that entry.
 type Upto = (LogIndex, Vec<u64>);
 
-/// What a crash leaves of a list.
+/// The part of a list that survives a crash.
 #[derive(Debug, Default)]
 pub(crate) struct OnDisk {
     pub(crate) state: Upto,
-    /// A list that was set aside as a whole.
+    /// A completely staged snapshot.
     staged: Option<Upto>,
 }
 
@@ -37,9 +37,9 @@ pub(crate) struct List {
     applied: LogIndex,
     pub(crate) values: Vec<u64>,
     kept: Kept,
-    /// A checkpoint that is being made, and how often it was looked for.
+    /// The checkpoint in progress, and how often it has been polled.
     begun: Option<(Upto, u32)>,
-    /// What is being set aside.
+    /// The values of the snapshot that is being staged.
     staging: Vec<u64>,
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn append(value: u64) -> Command {
     Command::from(value.to_le_bytes().to_vec())
 }
 
-/// The number in an answer.
+/// Decodes the number in an answer.
 pub(crate) fn position(answer: &Command) -> u64 {
     u64::from_le_bytes(answer.as_bytes().try_into().unwrap())
 }
@@ -73,7 +73,7 @@ impl StateMachine for List {
     }
 }
 
-/// A list on its way.
+/// A snapshot of a list that is being sent.
 #[derive(Debug)]
 pub(crate) struct Copied {
     values: Vec<u64>,

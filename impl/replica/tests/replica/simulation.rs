@@ -1,7 +1,10 @@
-//! Seeded schedules over three replicas with the real write-ahead log on a simulated disk: first
-//! anything may happen, then everything works and the group must make progress; at the end nothing
-//! acknowledged is lost, nothing refused has happened, and all replicas agree. Logs are trimmed all the
-//! time; in half of the runs replicas lose their disks, and new ones catch up by snapshots.
+//! Runs seeded schedules on three replicas, with the real write-ahead log on a simulated disk. In
+//! the first phase of a run any fault may happen. In the second phase there are no faults, and the
+//! group must make progress. At the end, no acknowledged write may be lost, no refused write may
+//! have taken effect, and all replicas must agree.
+//!
+//! Logs are trimmed all the time. In half of the runs replicas lose their disks, and new replicas
+//! catch up from snapshots.
 
 use crate::world::{Counts, Fate, World};
 use ringleader_core::group::Timer;
@@ -9,7 +12,7 @@ use ringleader_core::group::Timer;
 const SEEDS: u64 = 200;
 const STEPS: u64 = 4_000;
 
-/// One random thing happens.
+/// Performs one random step.
 fn something(world: &mut World) {
     let id = world.any_id();
     match world.random.below(1000) {
@@ -42,7 +45,8 @@ fn something(world: &mut World) {
                 _ => world.lose_disk(),
             }
         }
-        // A batch grows: what happened so far is carried out only with what comes next.
+        // Leave the pending actions for a later step, so that they are batched with what comes
+        // next.
         _ => return,
     }
     if world.random.below(3) > 0 {
@@ -82,7 +86,7 @@ fn nothing_acknowledged_is_lost_under_any_schedule() {
         sum.left += counts.left;
     }
     println!("{sum:?}");
-    // Each of these makes the test above say something.
+    // Check that each kind of event happened often enough for the runs to be meaningful.
     assert!(sum.acknowledged > 50 * SEEDS && sum.reads > 20 * SEEDS, "{sum:?}");
     assert!(sum.refused > SEEDS && sum.unknown > SEEDS && sum.crashes > SEEDS, "{sum:?}");
     assert!(sum.stored_reads > SEEDS && sum.elections > SEEDS, "{sum:?}");

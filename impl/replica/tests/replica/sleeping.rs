@@ -1,4 +1,5 @@
-//! Three hosts in virtual time whose groups sleep: what they send, and how soon they wake.
+//! Tests sleeping groups on three hosts in virtual time: what the hosts send, and how soon the
+//! groups wake up.
 
 use crate::list::{self, Kept, List};
 use ringleader_core::group::{AnnounceCommit, AtElection, Config, Timing, Trim};
@@ -32,7 +33,7 @@ struct Hosts {
     level: FeatureLevel,
     now: u64,
     in_flight: Vec<(usize, usize, Packet)>,
-    /// How many packets were sent: beats, and all others.
+    /// The numbers of packets sent: first the beats, then all other packets.
     sent: (u64, u64),
     outcomes: Vec<Outcome>,
 }
@@ -42,7 +43,7 @@ fn groups() -> impl Iterator<Item = GroupId> {
 }
 
 impl Hosts {
-    /// A cluster that has been idle for a while.
+    /// Creates a cluster that has been idle for a while.
     fn new(level: FeatureLevel) -> Self {
         let (nodes, in_flight, outcomes) = Default::default();
         let mut hosts = Self { nodes, level, now: 0, in_flight, sent: (0, 0), outcomes };
@@ -155,7 +156,7 @@ impl Hosts {
         &self.nodes[at].host.replica(group).unwrap().state().values
     }
 
-    /// The time from the death of node 0 until each group that it led has another leader.
+    /// Kills node 0, and returns how long each group that it led took to elect another leader.
     fn failover_times(mut self) -> Vec<u64> {
         let mut orphans: Vec<_> = groups().filter(|&it| self.leader(it) == Some(0)).collect();
         let (death, mut times) = (self.now, Vec::new());
@@ -174,7 +175,7 @@ impl Hosts {
 fn idle_groups_send_nothing_but_one_beat_per_pair_of_nodes_that_share_a_group() {
     let mut hosts = Hosts::new(FeatureLevel::THIRD);
     assert!(hosts.all_sleep());
-    // The further nodes have joined, and hold no replica of these groups.
+    // Add peers that have joined the cluster but hold no replica of these groups.
     hosts.nodes.iter_mut().for_each(|it| it.host.set_peers((0..3).chain(64..90).map(NodeId)));
     hosts.sent = (0, 0);
     hosts.run(100 * HEARTBEAT);

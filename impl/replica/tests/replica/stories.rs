@@ -47,7 +47,7 @@ fn recovered(
     Replica::recover(config, Tuning::default(), state, log, NOW)
 }
 
-/// A replica whose records are durable as soon as the test says so.
+/// A replica under test, whose records become durable when the test says so.
 struct Story {
     replica: Replica<List>,
     now: Tick,
@@ -66,7 +66,8 @@ impl Story {
         Self { replica, now: NOW, undurable: Vec::new(), log: Vec::new() }
     }
 
-    /// A story in which replica 0 leads term 1, and everything so far is durable and told.
+    /// Returns a scenario in which replica 0 leads term 1, all its records are durable and all its
+    /// actions have been taken.
     fn of_leader(replicas: u8) -> Self {
         Self::new(replicas).lead(replicas)
     }
@@ -100,7 +101,7 @@ impl Story {
         self.step(Event::Read { id: RequestId(id), query: Command::default() })
     }
 
-    /// Applies one batch, and takes what is to be done.
+    /// Applies one batch of entries, and takes the replica's actions.
     fn actions(&mut self) -> Vec<Action> {
         self.replica.apply(self.now).unwrap();
         let mut actions = Vec::new();
@@ -114,7 +115,7 @@ impl Story {
         actions
     }
 
-    /// All records so far are durable.
+    /// Reports all records so far as durable, and returns the resulting actions.
     fn durable(&mut self) -> Vec<Action> {
         let positions = vec![Lsn(4096); self.undurable.len()];
         let last = self.undurable.drain(..).next_back();
@@ -125,7 +126,7 @@ impl Story {
     }
 }
 
-/// The transcript of actions, timers left out.
+/// Formats the actions as a transcript, leaving out timers.
 fn told(actions: &[Action]) -> String {
     let mut text = String::new();
     for action in actions {
@@ -187,7 +188,7 @@ fn from_election_to_an_answered_write_and_read() {
     let mut story = Story::new(3);
     let check = |actions: Vec<Action>, expected: &str| assert_eq!(told(&actions), expected);
     check(story.step(Event::Timer(Timer::Election)), "write #1: term 1, vote Some(0)\n");
-    // Only the durable ballot is shown to others.
+    // The vote requests are sent only after the hard state is durable.
     check(
         story.durable(),
         "to 1: vote for me in term 1, my log ends with 0\n\
@@ -226,7 +227,7 @@ fn from_election_to_an_answered_write_and_read() {
     );
 }
 
-/// What comes together is one record, as far as a record goes.
+/// Writes that arrive together share a record only up to the size limit for merging.
 #[test]
 fn large_writes_that_come_together_are_several_records() {
     let mut story = Story::of_leader(3);
@@ -280,7 +281,7 @@ fn a_read_waits_until_its_entry_is_applied() {
     let replies = |actions: &[Action]| {
         actions.iter().filter(|it| matches!(it, Action::Reply { .. })).count() as u64
     };
-    // One bounded batch is applied; the read needs the next one too.
+    // The first call applies one bounded batch. The read has to wait for the second batch.
     assert_eq!(replies(&story.actions()), APPLY_ENTRIES_MAX);
     let actions = story.actions();
     assert_eq!(replies(&actions), 11);
@@ -314,7 +315,7 @@ fn without_a_budget_each_call_applies_one_entry_and_answers_one_read() {
     assert_eq!(turns, expected);
 }
 
-/// What [`Event::Read`] would be answered at once, and no more.
+/// The fast path is available exactly when an [`Event::Read`] would be answered at once.
 #[test]
 fn only_a_leader_with_a_lease_is_readable_at_once() {
     let lease = Lease { span: Tick(200), drift: Drift { parts: 1, of: 10 } };
@@ -324,7 +325,8 @@ fn only_a_leader_with_a_lease_is_readable_at_once() {
     let mut follower = Story::with(&config);
     assert!(!readable(&follower));
     assert!(follower.replica.readable_eventually().is_some());
-    // Whoever starts is bound as if it had just promised.
+    // A replica that starts must assume that it has just confirmed a lease, so let that lease
+    // expire.
     follower.now = Tick(1_000);
     let mut story = follower.lead(3);
     assert!(!readable(&story), "nobody has promised anything");
@@ -334,7 +336,7 @@ fn only_a_leader_with_a_lease_is_readable_at_once() {
     story.now = Tick(1_100);
     story.receive(OTHER, Message::Confirmed { term: Term(1), round: 1 });
     assert!(readable(&story));
-    // What is committed must be applied: here by the next batch.
+    // The fast path is closed until all committed entries are applied, which the next batch does.
     story.write(11, 5);
     story.durable();
     assert!(readable(&story), "nothing more is committed");
@@ -381,8 +383,8 @@ fn a_replica_that_halts_ends_what_is_open_and_refuses_the_rest() {
     assert_eq!(story.write(12, 1), [Action::Reply { id: RequestId(12), outcome: refused }]);
 }
 
-/// A follower that has not applied all that it may gets the leader's state: what it was to apply is not
-/// in its log any more.
+/// A follower with committed but unapplied entries receives a snapshot from the leader. It must not
+/// try to apply those entries, because they are not in its log anymore.
 #[test]
 fn a_state_that_comes_replaces_what_was_to_be_applied() {
     let mut story = Story::new(3);
@@ -405,7 +407,7 @@ fn a_state_that_comes_replaces_what_was_to_be_applied() {
     assert_eq!(story.replica.state().values, [5]);
 }
 
-/// A log with these writes, as a replica finds it when it starts.
+/// Returns a log with these writes, as a replica would find it at startup.
 fn logged(writes: &[Write<Command>]) -> (Wal, Recovered) {
     let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
     let options = Options { segment_length: 1 << 16, ..Options::new(0) };
@@ -474,7 +476,8 @@ fn records_that_contradict_each_other_are_refused() {
     );
 }
 
-/// A leader that has applied and forgotten its log reads it back for a peer that has nothing.
+/// A leader that has applied its entries and dropped them from memory reads them from disk for a
+/// peer with an empty log.
 #[test]
 fn stored_entries_are_read_back_with_the_terms_they_had() {
     let first = [ballot(1), appended(0, 1, &[5, 6, 7])];

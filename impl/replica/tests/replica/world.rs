@@ -1,6 +1,7 @@
-//! Replicas in memory: a network that loses, repeats and reorders, a disk per replica whose writes
-//! complete whenever the schedule says so, and crashes that lose what had not completed. Logs are
-//! trimmed, replicas lose their disks for good, and others take their places.
+//! A simulated world of replicas in memory. The network loses, duplicates and reorders messages.
+//! Each replica has a disk whose writes complete when the schedule decides, and a crash loses the
+//! incomplete writes. Logs are trimmed, replicas lose their disks permanently, and new replicas
+//! replace them.
 
 use crate::list::{self, Kept, List};
 use ringleader_core::group::invariant::at_most_one_leader_per_term;
@@ -21,13 +22,13 @@ use ringleader_wire::Command;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The first members.
+/// The number of initial members.
 const REPLICAS: u8 = 3;
-/// Those, and all that may come later.
+/// The number of replica ids, including those of members that may be added later.
 const IDS: u8 = 9;
 const NOW: Tick = Tick(0);
 
-/// What a schedule led to, so that a test can say that it was worth something.
+/// Counts of what happened in a run, so that a test can check that the run was not vacuous.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) acknowledged: u64,
@@ -57,12 +58,12 @@ struct Node {
     armed: BTreeSet<Timer>,
 }
 
-/// What was asked and has not ended.
+/// An open request.
 enum Asked {
     Write {
         value: u64,
     },
-    /// Everything that was acknowledged when the read was asked for.
+    /// A read, with how many values had been acknowledged when it was requested.
     Read {
         acknowledged: u64,
     },
@@ -74,9 +75,9 @@ pub(crate) struct World {
     pub(crate) counts: Counts,
     nodes: BTreeMap<ReplicaId, Node>,
     network: Vec<(ReplicaId, ReplicaId, Message<Command>)>,
-    /// A replica that nothing reaches and that reaches nobody.
+    /// The replica that is cut off from the network, if any.
     pub(crate) cut: Option<ReplicaId>,
-    /// Whether replicas come and go.
+    /// Whether this run adds and removes replicas.
     pub(crate) changes: bool,
     /// The id of the last replica that was started.
     last_id: ReplicaId,
@@ -109,15 +110,17 @@ fn config(id: ReplicaId) -> Config {
     }
 }
 
-/// Messages on their way where replicas come and go; others are lost.
+/// The maximum number of messages in flight in a run with membership changes. Further messages are
+/// lost.
 const NETWORK_MAX: usize = 24;
 
-/// Two or three groups in a segment, so that segments go all the time.
+/// Returns log options with room for only two or three commit groups per segment, so that segments
+/// are deleted all the time.
 fn options(id: ReplicaId) -> Options {
     Options { segment_length: 4 * 4096, ..Options::new(u64::from(id.0)) }
 }
 
-/// A few entries per checkpoint, a few records per base.
+/// Small thresholds: a checkpoint every few entries, and a base record every few records.
 const TUNING: Tuning = Tuning {
     checkpoint_bytes: 80,
     base_interval_bytes: 300,
@@ -158,8 +161,9 @@ impl World {
         world
     }
 
-    /// What keeps a learner from ever getting in happens less often where there are some: once in so
-    /// many times.
+    /// Decides whether to inject a fault that could keep a learner from ever being promoted.
+    /// Returns true once in `times` calls in a run with membership changes, and always in other
+    /// runs.
     pub(crate) fn rarely(&mut self, times: u64) -> bool {
         !self.changes || self.random.below(times) == 0
     }
@@ -168,7 +172,7 @@ impl World {
         self.leader().is_none_or(|leader| self.cut == Some(leader))
     }
 
-    /// Those that run.
+    /// Returns the ids of the running replicas.
     pub(crate) fn ids(&self) -> Vec<ReplicaId> {
         self.nodes.keys().copied().collect()
     }
@@ -179,13 +183,13 @@ impl World {
     }
 
     fn leader(&self) -> Option<ReplicaId> {
-        // Of several the one of the latest term leads.
+        // If several replicas consider themselves leader, choose the one with the highest term.
         let leaders = self.nodes.values().filter(|node| node.replica.group().is_leader());
         let latest = leaders.max_by_key(|node| node.replica.group().term());
         latest.map(|node| node.replica.group().id())
     }
 
-    /// The leader if there is one and the schedule wants it, else anybody.
+    /// Usually returns the leader, if there is one, and otherwise a random replica.
     pub(crate) fn likely_leader(&mut self) -> ReplicaId {
         let wanted = self.random.below(8) > 0;
         self.leader().filter(|_| wanted).unwrap_or_else(|| self.any_id())
@@ -199,7 +203,7 @@ impl World {
         self.node(id).replica.step(NOW, event).unwrap();
     }
 
-    /// Lets a replica apply what it may, and carries out what it asks for.
+    /// Lets a replica apply all committed entries, and carries out its actions.
     pub(crate) fn carry_out(&mut self, id: ReplicaId) {
         let mut actions = Vec::new();
         let node = self.node(id);
@@ -229,7 +233,8 @@ impl World {
                 Action::Halted { invariant } => panic!("{id:?} halted: {invariant}"),
             }
         }
-        // A learner needs many messages in a row: none may wait for long.
+        // Drop random messages while too many are in flight, so that none waits for long. A learner
+        // needs many messages in a row to catch up.
         while self.changes && self.network.len() > NETWORK_MAX {
             let lost = self.random.index(self.network.len());
             self.network.swap_remove(lost);
@@ -238,7 +243,7 @@ impl World {
         assert!(at_most_one_leader_per_term(&groups), "ELECTION-1");
     }
 
-    /// Delivers one of the messages on their way.
+    /// Picks a random message in flight, and delivers, duplicates or drops it according to `fate`.
     pub(crate) fn deliver(&mut self, fate: Fate) {
         if self.network.is_empty() {
             return;
@@ -258,7 +263,7 @@ impl World {
         self.step(to, Event::Receive { from, message });
     }
 
-    /// Completes some of the writes on their way, as one group.
+    /// Completes some of a replica's writes in flight, as one commit group.
     pub(crate) fn write(&mut self, id: ReplicaId) {
         let count = self.node(id).writing.len();
         let count = 1 + self.random.index(count.max(1));
@@ -296,12 +301,12 @@ impl World {
         self.step(to, Event::Read { id, query: Command::default() });
     }
 
-    /// A new replica is to take part.
+    /// Asks the leader to add a new replica.
     pub(crate) fn ask_join(&mut self, leader: ReplicaId) {
         let group = self.nodes[&leader].replica.group();
         let busy = group.learner().is_some() || group.voters().size() > u32::from(REPLICAS);
         if self.last_id.0 + 1 < IDS && group.is_leader() && !busy {
-            // One that was started and never got in may still get in.
+            // Retry with the last replica if it was started but never became a voter.
             if self.nodes.values().any(|node| node.replica.group().id() == self.last_id)
                 && !self.nodes[&leader].replica.group().voters().contains(self.last_id)
             {
@@ -316,7 +321,8 @@ impl World {
         }
     }
 
-    /// The one whose disk is gone is to leave, or anybody if there are more than three.
+    /// If there are more than three voters, asks the leader to remove one: the member that lost its
+    /// disk, or otherwise a random follower.
     pub(crate) fn ask_leave(&mut self, leader: ReplicaId) {
         let voters = self.nodes[&leader].replica.group().voters();
         let dead = self.dead.filter(|&id| voters.contains(id));
@@ -332,7 +338,8 @@ impl World {
         self.step(to, Event::Change { id, change });
     }
 
-    /// A member's disk is gone, and with it what it promised: it never comes back.
+    /// Destroys a member's disk, and with it the member's votes and entries. The member never comes
+    /// back.
     pub(crate) fn lose_disk(&mut self) {
         let Some(leader) = self.leader() else { return };
         let group = self.nodes[&leader].replica.group();
@@ -395,7 +402,7 @@ impl World {
         }
     }
 
-    /// Power fails: what had not been written is gone. Then the node starts again.
+    /// Simulates a power failure, which loses all incomplete writes, and restarts the node.
     pub(crate) fn crash(&mut self, id: ReplicaId) {
         self.counts.crashes += 1;
         self.asked.retain(|&(at, _), _| at != id);
@@ -407,8 +414,8 @@ impl World {
         self.node(id).replica.checkpoint().unwrap();
     }
 
-    /// Everything works from now on, and the group must make progress: a write is acknowledged,
-    /// and all replicas apply all that the leader's log holds.
+    /// Ends all faults and checks that the group makes progress: a write is acknowledged, and all
+    /// replicas apply the leader's whole log.
     pub(crate) fn heal(&mut self) {
         self.cut = None;
         let before = self.counts.acknowledged;
@@ -426,7 +433,8 @@ impl World {
                     if round % 100 == 50 && self.counts.acknowledged == before {
                         self.ask_write(leader);
                     }
-                    // A leader whose majority is gone, and one that was voted for meanwhile.
+                    // Force an election now and then, because the leader may have lost its majority
+                    // to a replica with a later term.
                     if round % 100 == 99 {
                         let id = self.any_id();
                         self.fire(id, Timer::Election);
@@ -439,7 +447,7 @@ impl World {
         }
     }
 
-    /// Delivers and writes until nothing is on its way.
+    /// Delivers messages and completes writes until none is in flight.
     fn settle(&mut self) {
         loop {
             let ids = self.ids();
@@ -455,7 +463,7 @@ impl World {
         }
     }
 
-    /// Those that run and take part, as the leader sees it.
+    /// Returns the running replicas that are voters in the leader's configuration.
     fn members(&self) -> Vec<&Node> {
         let voters = self.leader().map(|id| self.nodes[&id].replica.group().voters());
         let nodes = self.nodes.iter().filter(|(id, _)| voters.is_some_and(|it| it.contains(**id)));
@@ -473,7 +481,7 @@ impl World {
         first.is_some_and(|(applied, last)| applied == last) && all.all(|it| Some(it) == first)
     }
 
-    /// What was promised to clients, and that replicas agree.
+    /// Checks that the replicas agree, and that their state matches what the clients were told.
     pub(crate) fn check_end(&self) {
         let of = |node: &'_ Node| node.replica.state().values.clone();
         let lists: Vec<Vec<u64>> = self.members().into_iter().map(of).collect();
@@ -500,7 +508,7 @@ impl std::fmt::Debug for World {
     }
 }
 
-/// What becomes of a message.
+/// What happens to a message in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Once,

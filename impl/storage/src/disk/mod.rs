@@ -35,43 +35,44 @@ pub use volume::{DiskSpace, Volume};
 
 /// A directory of files.
 pub trait Disk: Debug + Send + Sync {
-    /// The names of all files, in ascending order.
+    /// Returns the names of all files, in ascending order.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any error of the file system.
     fn list(&self) -> io::Result<Vec<String>>;
 
     /// Creates an empty file.
     ///
     /// # Errors
-    /// When the name is taken, or what the file system reports.
+    /// When the name is taken, or the file system fails.
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens an existing file.
     ///
     /// # Errors
-    /// When the file does not exist, or what the file system reports.
+    /// When the file does not exist, or the file system fails.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Renames a file, replacing any file named `to`.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any error of the file system.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any error of the file system.
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// Makes every earlier creation, rename and removal durable.
     ///
     /// # Errors
-    /// What the file system reports; the names are then in doubt.
+    /// Any error of the file system. It is then unknown which of these operations are durable.
     fn sync_directory(&self) -> io::Result<()>;
 
-    /// The data key with which a log or a store encrypts its files here.
+    /// Returns the data key with which a log or a store on this disk encrypts its files, if there
+    /// is one.
     #[doc(hidden)]
     fn key(&self) -> Option<&Key> {
         None
@@ -80,16 +81,17 @@ pub trait Disk: Debug + Send + Sync {
 
 /// An open file of a [`Disk`].
 pub trait DiskFile: Debug + Send + Sync {
-    /// Its length in bytes.
+    /// Returns the file's length in bytes.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any error of the file system.
     fn length(&self) -> io::Result<u64>;
 
-    /// The space that it takes on the disk. That is less than its length if parts were never written.
+    /// Returns the space that the file takes on the disk. This is less than its length if parts of
+    /// it were never written.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any error of the file system.
     fn allocated_length(&self) -> io::Result<u64> {
         self.length()
     }
@@ -98,38 +100,40 @@ pub trait DiskFile: Debug + Send + Sync {
     /// are zero.
     ///
     /// # Errors
-    /// `StorageFull` when there is too little, or what the file system reports.
+    /// `StorageFull` when there is not enough space, or any other error of the file system.
     fn reserve(&self, length: u64) -> io::Result<()>;
 
-    /// Cuts or extends the file to this length. New bytes are zero.
+    /// Truncates or extends the file to this length. New bytes are zero.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any error of the file system.
     fn set_length(&self, length: u64) -> io::Result<()>;
 
     /// Fills `buffer` from `offset`.
     ///
     /// # Errors
-    /// `UnexpectedEof` beyond the end, or what the file system reports.
+    /// `UnexpectedEof` if the range extends beyond the end of the file, or any other error of the
+    /// file system.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
-    /// Writes all bytes at `offset`, extending the file where needed. Not durable before `sync`.
+    /// Writes all bytes at `offset`, extending the file if needed. The write is not durable until
+    /// `sync` is called.
     ///
     /// # Errors
-    /// What the file system reports; the sectors of this write are then in doubt.
+    /// Any error of the file system. The content of this write's sectors is then unknown.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes every earlier write to this file durable, by whichever process it was made.
+    /// Makes every earlier write to this file durable, including the writes of other processes.
     ///
     /// # Errors
-    /// What the file system reports. The writes may then be lost, and a later `sync` may succeed without
-    /// them, so the only safe response is to stop.
+    /// Any error of the file system. The writes may then be lost, and a later `sync` may succeed
+    /// without them, so the only safe response is to stop.
     fn sync(&self) -> io::Result<()>;
 
     /// Writes and syncs these bytes, in one system call where the file system can do so.
     ///
     /// # Errors
-    /// As for `write_at` and `sync`.
+    /// The same as for `write_at` and `sync`.
     fn write_durable(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write_at(offset, bytes)?;
         self.sync()

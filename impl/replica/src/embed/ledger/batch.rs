@@ -1,7 +1,8 @@
-//! Applies the commands of a batch, in as many slices of time as they need.
+//! Applies the commands of a batch, spread over as many time slices as they need.
 //!
-//! A batch may hold seconds of work, so the replica attends to its peers between two commands. A query may then see a
-//! part of the batch, which is a prefix of the committed commands like any other.
+//! A batch may take seconds to apply, so the replica can pause between two commands to handle its
+//! peers' messages. A query may then see a partly applied batch. That is safe, because the state
+//! still reflects a prefix of the committed commands.
 
 use super::{Ledger, MALFORMED};
 use crate::embed::application::{Application, apply_batch};
@@ -16,21 +17,22 @@ pub(super) struct Progress {
     verdict: Verdict,
     /// The index of the next command.
     index: u64,
-    /// The bytes of the commands that are left.
+    /// The encoded size of the remaining commands, in bytes.
     left: usize,
-    /// The responses so far, as items, and whether some were left out.
+    /// The responses so far, encoded as `Items`. `is_cut` is set once a response did not fit.
     responses: Vec<u8>,
     is_cut: bool,
-    /// All answers so far, if the batch is this member's own and no answer is lost.
+    /// All answers so far. `None` if the batch came from another member, or if an answer was lost.
     own: Option<Vec<Vec<u8>>>,
 }
 
 enum Verdict {
-    /// The commands are applied.
+    /// Apply the batch's commands.
     Apply,
-    /// The batch gets this response, which its session keeps.
+    /// Refuse the batch with this response, and record the response in its session.
     Refuse(Command),
-    /// The batch gets this response, which is known already or holds only for this attempt.
+    /// Skip the batch and return this response without recording it. The response is either
+    /// recorded already or valid only for this attempt.
     Skip(Command),
 }
 
@@ -39,7 +41,8 @@ impl Progress {
         self.index - 1
     }
 
-    /// Notes the answer to the next command. A machine that held the command already has given none.
+    /// Records the answer to the next command. `answer` is `None` if the machine already held the
+    /// command, which was therefore not run.
     fn answer(&mut self, answer: Option<Vec<u8>>) {
         let length = self.responses.len() + answer.as_ref().map_or(0, Vec::len);
         self.is_cut |= !self.responses.is_empty() && length > ANSWERS_BYTES_MAX;
@@ -58,7 +61,8 @@ impl Progress {
 }
 
 impl Ledger {
-    /// Applies commands of a batch for as long as `more` returns true, but at least one. Returns whether none is left.
+    /// Applies at least one command of a batch, and continues while `more` returns true. Returns
+    /// whether all of its commands have been applied.
     pub(in crate::embed) fn advance(
         &mut self,
         entry: LogIndex,
@@ -122,7 +126,7 @@ impl Ledger {
         })
     }
 
-    /// Ends a batch of which no command is left, and returns its response.
+    /// Finishes a batch that has no commands left to apply, and returns its response.
     pub(super) fn finish_batch(&mut self, id: CommandId, commands: Commands<'_>) -> Command {
         let progress = self.progress.take().expect("the batch has begun");
         assert_eq!(progress.left, 0, "commands of the batch are left");

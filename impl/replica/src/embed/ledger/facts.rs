@@ -1,4 +1,5 @@
-//! What the third version adds to the replicated state.
+//! The cluster metadata that the third format version adds to the replicated state: the cluster id,
+//! the offset of application indexes, and application versions.
 //!
 //! Invariant:
 //! * `VERSION-1` a command that requires a version of the application is applied only if every member has announced that
@@ -14,11 +15,11 @@ use std::collections::BTreeMap;
 pub(super) struct Facts {
     /// The cluster's final id.
     pub(super) cluster: Option<[u8; 16]>,
-    /// By how much the index of the last applied entry exceeds its position in the log.
+    /// The difference between the application index and the log index of the last applied entry.
     pub(super) extra_indexes: u64,
     /// The highest version of the application that an applied command has required.
     pub(super) required: u64,
-    /// The version that each member has announced last.
+    /// The application version that each member last announced.
     versions: BTreeMap<NodeId, u64>,
 }
 
@@ -32,8 +33,11 @@ impl Facts {
         self.versions.retain(|&node, _| !members.has_left(node));
     }
 
-    /// Accepts commands that need a version, or says which member is in the way. Once a version was required, a member
-    /// that is new or was downgraded holds up nobody, and stops itself instead.
+    /// Checks whether commands that need version `required` may be applied, and records that
+    /// version if so. The error names a member whose version is too low.
+    ///
+    /// A version that has been required once is not checked again. A member that is added or
+    /// downgraded later therefore does not block the cluster, but stops itself.
     pub(super) fn require(&mut self, members: &Members, required: u64) -> Result<(), String> {
         if required <= self.required {
             return Ok(());

@@ -1,11 +1,13 @@
-//! The library's own part of the replicated state: the sessions, the members and the `facts`.
+//! The library's own part of the replicated state: the session table, the member list and the
+//! cluster metadata in `facts`.
 //!
-//! They live in memory. A checkpoint encodes them as one image, together with some bytes of the adapter, and puts that
-//! into the store in chunks. The store then flushes, sends, stages and installs those rows as it does the rows of a
-//! table.
+//! This state lives in memory. A checkpoint encodes it as one *image*, together with some bytes
+//! that the adapter supplies, and writes the image to the store in chunks, one per row. The store
+//! then flushes, sends, stages and installs those rows like the rows of a table.
 //!
-//! An application sees *indexes*, which count as if each command of a batch had a log entry of its own. So each command
-//! has another index, and that follows from the log alone. Raft and this crate count *entries*, as [`LogIndex`].
+//! There are two ways to number the log. Raft and this crate count *entries*, as [`LogIndex`]. An
+//! application sees *indexes*, which count as if each command of a batch had its own log entry.
+//! Every command thus has a distinct index, which depends only on the contents of the log.
 
 mod batch;
 mod facts;
@@ -30,19 +32,19 @@ use ringleader_wire::Command;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// The checkpoints whose indexes a ledger remembers.
+/// The number of checkpoints for which a `Ledger` remembers the application index.
 const CHECKPOINTS_MAX: usize = 64;
 
-/// The bounds of an embedded state. Those of sessions decide what a command does, so all members need
-/// the same ones. Only a simulation changes them.
+/// The size limits of an embedded state. The session limits affect the outcome of commands, so all
+/// members must use the same values. Only simulations change the limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// Sessions in the table. Each start of a member takes one.
+    /// The maximum number of sessions in the table. A member opens a session each time it starts.
     pub sessions: usize,
-    /// Bytes of the answers that all sessions keep for retries.
+    /// The maximum total size of the answers that sessions keep for retries, in bytes.
     pub answer_bytes: usize,
-    /// Bytes of one row of an image, and of one part of a snapshot transfer.
+    /// The size of one row of an image, and of one part of a snapshot transfer, in bytes.
     pub chunk_bytes: usize,
 }
 
@@ -59,7 +61,8 @@ pub(super) enum Kind {
     OnDisk = 1,
 }
 
-/// See the module's documentation.
+/// The library's own part of the replicated state: the session table, the member list and the
+/// cluster metadata.
 pub struct Ledger {
     kind: Kind,
     sessions: Sessions,
@@ -67,16 +70,16 @@ pub struct Ledger {
     pub(super) members: Members,
     pub(super) applied: LogIndex,
     pub(super) view: View,
-    /// The rows of the image in the view.
+    /// The number of rows that the image occupies in the view.
     chunks: u64,
     pub(super) limits: Limits,
     pub(super) bridge: Rc<Bridge>,
-    /// The applied index of a machine on disk at its start or after its last restore. Commands up to here are not given
-    /// to the machine.
+    /// The applied index that a machine on disk reported at startup or after its last restore. The
+    /// machine already holds the commands up to this index, so they are not applied to it again.
     pub(super) held: u64,
-    /// The batch that is partly applied. No image may be saved meanwhile.
+    /// The progress of a partly applied batch. No image may be saved while this is set.
     progress: Option<Progress>,
-    /// The last entry of each of the latest images, with its index.
+    /// The last entry and the last application index of each recent image.
     checkpoints: VecDeque<(LogIndex, u64)>,
 }
 
@@ -91,7 +94,7 @@ pub(super) fn damaged() -> StateError {
 }
 
 impl Ledger {
-    /// The ledger before the first entry.
+    /// Creates the initial state, with no entry applied.
     pub(super) fn new(kind: Kind, view: View, limits: Limits, bridge: Rc<Bridge>) -> Self {
         let (sessions, facts, members, applied, chunks) = Default::default();
         let (held, progress, checkpoints) = Default::default();
@@ -111,40 +114,42 @@ impl Ledger {
         }
     }
 
-    /// Takes the state of a backup for the first entry, so that the indexes of new commands follow those of the backup.
+    /// Treats the state of a backup as the result of the first entry, so that the indexes of new
+    /// commands continue after the backup's `index`.
     pub(super) fn begin_after(&mut self, index: u64, required: u64) {
         (self.applied, self.facts.extra_indexes, self.facts.required) =
             (LogIndex(1), index, required);
     }
 
-    /// The cluster's final id, once an entry has fixed it.
+    /// Returns the cluster's final id, once an entry has set it.
     #[must_use]
     pub fn cluster(&self) -> Option<[u8; 16]> {
         self.facts.cluster
     }
 
-    /// The version of the application that a member has announced last, or 0.
+    /// Returns the application version that a member last announced, or 0 if it has announced none.
     #[must_use]
     pub fn version_of(&self, node: NodeId) -> u64 {
         self.facts.version_of(node)
     }
 
-    /// The highest version of the application that an applied command has required.
+    /// Returns the highest application version that an applied command has required.
     #[must_use]
     pub fn required_version(&self) -> u64 {
         self.facts.required
     }
 
-    /// An index such that the machine holds no later command. A machine on disk may be ahead of the ledger, and after a
-    /// snapshot even of the log.
+    /// Returns an upper bound on the index of the last command that the machine holds. A machine on
+    /// disk may be ahead of this `Ledger`, and after a snapshot even ahead of the log.
     #[must_use]
     pub fn held(&self) -> u64 {
         let partly = self.progress.as_ref().map_or(0, Progress::last_index);
         (self.applied.0 + self.facts.extra_indexes).max(partly).max(self.held)
     }
 
-    /// The last index of an entry. It is exact from the last applied command on, and for the checkpoints of this process.
-    /// For any other entry it is a lower bound.
+    /// Returns the application index of the last command in `entry`. The result is exact for the
+    /// last applied entry, for later entries, and for this process's checkpoints. For any other
+    /// entry it is a lower bound.
     #[must_use]
     pub fn index_of(&self, raft: &Group<Command>, entry: LogIndex) -> u64 {
         if entry < self.applied {
@@ -159,7 +164,8 @@ impl Ledger {
         entry.0 + self.facts.extra_indexes + extra.sum::<u64>()
     }
 
-    /// Applies an entry, or what [`Ledger::advance`] has left of it.
+    /// Applies an entry. For a batch, applies the commands that [`Ledger::advance`] has not yet
+    /// applied.
     pub(super) fn apply(
         &mut self,
         entry: LogIndex,
@@ -192,7 +198,8 @@ impl Ledger {
                 respond(Ok(()))
             }
             Some(Request::Compare) => {
-                // A machine that is ahead has no digest of this entry. One that fails misses only this comparison.
+                // A machine that is already past this entry cannot compute the digest for it. A
+                // machine whose `digest` fails only misses this comparison.
                 if index > self.held
                     && let Ok(Some(digest)) = machine.digest()
                 {
@@ -207,7 +214,7 @@ impl Ledger {
         Ok(response)
     }
 
-    /// Applies a command of the first version.
+    /// Applies a request with a single command, as used by the first format version.
     fn apply_one(
         &mut self,
         entry: LogIndex,
@@ -242,7 +249,8 @@ impl Ledger {
         }
     }
 
-    /// Answers a read. It calls `run` for a query of the application, whose failure refuses only that query.
+    /// Answers a read, calling `run` if it is an application query. If `run` fails, only that query
+    /// is refused.
     pub(super) fn read(
         &self,
         request: &Command,
@@ -263,7 +271,8 @@ impl Ledger {
         }
     }
 
-    /// The version, a checksum of the rest, the members, the facts, the sessions and the adapter's bytes.
+    /// Encodes the image: the format version, a checksum of all that follows, the members, the
+    /// `Facts`, the sessions and the adapter's bytes (`rest`).
     pub(super) fn image(&self, rest: &[u8]) -> Vec<u8> {
         assert!(!self.is_within_batch(), "an image holds whole entries");
         let version = if self.facts != Facts::default() {
@@ -289,7 +298,8 @@ impl Ledger {
         image.0
     }
 
-    /// Takes the members, facts and sessions of an image, and returns the adapter's bytes.
+    /// Loads the members, the `Facts` and the sessions from an image, and returns the adapter's
+    /// bytes.
     pub(super) fn restore<'a>(&mut self, image: &'a [u8]) -> Result<&'a [u8], StateError> {
         let (&[version, checksum @ ..], body) =
             image.split_first_chunk::<5>().ok_or_else(damaged)?;
@@ -324,7 +334,7 @@ impl Ledger {
         Ok(body.0)
     }
 
-    /// Stops a member whose application is too old for the state.
+    /// Returns an error, which stops the member, if its application version is below `required`.
     fn require_version(&self, required: u64) -> Result<(), StateError> {
         let own = self.bridge.version;
         if own < required {
@@ -336,25 +346,26 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether a batch is partly applied.
+    /// Returns whether a batch is partly applied.
     pub(super) fn is_within_batch(&self) -> bool {
         self.progress.is_some()
     }
 
     fn note_checkpoint(&mut self) {
         if self.checkpoints.len() == CHECKPOINTS_MAX {
-            // The oldest stays, because a log that is held back may still begin there.
+            // Keep the oldest checkpoint, because the log may still begin there if trimming is held
+            // up.
             self.checkpoints.remove(1);
         }
         self.checkpoints.push_back((self.applied, self.applied.0 + self.facts.extra_indexes));
     }
 
-    /// Whether entries were applied since the image in the view.
+    /// Returns whether entries have been applied since the image in the view was saved.
     pub(super) fn has_changed(&self) -> bool {
         self.applied.0 > self.view.applied()
     }
 
-    /// Replaces the image in the view by the current one.
+    /// Replaces the image in the view with an image of the current state.
     pub(super) fn save(&mut self, rest: Vec<u8>) -> Result<(), StateError> {
         let key = |number: u64| number.to_be_bytes().to_vec();
         let put =
@@ -369,8 +380,9 @@ impl Ledger {
         self.view.apply(self.applied.0, &changes).map_err(failed)
     }
 
-    /// Restores the image in the view, and passes the adapter's bytes to `take`. It waits for the disk, because
-    /// nothing can be applied or read before it has ended.
+    /// Restores the state from the image in the view, and passes the adapter's bytes to `take`.
+    /// Blocks on the disk, because no entry can be applied and no read answered until the image is
+    /// loaded.
     pub(super) fn load<T>(
         &mut self,
         take: impl FnOnce(&[u8]) -> Result<T, StateError>,
@@ -388,7 +400,7 @@ impl Ledger {
         take(rest)
     }
 
-    /// The last durable image, in parts.
+    /// Returns the last durable image as a snapshot that can be sent in parts.
     pub(super) fn snapshot(&self) -> Result<SentState<ViewSnapshot>, StateError> {
         let snapshot =
             SentState::new(self.view.snapshot().map_err(failed)?, self.limits.chunk_bytes);

@@ -1,9 +1,12 @@
 //! The adapter between a [`DiskStateMachine`] and the host.
 //!
-//! A checkpoint first syncs the machine on another thread, and then saves the ledger. So the machine is never behind the
-//! ledger, but it may be ahead: after a crash, and after a snapshot, whose records are read later than its ledger was
-//! saved. The commands in between are replayed on the ledger alone. That tells the sessions that they were applied, but
-//! not what they answered.
+//! A checkpoint first syncs the machine on another thread, and then saves the library's own state
+//! (the `Ledger`). So the machine is never behind the `Ledger`, but it may be ahead. That happens
+//! after a crash, and after installing a snapshot, because the sender reads the machine's records
+//! later than it saved its `Ledger`.
+//!
+//! The commands in between are replayed on the `Ledger` alone. The session table then records that
+//! they were applied, but their answers are lost.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -39,16 +42,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 use workers::Running;
 
-/// The store's record of the last command in the last snapshot that this member has restored.
+/// The key of the store record that holds the last command index of the latest snapshot that this
+/// member restored.
 const RESTORED: &[u8] = b"er";
 
 type Machine = Box<dyn DiskStateMachine>;
 
-/// What a job does with the machine.
+/// The task of a background job that has taken the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Errand {
     Sync,
-    /// It restores the snapshot that ends at this entry.
+    /// The job restores the snapshot that ends at this entry.
     Restore(LogIndex),
 }
 
@@ -56,25 +60,28 @@ enum Errand {
 pub struct OnDisk {
     ledger: Ledger,
     machine: Place<dyn DiskStateMachine>,
-    /// The job that has the machine. It returns the machine with its applied index.
+    /// The background job that currently has the machine, if any. The job returns the machine and
+    /// its applied index.
     away: Option<(Errand, Running<(Machine, u64)>)>,
-    /// Whether a checkpoint waits for the machine, or for the end of a batch.
+    /// Whether a requested checkpoint is waiting for the machine to come back, or for the end of a
+    /// batch.
     owes_checkpoint: bool,
-    /// The machine's applied index when the ledger was saved.
+    /// The machine's applied index when `ledger` was last saved.
     synced: u64,
-    /// The snapshot that the machine has restored, until the ledger has installed it too.
+    /// The last entry of a snapshot that the machine has restored but `ledger` has not yet
+    /// installed.
     restored: Option<LogIndex>,
-    /// The transfer whose parts are being staged.
+    /// The id of the transfer whose parts are being staged.
     receiving: Option<u64>,
-    /// The id of the last transfer from this member. It begins at a random number.
+    /// The id of the last transfer that this member sent. The ids start at a random number.
     last_transfer: Cell<u64>,
     spool: Spool,
     workers: Workers,
 }
 
 impl OnDisk {
-    /// The states of a host with this one machine. `disk` takes the snapshots that other members send, and `seed` is
-    /// random for each process.
+    /// Returns the `States` for a host that runs only this machine. Snapshots from other members
+    /// are spooled to `disk`. `seed` must be a random number that differs for each process.
     #[must_use]
     pub fn states(
         machine: Box<dyn DiskStateMachine>,
@@ -106,8 +113,9 @@ impl OnDisk {
         States::Stored { store, home_groups: 1, open: Box::new(open) }
     }
 
-    /// Checks the applied index of the machine of a member that has started without a replica. Only the host knows whether
-    /// there is one, because the store shows nothing of a replica before its first checkpoint.
+    /// Checks that the machine is empty on a member that has started without a replica. `held` is
+    /// the machine's applied index. The check is separate because only the host can tell whether a
+    /// replica exists: the store has no trace of a replica before its first checkpoint.
     ///
     /// # Errors
     /// When the machine holds commands.
@@ -130,7 +138,7 @@ impl OnDisk {
         Ok(())
     }
 
-    /// Gives the machine to a job, which does `work` and syncs.
+    /// Hands the machine to a background job, which runs `work` and then syncs the machine.
     fn send_away(
         &mut self,
         errand: Errand,
@@ -145,7 +153,8 @@ impl OnDisk {
         self.away = Some((errand, self.workers.spawn(job)));
     }
 
-    /// Takes the machine back if its job has ended, or with `waits` once it has.
+    /// Takes the machine back if its background job has ended. If `waits` is set, blocks until the
+    /// job ends.
     fn take_back(&mut self, waits: bool) -> Result<(), StateError> {
         let Some((errand, running)) = &self.away else { return Ok(()) };
         let ended = if waits { running.wait().map(Some) } else { running.poll() };
@@ -165,7 +174,7 @@ impl OnDisk {
         }
     }
 
-    /// Saves the ledger, after the machine has synced the commands up to `synced`.
+    /// Saves the `Ledger`. The machine must already have synced the commands up to `synced`.
     fn save(&mut self, synced: u64) -> Result<(), StateError> {
         self.synced = synced;
         self.ledger.save(synced.to_le_bytes().to_vec())
@@ -202,7 +211,8 @@ impl EmbeddedState for OnDisk {
         let restored = self.ledger.view.store().record(RESTORED);
         let restored = restored.and_then(|it| Reader(&it).u64()).unwrap_or_default();
         if raft.is_installing() {
-            // The interrupted restore is repeated, whatever it has left.
+            // The interrupted restore will be repeated, so the machine's current contents do not
+            // matter.
             Ok(())
         } else if held < synced {
             Err(StateError::new(format!(
@@ -255,7 +265,8 @@ impl ReplicatedState for OnDisk {
     }
 
     fn begin_checkpoint(&mut self) -> Result<(), StateError> {
-        // Nothing is applied during a sync, so one that is running covers everything.
+        // No command is applied during a sync, so a sync that is already running covers this
+        // checkpoint too.
         self.owes_checkpoint = self.away.is_none();
         self.begin_owed_checkpoint();
         Ok(())

@@ -1,7 +1,8 @@
-//! Cuts the snapshot of a state on disk into parts.
+//! Splits the snapshot of a state on disk into parts.
 //!
-//! A part is the id of its transfer, its kind and its content. The parts of the ledger's image come first. The others
-//! together hold a stream: the machine's applied index, each record after its length, and [`END`].
+//! Each part consists of its transfer's id, its kind and its content. The parts that hold the image
+//! of the `Ledger` come first. The contents of the remaining parts form one stream: the machine's
+//! applied index, then each record prefixed with its length, then [`END`].
 
 use super::workers::{Running, Workers};
 use crate::embed::application::{Application, Place};
@@ -16,18 +17,18 @@ use std::rc::Rc;
 pub(super) const LEDGER_PART: u8 = 0;
 pub(super) const RECORDS_PART: u8 = 1;
 
-/// Stands in place of a length after the last record.
+/// The marker that follows the last record, in place of a length.
 pub(super) const END: u64 = u64::MAX;
 
-/// The stream of records, as far as it has not been sent.
+/// The part of the record stream that has not been sent yet.
 struct Stream {
-    /// `None` after the last record.
+    /// The records still to be read, or `None` after the last one.
     records: Option<Records>,
     unsent: Writer,
 }
 
 impl Stream {
-    /// Reads records until `bytes` are ready or none is left.
+    /// Reads records until `bytes` bytes are buffered or no record is left.
     fn fill(mut self, bytes: usize) -> Result<Self, StateError> {
         while self.unsent.0.len() < bytes
             && let Some(records) = &mut self.records
@@ -46,7 +47,7 @@ impl Stream {
 /// A snapshot that is being sent. It reads one part ahead.
 pub struct Sender {
     transfer: u64,
-    /// `None` after its last part.
+    /// The image of the `Ledger`, or `None` once its last part has been sent.
     image: Option<SentState<ViewSnapshot>>,
     machine: Place<dyn DiskStateMachine>,
     bridge: Rc<Bridge>,
@@ -81,7 +82,8 @@ impl Sender {
     }
 
     fn next_records(&mut self) -> Result<(Command, bool), StateError> {
-        // The records are opened only now, so that a receiver which never answers holds no read transaction.
+        // Open the records only after the image is sent, so that a receiver that never answers does
+        // not keep a read transaction open.
         let Some(filling) = &self.filling else {
             let (applied, records) = self.machine.with(|it| it.records())?;
             let unsent = Writer(applied.unwrap_or_default().to_le_bytes().to_vec());
@@ -107,7 +109,8 @@ impl StateSnapshot for Sender {
             self.image.take_if(|_| is_last);
             return Ok((self.part(LEDGER_PART, content.as_bytes()), false));
         }
-        // Reading has changed nothing, so its failure is no reason to stop a member that the others may need.
+        // A failed read has changed nothing, so abandon only the transfer. Stopping the member
+        // could deprive the others of a replica that they need.
         self.next_records().map_err(|error| {
             if error.is_pending() {
                 return error;

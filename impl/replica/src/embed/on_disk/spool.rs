@@ -1,7 +1,8 @@
-//! The file in which a member collects the records of another member's snapshot, until it has restored them.
+//! The spool file, in which a member collects the records of a snapshot from another member until
+//! it has restored them.
 //!
-//! The file is a sequence of blocks, each with its length and its checksum. It gets the snapshot's index in its name once
-//! it is complete and durable.
+//! The file is a sequence of blocks, each with its length and its checksum. Once the file is
+//! complete and durable, it is renamed to include the snapshot's index.
 
 use super::sender::END;
 use super::workers::{Running, Workers};
@@ -17,10 +18,11 @@ const PREFIX: &str = "snapshot.";
 const UNFINISHED: &str = "snapshot.unfinished";
 const HEADER_LENGTH: usize = 8;
 
-/// The parts that may wait for the disk.
+/// The maximum number of steps, mostly writes of parts, that may be queued for the disk.
 const STEPS_MAX: usize = 16;
 
-/// The file is synced after this many bytes. One sync of gigabytes would hold up the log on the same disk.
+/// The file is synced each time it has grown by this many bytes. A single sync of gigabytes would
+/// stall the log on the same disk.
 const SYNC_BYTES: u64 = 8 << 20;
 
 fn name_of(upto: LogIndex) -> String {
@@ -31,11 +33,12 @@ enum Step {
     Begin,
     Write(Vec<u8>),
     Finish(LogIndex),
-    /// Removes the complete snapshots up to this entry, and a file that no transfer is writing.
+    /// Removes the complete snapshots up to this entry, and the unfinished file unless a transfer
+    /// is writing it.
     Discard(LogIndex),
 }
 
-/// What a job needs to take steps.
+/// The file handles that a background job needs to carry out steps.
 struct Files {
     disk: Arc<dyn Disk>,
     /// The unfinished file and its length.
@@ -83,17 +86,17 @@ impl Files {
     }
 }
 
-/// Takes steps in order, one job at a time.
+/// Queues file operations (steps) and carries them out in order, in one background job at a time.
 pub(super) struct Spool {
     disk: Arc<dyn Disk>,
     workers: Workers,
     steps: Vec<Step>,
-    /// `None` while `running` has them.
+    /// The file handles, or `None` while the job in `running` has them.
     files: Option<Files>,
     running: Option<Running<Files>>,
-    /// Whether the transfer's last step is queued or taken.
+    /// Whether the transfer's last step has been queued, whether or not it has run.
     is_finishing: bool,
-    /// Ends a restore early when the member stops.
+    /// A flag that is set when the member stops, so that a running restore ends early.
     is_closed: Arc<AtomicBool>,
 }
 
@@ -121,7 +124,7 @@ impl Spool {
         self.steps.push(Step::Discard(upto));
     }
 
-    /// Is pending until the file is complete and durable.
+    /// Finishes the file. Returns a pending error until the file is complete and durable.
     pub(super) fn finish(&mut self, upto: LogIndex) -> Result<(), StateError> {
         if !std::mem::replace(&mut self.is_finishing, true) {
             self.steps.push(Step::Finish(upto));
@@ -147,7 +150,7 @@ impl Spool {
         Ok(())
     }
 
-    /// The complete snapshot that ends at this entry.
+    /// Returns a handle to the complete snapshot that ends at the entry `upto`.
     pub(super) fn finished(&self, upto: LogIndex) -> Finished {
         Finished {
             disk: Arc::clone(&self.disk),
@@ -171,7 +174,7 @@ pub(super) struct Finished {
 }
 
 impl Finished {
-    /// Gives the records to the machine.
+    /// Restores the machine from the snapshot's records.
     pub(super) fn restore(self, machine: &mut dyn DiskStateMachine) -> Result<(), StateError> {
         let Self { disk, name, is_closed } = self;
         let unreadable = |error: &dyn std::fmt::Display| {
@@ -184,14 +187,15 @@ impl Finished {
     }
 }
 
-/// Gives a machine the records that `next_record` reads, and checks that it has taken all of them and their index.
+/// Restores a machine from the records that `next_record` returns. Checks that the machine has read
+/// all records and has stored `index` as its applied index.
 pub(in crate::embed) fn restore_all(
     machine: &mut dyn DiskStateMachine,
     index: u64,
     mut next_record: impl FnMut() -> io::Result<Option<Vec<u8>>> + Send + 'static,
     unreadable: impl FnOnce(&dyn std::fmt::Display) -> StateError,
 ) -> Result<(), StateError> {
-    // The machine might swallow an error, so the end of the records is noted here.
+    // The machine might swallow a read error, so record here how the stream of records ended.
     let end = Arc::new(OnceLock::new());
     let noted = Arc::clone(&end);
     let records = std::iter::from_fn(move || {
@@ -276,10 +280,10 @@ mod tests {
     use crate::embed::Records;
     use ringleader_storage::disk::SimulatedDisk;
 
-    /// The index 7 and the record `ab`, in two blocks.
+    /// A spool file that holds the index 7 and the record `ab`, in two blocks.
     const FIXTURE: &[u8] = include_bytes!("fixture-v2.snapshot");
 
-    /// Takes at most `reads` records, and ignores errors.
+    /// A machine whose `restore` reads at most `reads` records and ignores errors.
     struct Careless {
         reads: usize,
         restored: (u64, Vec<Vec<u8>>),

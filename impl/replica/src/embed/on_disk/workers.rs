@@ -1,4 +1,5 @@
-//! Jobs that wait for a disk. The driver runs them on other threads, and a simulation in its own time.
+//! Background jobs that wait for a disk. A real driver runs them on other threads, and a simulation
+//! runs them in virtual time.
 
 use crate::state::StateError;
 use std::rc::Rc;
@@ -7,13 +8,14 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 /// Work for another thread.
 pub type Job = Box<dyn FnOnce() + Send>;
 
-/// The driver's way to run a [`Job`]. After each one the driver calls `Host::repeat_pending`. At
-/// most one job runs for the machine, one for the received snapshot, and one for each snapshot that is being sent.
+/// The driver's callback for running a [`Job`]. After each job the driver must call
+/// `Host::repeat_pending`. At any time, at most one job runs for the machine, one for the snapshot
+/// being received, and one for each snapshot being sent.
 #[derive(Clone)]
 pub struct Workers(Rc<dyn Fn(Job)>);
 
 impl Workers {
-    /// Workers that pass each job to `run`.
+    /// Creates workers that pass each job to `run`.
     pub fn new(run: impl Fn(Job) + 'static) -> Self {
         Self(Rc::new(run))
     }
@@ -23,7 +25,7 @@ impl Workers {
         work: impl FnOnce() -> Result<T, StateError> + Send + 'static,
     ) -> Running<T> {
         let (result, running) = sync_channel(1);
-        // The state may be gone by then.
+        // Ignore a failed send, because the state may have been dropped by the time the job ends.
         (self.0)(Box::new(move || drop(result.send(work()))));
         Running(running)
     }
@@ -37,7 +39,7 @@ fn abandoned() -> StateError {
 }
 
 impl<T> Running<T> {
-    /// The result, once there is one.
+    /// Returns the job's result, or `None` if the job is still running.
     pub(super) fn poll(&self) -> Result<Option<T>, StateError> {
         match self.0.try_recv() {
             Ok(result) => result.map(Some),

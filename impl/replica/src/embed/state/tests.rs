@@ -1,4 +1,5 @@
-//! Sessions, batches, versions and the bytes of each format version, on the adapter for a machine in memory.
+//! Tests of the adapter for in-memory machines: sessions, batches, application versions and the
+//! exact bytes of each format version.
 
 use super::*;
 use crate::embed::ledger::MALFORMED;
@@ -14,7 +15,7 @@ use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::store::StoreOptions;
 use std::sync::Arc;
 
-/// Appends each command, and answers with all of them.
+/// A machine that appends each command to a text, and answers with the whole text.
 struct Text(Vec<u8>);
 
 impl StateMachine for Text {
@@ -43,7 +44,7 @@ impl StateMachine for Text {
 
 const LIMITS: Limits = Limits { sessions: 2, answer_bytes: 300, chunk_bytes: 16 };
 
-/// The caller of the member in these tests.
+/// The id of the local member's caller in these tests.
 const OWN: u64 = 7;
 
 fn open(store: &Store, version: u64) -> Result<Embedded<Text>, StateError> {
@@ -68,7 +69,7 @@ fn write(state: &mut Embedded<Text>, request: &Command) -> Command {
     state.apply(state.applied().next(), request).unwrap()
 }
 
-/// The state that a restart would find after a checkpoint.
+/// Checkpoints the state, and returns it as a restart would find it.
 fn restarted(mut state: Embedded<Text>) -> Embedded<Text> {
     let store = state.ledger.view.store().clone();
     store.blocking(|| state.checkpoint()).unwrap();
@@ -142,7 +143,8 @@ fn an_evicted_or_acknowledged_answer_is_not_computed_again() {
     assert_eq!(state.text().len(), 301);
 }
 
-/// One member has replayed the commands without its machine, and so has other answers.
+/// One of the two members replays the commands without running its machine, so it stores different
+/// answers.
 #[test]
 fn members_on_disk_accept_the_same_commands_whichever_answers_they_hold() {
     let store = empty().ledger.view.store().clone();
@@ -197,7 +199,7 @@ fn an_id_is_used_once_and_one_member_stays() {
     }
 }
 
-/// The requests and the image of format version 1.
+/// Returns the recorded requests and image of format version 1.
 fn fixture() -> Vec<Vec<u8>> {
     lines_of(include_str!("../fixture-v1.hex"))
 }

@@ -1,6 +1,6 @@
-//! The model and the server run the same machine. Random runs of every Raft model, with one-byte
-//! commands, are replayed on the server's type, with byte-string commands, and every effect is compared.
-//! Messages and writes pass through their encodings.
+//! Tests that the models and the server run the same Raft machine. Random runs of every Raft model,
+//! which uses one-byte commands, are replayed on the server's type, which uses byte strings, and
+//! every effect is compared. Messages and writes are encoded and decoded on the way.
 
 mod others;
 
@@ -18,11 +18,12 @@ use std::collections::BTreeMap;
 type Model = Group<u8>;
 type Production = Group<Command>;
 
-/// How many runs of each model.
+/// The number of runs of each model.
 const RUNS: u64 = 1_000;
 const STEPS: usize = 80;
 
-/// A command of the server that says the same. Longer than the model's, as commands are.
+/// Converts a model's command to an equivalent server command. The result is longer than one byte
+/// for most commands, as real commands are.
 fn bytes(command: u8) -> Command {
     Command::new(vec![command; 1 + usize::from(command) * 7])
 }
@@ -66,7 +67,7 @@ fn effect(effect: Effect<Model>) -> Effect<Production> {
     }
 }
 
-/// Makes the calls of one run again. Returns how many there were.
+/// Replays the calls of one model run on the server's machine, and returns the number of calls.
 fn again(protocol: &GroupProtocol, calls: Vec<(ReplicaId, Call<GroupProtocol>)>) -> usize {
     let mut machines: BTreeMap<ReplicaId, Production> = BTreeMap::new();
     let count = calls.len();

@@ -1,5 +1,5 @@
-//! The same for the quorum register: with values of bytes, and with messages and disks
-//! through their encoded forms.
+//! Replays the model runs of the quorum register on a machine whose values are byte strings.
+//! Messages and durable states are encoded and decoded on the way.
 
 use super::{RUNS, STEPS, bytes};
 use ringleader_checker::catalog::Entry;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A value of bytes, which is read from the model's and shown like it.
+/// A byte-string value that deserializes from a model's value and has the same `Debug` output.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(from = "u8")]
 struct Value(Command);
@@ -37,7 +37,7 @@ fn recoded<T: DeserializeOwned>(value: &impl Serialize) -> T {
     codec::decode(&codec::encode(value, 1 << 16).unwrap(), 1 << 16).unwrap()
 }
 
-/// Makes the runs of a model, whose machine is `A`, again with `B`.
+/// Replays the runs of a model, whose machine is `A`, on the machine `B`.
 fn again<A, B>(entry: &Entry<impl Bounded<Machine = A>>, asked: fn(A::Request) -> B::Request)
 where
     A: Machine<Message: Serialize, Durable: Serialize>,

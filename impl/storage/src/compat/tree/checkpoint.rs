@@ -1,4 +1,5 @@
-//! Reading the tree as a flush left it. Every value is verified here before anything else sees it.
+//! Reads the tree as the last flush left it. Every value is verified here before any other code
+//! sees it.
 
 use std::fmt;
 use std::ops::Bound;
@@ -42,7 +43,7 @@ impl Value {
 pub(super) type StoredEntry = (Bytes, Value);
 
 impl Checkpoint {
-    /// The tree as it is now, which must be the state of `index`.
+    /// Opens a checkpoint of the tree's current contents, which must be the state at `index`.
     pub(super) fn of(file: &TreeFile, index: u64) -> Result<Arc<Self>, TreeError> {
         let transaction = file.database.begin_read().map_err(tree)?;
         let items = transaction.open_table(ITEMS).map_err(tree)?;

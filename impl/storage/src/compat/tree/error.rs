@@ -10,7 +10,7 @@ use super::file::FORMAT_VERSION;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TreeError {
-    /// Entries must be applied in order.
+    /// An entry was applied out of order.
     #[error("entry {index} is not above the last applied entry {applied}")]
     Order {
         /// The entry that was to be applied.
@@ -39,7 +39,8 @@ pub enum TreeError {
     /// The B-tree failed.
     #[error("tree: {0}")]
     Tree(Box<redb::Error>),
-    /// The snapshot to install is missing. If the log starts with it, only another replica has it.
+    /// The snapshot to install is missing. If the log starts after that snapshot, the state can
+    /// only be recovered from another replica.
     #[error("no snapshot up to entry {index} is staged ({})", staged(*.found))]
     NotStaged {
         /// The last entry that the snapshot should cover.
@@ -47,7 +48,8 @@ pub enum TreeError {
         /// The index of the snapshot that is staged instead, if any.
         found: Option<u64>,
     },
-    /// A tree on a bare storage backend has no place for a second file.
+    /// A snapshot cannot be staged, because a tree on a bare storage backend has no directory for a
+    /// second file.
     #[error("this tree has no directory in which to stage a snapshot")]
     NoDirectory,
     /// An earlier operation failed, and its effect is unknown until the tree is opened again.
@@ -69,13 +71,13 @@ pub(super) fn at_disk(error: io::Error) -> TreeError {
     tree(redb::Error::Io(error))
 }
 
-/// How much of a key an error shows. Later bytes may be users' data.
+/// The number of key bytes that an error message shows. Later bytes may be user data.
 const KEY_BYTES_SHOWN: usize = 12;
 
 /// The first damage that any thread has found in one file.
 ///
-/// After a failed read, redb reports to every other caller only that there was an earlier error. This lets
-/// all of them report the cause.
+/// After a failed read, redb tells every other caller only that there was an earlier error. This
+/// record lets all of them report the original cause.
 #[derive(Clone, Debug)]
 pub(super) struct DamageRecord {
     file: Arc<str>,
@@ -112,7 +114,7 @@ impl DamageRecord {
         self.found.get().map_or(Ok(()), |found| Err(TreeError::Damaged { found: found.clone() }))
     }
 
-    /// The damage if any has been found, and otherwise `error`.
+    /// Returns the recorded damage if any has been found, and otherwise `error`.
     pub(super) fn explain(&self, error: TreeError) -> TreeError {
         self.check().err().unwrap_or(error)
     }

@@ -20,12 +20,13 @@ use crate::disk::Disk;
 use crate::engine::caught;
 use crate::engine::on_disk::OnDisk;
 
-/// Keys, and values that end in a checksum.
+/// The table of all keys and values. Each stored value ends with a checksum.
 pub(super) const ITEMS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("items");
 pub(super) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 pub(super) const APPLIED: &str = "applied";
 pub(super) const FORMAT: &str = "format";
-/// The stored name is part of the format.
+/// The key of the marker for an unfinished flush. The stored name "folding" is part of the file
+/// format.
 pub(super) const FLUSHING: &str = "folding";
 
 /// The format version that this release writes.
@@ -39,7 +40,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// The name of a snapshot that is being received.
+    /// Returns the file name for a snapshot that is being received.
     pub(super) fn staged(&self) -> String {
         format!("{}.staged", self.name)
     }
@@ -76,14 +77,14 @@ impl Place {
         Ok(file)
     }
 
-    /// Durably makes the file `name` the tree.
+    /// Durably renames the file `name` to the tree's name.
     pub(super) fn adopt(&self, name: &str) -> Result<(), TreeError> {
         self.disk.rename(name, &self.name).map_err(at_disk)?;
         self.disk.sync_directory().map_err(at_disk)
     }
 }
 
-/// An open database, and the damage that was found in it since.
+/// An open database, and the damage found in it since it was opened.
 #[derive(Debug)]
 pub(super) struct TreeFile {
     pub(super) database: Database,
@@ -91,8 +92,8 @@ pub(super) struct TreeFile {
 }
 
 impl TreeFile {
-    /// Also returns whether redb has verified every page. It does so after a crash, while it walks a small
-    /// tree to find the free pages.
+    /// Opens a database without verifying it. Also returns whether redb has verified every page on
+    /// its own, which it does after a crash when it walks a small tree to find the free pages.
     fn open_unverified(
         backend: impl StorageBackend,
         name: &str,
@@ -151,7 +152,7 @@ impl TreeFile {
         Ok(0)
     }
 
-    /// The format version and the applied index, or `None` in a new database.
+    /// Returns the format version and the applied index, or `None` for a new database.
     fn read_meta(&self) -> Result<Option<(u64, u64)>, TreeError> {
         let transaction = self.database.begin_read().map_err(tree)?;
         let meta = match transaction.open_table(META) {
@@ -173,7 +174,8 @@ impl TreeFile {
     }
 }
 
-/// Tells a damaged file from a failure of the machine, which may be gone at the next start.
+/// Classifies an error from opening the file: either the file is damaged, or the system had a
+/// failure that may be gone at the next start.
 fn at_open(error: redb::Error) -> TreeError {
     let of_machine = if let redb::Error::Io(error) = &error {
         !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData)
@@ -183,7 +185,8 @@ fn at_open(error: redb::Error) -> TreeError {
     if of_machine { tree(error) } else { TreeError::Damaged { found: error.to_string() } }
 }
 
-/// Runs an operation on pages that are not verified yet. redb reports some damage only by panicking.
+/// Runs an operation on pages that are not verified yet, and turns a panic into an error, because
+/// redb reports some damage only by panicking.
 fn on_unchecked<T>(work: impl FnOnce() -> Result<T, DatabaseError>) -> Result<T, TreeError> {
     match caught(work) {
         Ok(done) => done.map_err(|error| at_open(error.into())),

@@ -13,7 +13,7 @@ use crate::engine::checksum;
 use crate::engine::delta::Delta;
 use crate::engine::on_disk::Paced;
 
-/// A delta that no longer changes, and the index of its last entry.
+/// A delta that does not change anymore, and the index of its last entry.
 #[derive(Debug)]
 pub(super) struct Frozen {
     pub(super) delta: Delta,
@@ -24,8 +24,8 @@ pub(super) struct Frozen {
 pub(super) type Flushed = Result<Arc<Checkpoint>, TreeError>;
 
 /// Writes the whole delta and its index into the tree, in key order, in transactions of at most
-/// `keys_max` keys. Only the last one is synced, which makes all of them durable. Between the first
-/// and the last, a marker in the tree says that it is not the state of any index.
+/// `keys_max` keys. Only the last transaction is synced, which makes all of them durable. From the
+/// first transaction until the last, a marker in the tree records that the flush is unfinished.
 pub(super) fn flush(file: &TreeFile, frozen: &Frozen, keys_max: usize) -> Flushed {
     write(file, frozen, keys_max).map_err(|error| file.damage.explain(error))
 }
@@ -75,15 +75,16 @@ pub(super) fn be_durable(transaction: &mut WriteTransaction, durable: bool, is_l
     transaction.set_quick_repair(durable && is_large);
 }
 
-/// Whether a durable commit should record which pages are free. Without that record commits are cheaper,
-/// but opening after a crash must walk the tree, which is fast only for a small one.
+/// Returns whether the tree is so large that a durable commit should record which pages are free.
+/// Commits are cheaper without that record, but opening after a crash must then walk the whole
+/// tree, which is fast only for a small tree.
 pub(super) fn is_large(items: &impl ReadableTableMetadata) -> Result<bool, TreeError> {
     Ok(items.len().map_err(tree)? >= 100_000)
 }
 
 enum Job {
     Flush(Arc<TreeFile>, Arc<Frozen>),
-    /// Freeing a large delta takes milliseconds.
+    /// Frees a flushed delta on this thread, because freeing a large delta takes milliseconds.
     Free(Arc<Frozen>),
 }
 
@@ -129,7 +130,7 @@ impl FlushThread {
         let _ = jobs.send(job);
     }
 
-    /// The result of the running flush, if it has finished.
+    /// Returns the result of the running flush, if it has finished.
     pub(super) fn result(&self) -> Option<Flushed> {
         match self.done.try_recv() {
             Ok(done) => Some(done),

@@ -7,15 +7,16 @@ use super::checkpoint::StoredEntry;
 use super::error::TreeError;
 use crate::engine::delta::Entry;
 
-/// Two deltas in one order: where both have a key, that of the newer.
+/// An iterator that merges two deltas in key order. If both have a key, the entry of the newer
+/// delta wins.
 pub(super) struct Overlay<N: Iterator, O: Iterator> {
     newer: Peekable<N>,
     older: Peekable<O>,
-    /// How an earlier key compares with a later one.
+    /// The scan order: `Less` for ascending keys, and `Greater` for descending keys.
     before: Ordering,
 }
 
-/// Lays one delta over another. Both come in the order that `before` says.
+/// Merges a newer delta with an older one. Both must be sorted in the order given by `before`.
 pub(super) fn overlay<'d, N: Iterator<Item = Entry<'d>>, O: Iterator<Item = Entry<'d>>>(
     newer: N,
     older: O,
@@ -43,8 +44,8 @@ impl<'d, N: Iterator<Item = Entry<'d>>, O: Iterator<Item = Entry<'d>>> Iterator 
     }
 }
 
-/// Visits what a delta and the tree hold together until `visit` returns false. Both come in the order
-/// that `before` says.
+/// Visits the merged entries of a delta and the tree until `visit` returns false. Both must be
+/// sorted in the order given by `before`.
 pub(super) fn merge<'d>(
     delta: impl Iterator<Item = Entry<'d>>,
     stored: impl Iterator<Item = Result<StoredEntry, TreeError>>,
@@ -54,7 +55,7 @@ pub(super) fn merge<'d>(
     let mut delta = delta.peekable();
     for entry in stored {
         let (key, value) = entry?;
-        // First what only the delta has.
+        // First visit the delta's keys that come before this stored key.
         while let Some((new_key, new_value)) =
             delta.next_if(|(new_key, _)| (*new_key).cmp(key.value()) == before)
         {

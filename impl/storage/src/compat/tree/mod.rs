@@ -15,9 +15,10 @@
 //! One flush runs at a time. `apply` waits for it only when the delta has grown to twice its limit, which
 //! bounds memory when the disk is too slow.
 //!
-//! Damaged data is never returned, sent or copied to a new page. Three checks see to that: every page is
-//! verified at open (`file`), every block when it is read from the disk (`verified`), and every value
-//! when it is read (`checkpoint`). After the first damage, every operation fails.
+//! Damaged data is never returned, sent or copied to a new page. Three checks ensure this: every
+//! page is verified at open (`file`), every block when it is read from the disk (`verified`), and
+//! every value when it is read (`checkpoint`). After the first damage is found, every operation
+//! fails.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
@@ -65,9 +66,10 @@ pub struct TreeOptions {
 /// Where a delta is flushed into the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flushing {
-    /// Inside `apply` and `begin_checkpoint`, which block meanwhile. This is deterministic.
+    /// Flushes run inside `apply` and `begin_checkpoint`, which block until they finish. This is
+    /// deterministic.
     Inline,
-    /// On a background thread.
+    /// Flushes run on a background thread.
     Background,
 }
 
@@ -87,13 +89,13 @@ impl Default for TreeOptions {
 pub struct TreeEngine {
     file: Arc<TreeFile>,
     options: TreeOptions,
-    /// `None` on a bare storage backend.
+    /// The location of the tree's file, or `None` on a bare storage backend.
     place: Option<Place>,
     /// The changes since the last flush began.
     delta: Delta,
     /// The delta that is being flushed.
     frozen: Option<Arc<Frozen>>,
-    /// `None` if flushes run inline.
+    /// The background thread for flushes, or `None` if flushes run inline.
     thread: Option<FlushThread>,
     applied: u64,
     /// The state that a crash would leave. Invariant: its index is at most `applied`.
@@ -127,7 +129,7 @@ impl TreeEngine {
     /// a tree cannot receive a snapshot.
     ///
     /// # Errors
-    /// As for [`TreeEngine::open_on`].
+    /// The same as for [`TreeEngine::open_on`].
     pub fn open_with_backend(
         backend: impl StorageBackend,
         options: TreeOptions,
@@ -167,7 +169,8 @@ impl TreeEngine {
         if self.stopped { Err(TreeError::Stopped) } else { Ok(()) }
     }
 
-    /// Freezes the delta and flushes it, or starts to. No other flush may be running.
+    /// Freezes the delta and flushes it, either inline or in the background. No other flush may be
+    /// running.
     fn flush(&mut self) -> Result<(), TreeError> {
         assert!(self.frozen.is_none(), "one flush at a time");
         self.wanted = false;
@@ -217,7 +220,8 @@ impl TreeEngine {
         if self.wanted { self.flush() } else { Ok(()) }
     }
 
-    /// Remembers a failure, after which the tree may hold half of a flush.
+    /// Passes `result` through, and stops the engine if it is an error, because the tree may then
+    /// hold half of a flush.
     fn stopping<T>(&mut self, result: Result<T, TreeError>) -> Result<T, TreeError> {
         self.stopped |= result.is_err();
         result
@@ -359,7 +363,7 @@ impl Engine for TreeEngine {
     fn install(&mut self, index: u64) -> Result<(), TreeError> {
         self.usable()?;
         let place = self.place.clone().ok_or(TreeError::NoDirectory)?;
-        // A running flush writes into the tree that is being replaced.
+        // Wait for any running flush, because it writes into the tree that is about to be replaced.
         self.wanted = false;
         let waited = self.wait();
         self.stopping(waited)?;

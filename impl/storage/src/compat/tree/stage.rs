@@ -65,7 +65,7 @@ impl Staged {
         Ok(())
     }
 
-    /// The tree, if it is the complete state of `index`.
+    /// Returns the tree, if it holds the complete state at `index`.
     pub(super) fn complete(self, index: u64) -> Option<TreeFile> {
         (self.index == Some(index)).then_some(self.file)
     }

@@ -1,9 +1,10 @@
 //! The upgrade of a tree from format version 1 to 2, which appends a checksum to every value.
 //!
-//! It runs at open, after every page has been verified, so it never gives a checksum to a damaged value.
-//! It rewrites the values in place, in key order, and needs little extra disk space. Each batch is a
-//! durable transaction that also records the last key done, so the upgrade resumes after a crash. The
-//! first batch sets the version: from then on, a release that knows only version 1 refuses the file.
+//! The upgrade runs at open, after every page has been verified, so it never gives a checksum to a
+//! damaged value. It rewrites the values in place, in key order, and needs little extra disk space.
+//! Each batch is a durable transaction that also records the last upgraded key, so the upgrade
+//! resumes after a crash. The first batch sets the new version, and from then on a release that
+//! knows only version 1 refuses the file.
 
 use std::ops::Bound;
 
@@ -14,7 +15,8 @@ use super::file::{FORMAT, FORMAT_VERSION, ITEMS, META};
 use super::flush;
 use crate::engine::checksum;
 
-/// Exists only during the upgrade. Its one value is the last key whose value has a checksum.
+/// A table that exists only during the upgrade. Its single value is the last key that has been
+/// upgraded.
 const PROGRESS: TableDefinition<(), &[u8]> = TableDefinition::new("upgrade");
 
 /// A batch ends once it holds this many bytes.

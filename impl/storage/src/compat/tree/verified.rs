@@ -1,12 +1,14 @@
 //! A storage backend that detects blocks which change on disk while the tree is open.
 //!
-//! redb verifies its page checksums only when the tree is opened. The checksum in each value covers
-//! much of what can happen later, but not everything: a damaged key or branch page makes a lookup miss,
-//! so that no value is read, and a flush would copy such a page and give it a valid checksum.
+//! redb verifies its page checksums only when the tree is opened. The checksum in each value
+//! catches much of the damage that can happen later, but not all of it. A damaged key or branch
+//! page makes a lookup miss, so that no value is read and checked. A flush would also copy such a
+//! page and give the copy a valid checksum.
 //!
-//! This backend therefore keeps a CRC-32 of each block in memory, 1 MiB per GiB of file, and compares
-//! it on every read from the disk. It learns the checksum when it writes the block, or else at the first
-//! read. For a page in use, that first read belongs to the verification at open.
+//! This backend therefore keeps a CRC-32 of each block in memory (1 MiB per GiB of file), and
+//! checks it on every read from the disk. The checksum is recorded when the block is written, or
+//! otherwise when the block is first read. For a page that is in use, that first read is part of
+//! the verification at open.
 
 use std::io;
 use std::sync::{Mutex, MutexGuard};
@@ -15,17 +17,18 @@ use redb::StorageBackend;
 
 use super::error::DamageRecord;
 
-/// redb's page size. It reads and writes whole pages, except for the file's header.
+/// redb's page size. redb reads and writes whole pages, except for the file's header.
 const BLOCK: usize = 4096;
 
-/// Stands for the checksum of a block whose content is not known.
+/// The placeholder checksum of a block whose content is not known.
 const UNKNOWN: u32 = 0;
 
 /// Wraps the backend that holds a tree.
 #[derive(Debug)]
 pub(super) struct Verified<B> {
     backend: B,
-    /// Indexed by block number. Blocks beyond the end are unknown.
+    /// The checksum of each block, indexed by block number. Blocks beyond the end of the vector are
+    /// unknown.
     checksums: Mutex<Vec<u32>>,
     damage: DamageRecord,
 }
@@ -52,7 +55,8 @@ fn in_memory(offset: u64) -> usize {
     usize::try_from(offset).expect("offsets fit a usize on the supported platforms")
 }
 
-/// The blocks that an access touches, each with its checksum, or [`UNKNOWN`] if it is covered in part.
+/// Returns the blocks that a read or write touches, each with its checksum. A partly covered block
+/// gets [`UNKNOWN`].
 fn blocks(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, u32)> {
     let offset = in_memory(offset);
     let (head, rest) = bytes.split_at(bytes.len().min(offset.next_multiple_of(BLOCK) - offset));
