@@ -50,11 +50,11 @@ struct Arguments {
 enum Command {
     /// Run one node of a cluster.
     Serve(serve::Arguments),
-    /// Found a cluster from empty nodes that wait to join one.
+    /// Create a cluster from empty nodes that are waiting to join one.
     Init(init::Arguments),
     /// Serve the API in front of a cluster, without storing anything.
     Router(router::Arguments),
-    /// Run a whole cluster on this machine, each node a process.
+    /// Run a whole cluster on this machine, with one process for each node.
     Dev(dev::Arguments),
     /// Stand in for `DynamoDB` Local, with its command line.
     #[command(about = "Stand in for DynamoDB Local, with its command line")]
@@ -63,7 +63,7 @@ enum Command {
     Config(config::Arguments),
     /// Show the state of some nodes, and the nodes and partitions of their cluster.
     Status(status::Arguments),
-    /// Compare replicas, indexes and regions, and mend what is safe to mend.
+    /// Compare replicas, indexes and regions, and repair what is safe to repair.
     Check(check::Arguments),
     /// Say whether a node may be stopped now.
     SafeToStop(safe_to_stop::Arguments),
@@ -75,7 +75,7 @@ enum Command {
     Region(region::Arguments),
     /// Manage users, keys and policies, and explain why a request is allowed or denied.
     Access(access::Arguments),
-    /// Name problems in the design of tables, and compare the cost of the two billing modes.
+    /// Report problems in the design of tables, and compare the cost of the two billing modes.
     Advise(advise::Arguments),
     /// Add a replica to a cluster with listed members, or remove one.
     #[command(hide = true)]
@@ -104,7 +104,8 @@ enum Command {
     },
 }
 
-/// The tools of a developer. They also work without `debug`, as in earlier releases.
+/// The subcommands for developers. They also work without the `debug` prefix, as in earlier
+/// releases.
 #[derive(Debug, Subcommand)]
 enum DebugCommand {
     /// Replay a replica's flight recording.
@@ -115,7 +116,7 @@ enum DebugCommand {
     Ring(ring::Arguments),
 }
 
-/// Runs the subcommand that the arguments name.
+/// Parses the command line and runs the chosen subcommand.
 pub(crate) fn run() -> Result<ExitCode, Failure> {
     let command = Arguments::parse_from(local::in_our_form(std::env::args_os().collect())).command;
     start_log(if matches!(command, Command::Serve(_) | Command::Router(_)) {
@@ -156,7 +157,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "ringleader", &mut script);
-            // The reader may have closed the pipe.
+            // Ignore a write error, because the reader may have closed the pipe.
             let _ = io::stdout().write_all(&script);
             Ok(())
         }
@@ -164,11 +165,12 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
     .map(|()| ExitCode::SUCCESS)
 }
 
-/// Logs to standard error, at this level unless `RINGLEADER_LOG` names another.
+/// Sets up logging to standard error. `level` applies unless `RINGLEADER_LOG` sets another filter.
 fn start_log(level: &str) {
     let filter = EnvFilter::try_from_env("RINGLEADER_LOG");
     let filter = filter.unwrap_or_else(|_| EnvFilter::new(format!("{level},lsm_tree=warn")));
-    // The node reports a failed compaction itself. The crate would also report one that a clean stop interrupts.
+    // Silence the compaction worker of `lsm_tree`. The node reports a failed compaction itself, and
+    // the worker would also report a compaction that a clean shutdown interrupts.
     let quiet = "lsm_tree::compaction::worker=off".parse().expect("a valid directive");
     tracing_subscriber::fmt()
         .with_env_filter(filter.add_directive(quiet))

@@ -1,8 +1,10 @@
-//! The time of day, checked against the other nodes and against the monotonic clock.
+//! The wall-clock time, checked against the other nodes and against the monotonic clock.
 //!
-//! Commands carry the time of the node that proposes them. It dates change records and request tokens, and decides
-//! what has expired. A wrong clock must not do that. So each node compares its clock with those of a few peers, and
-//! passes their answers to a [`Timekeeper`], which decides on the time. This module holds that state for the process.
+//! Each command carries the time of the node that proposes it. That time becomes the timestamp of
+//! change records and request tokens, and decides what has expired, so it must not come from a
+//! wrong clock. Each node therefore compares its clock with those of a few peers, and passes their
+//! answers to a [`Timekeeper`], which decides which time to use. This module holds the process's
+//! timekeeper.
 
 mod accept;
 mod compare;
@@ -22,7 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
-/// Milliseconds to add to [`since_boot_ms`], once they are known.
+/// An optional offset in milliseconds. Adding it to [`since_boot_ms`] gives a Unix time.
 #[derive(Debug)]
 struct Offset(AtomicI64);
 
@@ -47,15 +49,16 @@ impl Offset {
 /// The part of the [`Timekeeper`] that other threads read.
 #[derive(Debug, Default)]
 struct Offsets {
-    /// The time that the cluster goes by.
+    /// The time that the cluster uses.
     used: Offset,
-    /// The time that most of its machines show.
+    /// The time that the clocks of most of the cluster's machines show.
     shown: Offset,
     /// See [`is_checked`].
     is_unchecked: AtomicBool,
 }
 
-/// The results of the comparisons. A clone lets another thread read the node's time.
+/// A shared handle to the results of the clock comparisons. Another thread can read the node's time
+/// through a clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reference(Arc<Offsets>);
 
@@ -64,25 +67,28 @@ impl Reference {
         findings(|it| it.reference.borrow().clone())
     }
 
-    /// Makes [`unix_ms`] on this thread follow the reference.
+    /// Makes [`unix_ms`] on the calling thread use this reference.
     pub(crate) fn adopt(self) {
         findings(|it| it.reference.replace(self));
     }
 }
 
-/// What a node has found out about the time.
+/// The node's clock state, which the comparisons with its peers update.
 #[derive(Default)]
 struct Findings {
     reference: RefCell<Reference>,
     keeper: Cell<Timekeeper>,
-    /// While the running nodes are split between two times: how their machines' clocks differ.
+    /// A description of how the machines' clocks differ, while the running nodes are split between
+    /// two times.
     disagreement: RefCell<Option<String>>,
-    /// The peers that lacked the service when they were last asked.
+    /// The peers that did not offer the clock service when they were last asked, because they run
+    /// an earlier release.
     earlier_peers: RefCell<BTreeSet<NodeId>>,
 }
 
 thread_local! {
-    /// Only those of the protocol thread are kept up to date. Front-end threads share its reference.
+    /// The clock state of this thread. Only the protocol thread keeps its state up to date.
+    /// Front-end threads share that thread's `Reference`.
     static FINDINGS: Findings = Findings::default();
 }
 
@@ -106,7 +112,7 @@ fn moment() -> Moment {
     }
 }
 
-/// Changes the timekeeper, and shows the result to the other threads.
+/// Applies `change` to the timekeeper, and publishes the result to the other threads.
 fn update(change: impl FnOnce(&mut Timekeeper, Moment)) {
     let mut keeper = keeper();
     change(&mut keeper, moment());
@@ -118,44 +124,48 @@ fn update(change: impl FnOnce(&mut Timekeeper, Moment)) {
     });
 }
 
-/// The time, in milliseconds since 1970.
+/// Returns the cluster's time, in milliseconds since 1970.
 pub(crate) fn unix_ms() -> u64 {
     unix_us() / 1_000
 }
 
-/// The time, in microseconds since 1970.
+/// Returns the cluster's time, in microseconds since 1970.
 pub(crate) fn unix_us() -> u64 {
     let (own_us, used) = (own_us(), offsets(|it| it.used.get()));
     let other_ms = used.and_then(|it| other_time_ms(it, since_boot_ms(), own_us / 1_000));
     other_ms.map_or(own_us, |it| it.saturating_mul(1_000))
 }
 
-/// The time that has certainly come. Everything that deletes data for its age goes by it.
+/// Returns the latest time that is certain to have passed, in milliseconds since 1970. All code
+/// that deletes data because of its age uses this time.
 pub(crate) fn expiry_ms() -> u64 {
     keeper().expiry_ms(moment())
 }
 
-/// Returns how far the time has jumped ahead, while the cluster doubts that jump, and otherwise 0.
+/// Returns how far the time has jumped ahead if the hold-down period after that jump is still
+/// running, and otherwise 0.
 pub(crate) fn doubted_gap_ms() -> u64 {
     keeper().doubted_gap_ms()
 }
 
-/// Whether data that may go at this time may go now.
+/// Returns whether data that expires at `due_ms` may be deleted now.
 pub(crate) fn has_expired(due_ms: u64) -> bool {
     may_discard(Ground::Expired { due_ms, expiry_ms: expiry_ms() })
 }
 
-/// The time that most machines show, while the cluster does not follow it yet. Clients probably have that time too.
+/// Returns the time that most machines show, if it differs from the time that the cluster uses.
+/// Clients probably have the machines' time too.
 pub(crate) fn unfollowed_ms() -> Option<u64> {
     other_time_ms(offsets(|it| it.shown.get())?, since_boot_ms(), unix_ms())
 }
 
-/// Whether nothing casts doubt on the time, so that a stored time which lies far ahead of it must be wrong.
+/// Returns whether the node has no reason to distrust its time. If so, a stored timestamp that lies
+/// far in the future must be wrong.
 pub(crate) fn is_settled() -> bool {
     keeper().is_settled(since_boot_ms())
 }
 
-/// Describes a step of the machines' clocks that the cluster does not follow yet.
+/// Describes a step of the machines' clocks that the cluster has not accepted yet, if there is one.
 pub(crate) fn pending_step() -> Option<String> {
     let step_ms = keeper().clock()?.pending_step_ms()?;
     let (seconds, minutes) = (step_ms / 1_000, hold_ms(step_ms) / 60_000);
@@ -164,7 +174,8 @@ pub(crate) fn pending_step() -> Option<String> {
     ))
 }
 
-/// Describes a gap in time by which nothing expires yet.
+/// Describes a jump in time whose hold-down period is still running, if there is one. Nothing
+/// expires by the new time until that period ends.
 pub(crate) fn doubted_gap() -> Option<String> {
     let (gap_ms, until) = keeper().clock()?.doubted_gap()?;
     let (seconds, minutes) = (gap_ms / 1_000, (until - since_boot_ms()).max(0) / 60_000 + 1);
@@ -173,13 +184,14 @@ pub(crate) fn doubted_gap() -> Option<String> {
     ))
 }
 
-/// False from the start of a node until it has compared its clock, or has found that it has no peer to ask.
-/// It is false again during a [`dispute`].
+/// Returns whether the node's time has been checked. This is `false` from startup until the node
+/// has compared its clock or has found that it has no peer to ask, and again during a [`dispute`].
 pub(crate) fn is_checked() -> bool {
     !offsets(|it| it.is_unchecked.load(Relaxed))
 }
 
-/// Why the clock is not checked although peers have answered, if that is so.
+/// Describes the disagreement if peers have answered but no majority agrees on the time, so that
+/// the clock counts as unchecked.
 pub(crate) fn dispute() -> Option<String> {
     let offsets =
         findings(|it| it.disagreement.borrow().clone()).filter(|_| keeper().is_disputed())?;
@@ -188,7 +200,7 @@ pub(crate) fn dispute() -> Option<String> {
     ))
 }
 
-/// What an operator can do about any problem of the clocks.
+/// The advice for the operator that accompanies every clock problem.
 pub(crate) const REMEDY: &str = "correct the clocks that are wrong, or run `ringleader clock --accept` on a machine \
                                  whose clock is right";
 
@@ -197,18 +209,19 @@ pub(crate) fn deviation() -> Option<String> {
     Some(offset_ms()).filter(|it| it.unsigned_abs() > SKEW_MAX_MS).map(ahead)
 }
 
-/// Words for a difference between two clocks.
+/// Formats a difference between two clocks, for example as "3 s ahead".
 fn ahead(ms: i64) -> String {
     let seconds = ms.unsigned_abs().saturating_add(500) / 1_000;
     format!("{seconds} s {}", if ms < 0 { "behind" } else { "ahead" })
 }
 
-/// Whether a peer runs a release from before clocks were compared. No feature level separates the two.
+/// Returns whether a peer runs a release that predates clock comparison. The feature level does not
+/// show this, because no level was added for it.
 pub(crate) fn has_peer_of_earlier_release() -> bool {
     findings(|it| !it.earlier_peers.borrow().is_empty())
 }
 
-/// Records whether a peer runs such a release.
+/// Records whether a peer runs a release that predates clock comparison.
 pub(crate) fn note_release(peer: NodeId, is_earlier: bool) {
     findings(|it| {
         let mut peers = it.earlier_peers.borrow_mut();
@@ -216,14 +229,16 @@ pub(crate) fn note_release(peer: NodeId, is_earlier: bool) {
     });
 }
 
-/// How far the node's own clock is ahead of the reference, in the text format of Prometheus.
+/// Returns a gauge, in the Prometheus text format, of how far this machine's clock is ahead of the
+/// cluster's time.
 pub(crate) fn metrics() -> String {
     let (name, help) =
         ("ringleader_clock_offset_milliseconds", "How far this clock is ahead of its peers'.");
     format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {}\n\n", offset_ms())
 }
 
-/// The machine's clock with any injected fault, in microseconds since 1970. It is not checked against the peers.
+/// Returns the machine's clock, including any injected fault, in microseconds since 1970. This time
+/// is not checked against the peers.
 fn own_us() -> u64 {
     system::unix_us().saturating_add_signed(wall_offset_ms().saturating_mul(1_000))
 }

@@ -41,21 +41,28 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Checkpoints that come more often cost more than what they save.
+/// The lower limit for `checkpoint_bytes`. More frequent checkpoints would cost more than they
+/// save.
 const CHECKPOINT_BYTES_MIN: usize = 64 << 10;
 
-/// Changes of one group, with their overhead, take up to eight times as many bytes of memory.
+/// The upper limit for `checkpoint_bytes`. With their overhead, one group's changes take up to
+/// eight times that many bytes of memory.
 const CHECKPOINT_BYTES_MAX: usize = 1 << 30;
 
-/// The scrub shares its thread with compaction, which must not wait for long.
+/// The upper limit for `scrub_rate`. The scrub shares its thread with compaction, and must not hold
+/// up compaction for long.
 const SCRUB_RATE_MAX: u64 = 1 << 30;
 
-/// How far the rates of clocks may be off. Crystals are off by 200 parts in a million; a daemon that
-/// corrects the time may bend a clock by a twelfth at most (the default of chrony), by 1/2,000 usually.
+/// The assumed bound on the error in a clock's rate. A crystal is off by about 200 parts per
+/// million. A time daemon usually slews a clock by 1/2,000, and by at most 1/12 (chrony's default
+/// limit).
 const CLOCK_DRIFT_MAX: Drift = Drift { parts: 1, of: 10 };
 
-/// No node has a longer lease, and every node waits this one out: so reads stay right while nodes differ in
-/// their settings. To lengthen it takes two releases, of which the first only waits longer.
+/// The longest lease that any node may hold. Every node waits for this lease to expire, whatever
+/// its own settings, so reads stay correct while nodes are configured differently.
+///
+/// Lengthening the lease takes two releases: the first must only wait longer, and the second may
+/// use the longer lease.
 const LEASE_MAX: Lease = Lease { span: Tick(200_000), drift: CLOCK_DRIFT_MAX };
 
 /// The configuration of one node.
@@ -63,48 +70,51 @@ const LEASE_MAX: Lease = Lease { span: Tick(200_000), drift: CLOCK_DRIFT_MAX };
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting")]
 pub(crate) struct Config {
-    /// This node's replica.
+    /// The replica id of this node.
     pub(crate) id: u8,
-    /// Where its log and tree are.
+    /// The directory that holds the node's log and tables.
     pub(crate) data_dir: PathBuf,
-    /// Where clients are served.
+    /// The address on which the node listens for clients.
     pub(crate) api_address: Address,
-    /// Where peers' frames arrive.
+    /// The address on which the node listens for its peers.
     pub(crate) peer_address: Address,
-    /// Threads for TLS, HTTP and JSON. If absent, the number of cores decides.
+    /// The number of threads for TLS, HTTP and JSON. The default depends on the number of cores.
     pub(crate) frontend_threads: Option<usize>,
-    /// Only a router has a cache.
+    /// The settings of a router's cache. Always `None` for a node.
     #[serde(skip)]
     pub(crate) cache: Option<cache::Settings>,
-    /// A follower campaigns after hearing from no leader for this long, plus as much jitter.
+    /// How long a follower waits to hear from a leader before it campaigns. Random jitter of up to
+    /// the same length is added.
     #[serde(default = "election_timeout_ms")]
     pub(crate) election_timeout_ms: u64,
-    /// A leader speaks at least this often.
+    /// The longest interval between a leader's heartbeats.
     #[serde(default = "heartbeat_interval_ms")]
     pub(crate) heartbeat_interval_ms: u64,
-    /// The state of a group is made durable after so many bytes of changes, which are in memory until then;
-    /// the log holds about three times as many, and a restart applies up to so many again. Writes spread
-    /// over tables of gigabytes cost less with more.
+    /// The number of bytes of changes after which a group's state is made durable. Until then, the
+    /// changes are held in memory.
+    ///
+    /// The log holds about three times this many bytes, and a restart replays up to this many. A
+    /// larger value makes writes cheaper when they are spread over gigabytes of tables.
     #[serde(default = "checkpoint_bytes")]
     pub(crate) checkpoint_bytes: usize,
-    /// Memory for cached data. It counts only if `memory_bytes` is absent.
+    /// The memory for cached data. Ignored if `memory_bytes` is set.
     #[serde(default = "cache_bytes")]
     pub(crate) cache_bytes: usize,
-    /// The memory for the store's caches and unflushed changes. If absent, it follows from the two settings
-    /// above.
+    /// The memory for the store's caches and unflushed changes. The default is derived from
+    /// `checkpoint_bytes` and `cache_bytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) memory_bytes: Option<usize>,
-    /// The storage engine. An existing store keeps its own.
+    /// The storage engine for a new store. An existing store keeps its engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) engine: Option<Engine>,
-    /// The largest share of the time that the LSM tree's compaction works, in percent.
+    /// The largest percentage of time that the LSM tree may spend on compaction.
     #[serde(default = "compaction_percent")]
     pub(crate) compaction_percent: u8,
-    /// Writes that add data are refused while less than this is free on the disk. If absent, it follows
-    /// from the size of the disk and from `checkpoint_bytes`.
+    /// Writes that add data are refused while the disk has less free space than this. The default
+    /// is derived from the size of the disk and from `checkpoint_bytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk_reserve_bytes: Option<u64>,
-    /// The bytes a second that the background scrub verifies. With 0 there is none.
+    /// The rate of the background scrub, in bytes per second. 0 turns the scrub off.
     #[serde(default = "scrub_rate")]
     pub(crate) scrub_rate: u64,
     /// The region's name in resource names, and in the scope of signatures.
@@ -117,16 +127,16 @@ pub(crate) struct Config {
     /// A file with the secret from which the users' keys are derived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) access_secret_file: Option<PathBuf>,
-    /// For how long users are served by keys and policies that cannot be confirmed.
+    /// For how many seconds cached keys and policies stay in use while they cannot be confirmed.
     #[serde(default = "access::grace")]
     pub(crate) access_grace: u64,
     /// The directory of the audit log. A node's default is `audit` in its data directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) audit_dir: Option<PathBuf>,
-    /// The bound on the audit log.
+    /// The size limit of the audit log.
     #[serde(default = "access::audit_bytes")]
     pub(crate) audit_bytes: u64,
-    /// What a full audit log does.
+    /// What to do when the audit log is full.
     #[serde(default = "WhenFull::default")]
     pub(crate) audit_when_full: WhenFull,
     /// Whether the node serves clients itself, or only through routers.
@@ -144,13 +154,14 @@ pub(crate) struct Config {
     /// The authority that signed the API certificates of the other regions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replication_authority: Option<PathBuf>,
-    /// The changes that a partition keeps for a region that is behind.
+    /// The maximum number of bytes of changes that a partition keeps for a region that is behind.
     #[serde(default = "regions::backlog_bytes")]
     pub(crate) replication_backlog_bytes: u64,
-    /// The least time for which a global table keeps the stamps of writes and deletes.
+    /// The minimum time for which a global table keeps the timestamps of writes and deletes.
     #[serde(default = "regions::tombstone_seconds")]
     pub(crate) replication_tombstone_seconds: u64,
-    /// Delays messages between regions on purpose, in each direction, to test an application.
+    /// An artificial delay of the messages between regions, in each direction, for testing
+    /// applications.
     #[serde(default = "u64::default")]
     pub(crate) replication_delay_ms: u64,
     /// A file with a secret that all nodes of the cluster share. A peer or a repair must prove that it has
@@ -160,58 +171,63 @@ pub(crate) struct Config {
     /// The origins of web pages that may use the API without credentials, beside loopback origins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) allowed_origins: Vec<String>,
-    /// Which of AWS's wordings error messages follow.
+    /// The version of AWS's wording to use in error messages.
     #[serde(default)]
     pub(crate) error_wording: ErrorWording,
-    /// How long global indexes lag behind their tables on purpose, to test applications.
+    /// An artificial lag of global indexes behind their tables, for testing applications.
     #[serde(default)]
     pub(crate) index_lag_ms: u64,
-    /// For how many seconds an expired item stays on purpose, to test applications.
+    /// An artificial delay, in seconds, before an expired item is deleted, for testing
+    /// applications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ttl_delay: Option<u64>,
-    /// Whether the node goes by its machine's clock, however that is set. `dev` and `local` have only that one.
+    /// Whether the node always uses its machine's clock, without checking it against its peers.
+    /// `dev` and `local` set this, because all their nodes share one clock.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) machine_clock: bool,
-    /// Only a database of `local -inMemory` has one.
+    /// Whether the log is written through a `SparseDisk`. Only the databases of `local -inMemory`
+    /// set this.
     #[serde(skip)]
     pub(crate) has_sparse_log: bool,
     /// Where the node writes a full flight recording, for `ringleader debug validate`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) flight_dir: Option<PathBuf>,
-    /// Which generation of admission control throttles requests. All nodes have the same.
+    /// The generation of admission control that throttles requests. All nodes use the same one.
     #[serde(default)]
     pub(crate) admission: AdmissionMode,
-    /// Its limits and periods.
+    /// The limits and periods of admission control.
     #[serde(default, skip_serializing_if = "Settings::is_default")]
     pub(crate) admission_settings: Settings,
-    /// Whether a confirmed leader answers strong reads alone for a while, which rests on the rates of
-    /// clocks. Otherwise a majority confirms it for each, and no clock matters.
+    /// Whether a leader serves strong reads under a lease, which relies on bounded clock drift.
+    /// Without leases, a majority confirms the leader for each read, and clocks do not matter.
     #[serde(default = "lease")]
     pub(crate) lease: bool,
-    /// The ids of the members with which the group began, which never change; all replicas if it is
-    /// not said. A replica that is not among them starts empty and waits until it is added
-    /// (`ringleader members`).
+    /// The ids of the initial members of the group. This list never changes, and defaults to all of
+    /// `replicas`. A replica that is not listed starts empty, and waits until `ringleader members`
+    /// adds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<BTreeSet<u8>>,
-    /// The ids of those replicas, present or future, that hold a log and no tables: they vote and their
-    /// copies count, but they never lead. A replica's kind never changes.
+    /// The ids of the present or future replicas that hold a log but no tables. They vote and count
+    /// toward commits, but never lead. A replica's kind never changes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) log_replicas: BTreeSet<u8>,
-    /// Over how many replication groups of these members the tables are spread, each table whole in one.
-    /// It never changes. One group has one leader; with several the nodes share the work.
+    /// The number of replication groups over which the tables are spread. The groups have the same
+    /// members, and each table lies entirely in one group. This number never changes.
+    ///
+    /// Each group has one leader, so several groups let the nodes share the work.
     #[serde(default = "groups")]
     pub(crate) groups: u32,
-    /// Home groups with fewer members than this grow as nodes join.
+    /// The number of copies of the data. Home groups with fewer members grow as nodes join.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) copies: Option<u8>,
     /// The seeds: API or peer addresses through which this node joins its cluster, and finds it again.
     #[serde(default, deserialize_with = "seeds::deserialize")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) join: Vec<String>,
-    /// For how many seconds an empty node tries to join. With 0 there is no limit.
+    /// For how many seconds an empty node tries to join. 0 means no limit.
     #[serde(default = "placement::join_timeout")]
     pub(crate) join_timeout: u64,
-    /// Where other nodes reach a node that joins, if not at its `peer_address`.
+    /// The address at which other nodes reach a joining node, if it differs from `peer_address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) advertise_address: Option<Address>,
     /// The node's failure domain. The replicas of a partition are kept in different zones.
@@ -220,17 +236,17 @@ pub(crate) struct Config {
     /// The node's share of the replicas, relative to the other nodes.
     #[serde(default = "placement::weight")]
     pub(crate) weight: u32,
-    /// A table or partition that is larger than this splits. With 0 none does.
+    /// The size above which a table or partition is split. 0 turns splits by size off.
     #[serde(default = "placement::split_bytes")]
     pub(crate) split_bytes: u64,
-    /// A table or partition that keeps getting more requests a second than this splits. With 0 none does.
-    /// If absent, it depends on the number of nodes.
+    /// The sustained number of requests per second above which a table or partition is split. 0
+    /// turns splits by load off. The default depends on the number of nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) split_load: Option<u64>,
-    /// A busy partition with more items than this estimates its counts.
+    /// The number of items above which a busy partition switches from exact counts to estimates.
     #[serde(default = "placement::exact_count_items")]
     pub(crate) exact_count_items: u64,
-    /// After how many seconds of silence the replicas of a node are replaced.
+    /// The number of seconds that a node may be silent before its replicas are replaced.
     #[serde(default = "placement::heal_after")]
     pub(crate) heal_after: u64,
     /// Whether replicas and leaders of partitions move to even out the nodes.
@@ -239,16 +255,16 @@ pub(crate) struct Config {
     /// How long a request of Dynamo mode waits for its quorum.
     #[serde(default = "kv::timeout_ms")]
     pub(crate) kv_timeout_ms: u64,
-    /// The bound on the hints that a node keeps for others.
+    /// The size limit for the hints that a node keeps for other nodes.
     #[serde(default = "kv::hint_bytes")]
     pub(crate) kv_hint_bytes: u64,
-    /// The bytes a second that a node may move for anti-entropy, range transfer and hints.
+    /// The rate limit for anti-entropy, range transfer and hints, in bytes per second and node.
     #[serde(default = "kv::repair_rate")]
     pub(crate) kv_repair_rate: u64,
     /// How long a tombstone is kept after every node has confirmed it.
     #[serde(default = "kv::tombstone_grace")]
     pub(crate) kv_tombstone_grace: u64,
-    /// How long a node that is being drained may be silent before the ring gives it up.
+    /// How long a draining node may be silent before it is dropped from the ring.
     #[serde(default = "kv::abandon_after")]
     pub(crate) kv_abandon_after: u64,
     /// The folder or `s3://BUCKET/PREFIX` for backups. All nodes must reach the same one.
@@ -263,20 +279,20 @@ pub(crate) struct Config {
     /// The region of the S3 buckets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) s3_region: Option<String>,
-    /// The bytes a second that a node copies for backups and exports.
+    /// The rate limit for backups and exports, in bytes per second and node.
     #[serde(default = "archive::backup_rate")]
     pub(crate) backup_rate: u64,
     /// The bytes of changes that a partition keeps for an archive that is behind.
     #[serde(default = "archive::backlog_bytes")]
     pub(crate) archive_backlog_bytes: u64,
-    /// Encrypts the clients' connections: they use `https`.
+    /// The TLS settings for client connections. If they are present, clients must use `https`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) api_tls: Option<ApiTls>,
-    /// Encrypts what nodes say to each other, and takes no peer without a certificate. All nodes of a
-    /// group have it, or none.
+    /// The TLS settings for connections between nodes. If they are present, a peer without a
+    /// certificate is refused. Either all nodes of a group have them, or none does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) peer_tls: Option<NodeTls>,
-    /// Every replica that this node may have to speak to, this node included.
+    /// Every replica that this node may need to contact, and this node itself.
     pub(crate) replicas: Vec<Replica>,
 }
 
@@ -290,7 +306,7 @@ pub(crate) enum Engine {
     Btree,
 }
 
-/// AWS changes the text of its error messages now and then.
+/// The version of AWS's error messages to imitate. AWS changes their text from time to time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub(crate) enum ErrorWording {
     /// The newest wording.
@@ -343,14 +359,14 @@ pub(crate) fn region() -> String {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Replica {
-    /// Its replica id.
+    /// The member's replica id.
     pub(crate) id: u8,
-    /// Where this node reaches it.
+    /// The address at which this node reaches the member.
     pub(crate) address: String,
 }
 
 impl Config {
-    /// A configuration with these required settings, and the defaults for all others.
+    /// Creates a configuration from the required settings, with the defaults for all others.
     pub(crate) fn new(
         id: u8,
         data_dir: PathBuf,
@@ -430,23 +446,24 @@ impl Config {
         }
     }
 
-    /// Reads a configuration file, and checks what it comes to with these flags.
+    /// Reads a configuration file, applies the flags, and validates the result.
     pub(crate) fn load(path: &Path, flags: &Flags) -> Result<Self, Failure> {
         Self::load_optional(Some(path), flags)
     }
 
-    /// The same for a node that may have only flags.
+    /// Loads and validates a configuration like `load`, but the file is optional.
     pub(crate) fn load_optional(path: Option<&Path>, flags: &Flags) -> Result<Self, Failure> {
         let unusable = |error: &dyn std::fmt::Display| {
             let source = path.map_or("without a file".into(), Path::to_string_lossy);
             Failure::Configuration(format!("configuration {source}: {error}"))
         };
-        // Read here, because figment takes a file that is missing for an empty one.
+        // Read the file here, because figment would treat a missing file as an empty one.
         let text =
             path.map(|it| files().read_text(it)).transpose().map_err(|error| unusable(&error))?;
         let text = text.unwrap_or_default();
         let bootstrap = flags.bootstrap;
-        // A flag that was not given is no line of it; a path that is no UTF-8 cannot be one.
+        // Convert the flags to TOML. Flags that were not given are left out, and a path that is not
+        // UTF-8 is an error.
         let flags = toml::to_string(flags).map_err(|error| unusable(&error))?;
         let settings = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
         let config = Self::extract(settings.clone(), bootstrap)
@@ -469,7 +486,8 @@ impl Config {
         Ok(config)
     }
 
-    /// What checks signatures, if requests must be signed.
+    /// Loads the credentials and returns a signature verifier, or `None` if no credentials are
+    /// configured.
     pub(crate) fn verifier(&self) -> Result<Option<Verifier>, Failure> {
         let Some(path) = &self.credentials else { return Ok(None) };
         let unusable = |error: String| {
@@ -480,7 +498,7 @@ impl Config {
         Ok(Some(Verifier::new(credentials, self.region.clone()).with_issuer(self.issuer()?)))
     }
 
-    /// The secret that the nodes share, without the white space around it.
+    /// Reads the secret that the nodes share, and trims the whitespace around it.
     pub(crate) fn peer_secret(&self) -> Result<Option<Vec<u8>>, Failure> {
         let Some(path) = &self.peer_secret_file else { return Ok(None) };
         let unusable = |error: String| {
@@ -494,7 +512,8 @@ impl Config {
         Ok(Some(secret.to_vec()))
     }
 
-    /// Says so if clients must sign, but the peer port takes any connection.
+    /// Returns a warning if clients must sign their requests but the peer port accepts any
+    /// connection.
     pub(crate) fn open_peer_port(&self) -> Option<String> {
         let is_open = self.peer_secret_file.is_none() && self.peer_tls.is_none();
         (is_open && !self.is_open()).then(|| {
@@ -533,7 +552,8 @@ impl Config {
             if host.is_empty() || port.parse::<u16>().is_err() {
                 return Err(format!("replicas: the address {address:?} of {id} is not HOST:PORT"));
             }
-            // With seeds, this node may have moved to the listed address of another.
+            // A duplicate is allowed with seeds, because this node may have moved to the address
+            // that is listed for another.
             if let Some(other) = addresses.insert(address, id).filter(|_| self.join.is_empty()) {
                 return Err(format!("replicas: {other} and {id} have the same address {address}"));
             }
@@ -621,7 +641,7 @@ impl Config {
         Ok(())
     }
 
-    /// The members with which the group began.
+    /// Returns the ids of the group's initial members.
     pub(crate) fn first_members(&self) -> BTreeSet<u8> {
         let all = || self.replicas.iter().map(|it| it.id).collect();
         self.members.clone().unwrap_or_else(all)
@@ -631,20 +651,20 @@ impl Config {
         self.ttl_delay.unwrap_or(0).saturating_mul(1_000)
     }
 
-    /// When the replica makes checkpoints.
+    /// Returns the tuning parameters that decide when a replica makes checkpoints.
     pub(crate) fn tuning(&self) -> Tuning {
         let usual = Tuning::default();
         let checkpoint_bytes = limit(Limit::Checkpoint, self.checkpoint_bytes);
         Tuning {
             checkpoint_bytes,
             held_back_bytes: limit(Limit::HeldBack, usual.held_back_bytes),
-            // Several in the records that come between two checkpoints.
+            // Write several base records between two checkpoints.
             base_interval_bytes: usual.base_interval_bytes.min(checkpoint_bytes / 8),
             ..usual
         }
     }
 
-    /// The replica's part of it.
+    /// Returns the configuration of this node's Raft replica.
     pub(crate) fn group(&self) -> group::Config {
         let voters = self.first_members().into_iter().map(ReplicaId).collect();
         let usual = group::Config::new(ReplicaId(self.id), voters);
@@ -659,40 +679,46 @@ impl Config {
         }
     }
 
-    /// A leader that fell silent is replaced after an election timeout. Until then everything about
-    /// it has run out: what followers heard from it, after half of that, and its lease. (With less
-    /// than 245 ms the promise is what takes longest.)
+    /// Derives the pre-vote window, the check-quorum timeout and the lease from the election
+    /// timeout.
+    ///
+    /// A silent leader should be replaceable after one election timeout, so everything that
+    /// protects it expires before then: the followers' pre-vote window after half the timeout, and
+    /// the leader's lease. The exception is an election timeout below 245 ms. The followers' fixed
+    /// promise to wait for `LEASE_MAX` then lasts longest.
     fn timing(&self) -> Timing {
         let election = self.election_timeout_ms * 1000;
         let evidence = (election / 2).max(self.heartbeat_interval_ms * 2000);
         let span = Tick(election * 2 / 3).min(LEASE_MAX.span);
         Timing {
             evidence: Some(Tick(evidence)),
-            // An election has ended by then: a leader that is alone knows nothing better.
+            // After two election timeouts the other replicas have finished an election, so an
+            // isolated leader should step down.
             quorum_timeout: Some(Tick(election * 2)),
             lease: self.lease.then_some(Lease { span, ..LEASE_MAX }),
             promise: Some(LEASE_MAX.wait()),
         }
     }
 
-    /// Where this node reaches its peers.
+    /// Returns the addresses at which this node reaches its peers.
     pub(crate) fn peers(&self) -> BTreeMap<ReplicaId, String> {
         let others = self.replicas.iter().filter(|it| it.id != self.id);
         others.map(|it| (ReplicaId(it.id), it.address.clone())).collect()
     }
 }
 
-/// Whether the text can equal the `Origin` header of a browser, or stands for all of them.
+/// Returns whether the text is `*` or has the form of a browser's `Origin` header.
 pub(crate) fn is_origin(text: &str) -> bool {
     let (scheme, host) = text.split_once("://").unwrap_or_default();
     let is_plain = host.chars().all(|it| it.is_ascii_graphic() && !"/*,".contains(it));
     text == "*" || !scheme.is_empty() && !host.is_empty() && is_plain
 }
 
-/// Replica ids are members of a small set in the core.
+/// The exclusive upper bound for replica ids. The core stores them in a `ReplicaSet`, which has a
+/// fixed capacity.
 const ID_END: u8 = ReplicaSet::IDS;
 
-/// All of figment's complaints in one line.
+/// Formats all of figment's errors as one line.
 pub(crate) fn one_line(error: figment::Error) -> String {
     let complaints: Vec<String> = error
         .into_iter()

@@ -5,9 +5,9 @@
 //! | [`bootstrap`] | the leader of group 0 | creates the control group |
 //! | [`leader`] | the leader of the control group | runs the planner and answers requests |
 //! | [`census`] | the leader of the control group | sums up the health of all groups |
-//! | [`agent`] | every node | reports the local replicas and takes the planner's steps |
+//! | [`agent`] | every node | reports the local replicas and executes the planner's steps |
 //! | [`registry`] | every node and router | caches nodes, home groups and values; finds the leader |
-//! | [`history`] | every node and router | tells the era of the cluster, and what its checks have found |
+//! | [`history`] | every node and router | provides the cluster's era and the findings of its checks |
 //! | [`directory`] | every node and router | looks up partitions |
 
 mod agent;
@@ -39,29 +39,30 @@ use tokio::time::sleep;
 
 type Node = ringleader_node::Node<NodeState>;
 
-/// A node reports at least this often.
+/// The longest interval between a node's reports to the control plane.
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// How often a router asks the control plane for changes to the list of nodes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What admission control contributes to a node's reports.
+/// The interface through which admission control contributes to a node's reports.
 pub(crate) trait LoadAdvisor {
-    /// The load of the partitions that this node leads, in percent of its capacity.
+    /// Returns the load of the partitions that this node leads, in percent of the node's capacity.
     fn load_percent(&self) -> u32;
 
-    /// Whether a partition that this node leads should be split for heat.
+    /// Returns whether a partition that this node leads should be split for heat.
     fn is_hot(&self, group: GroupId, extent: &Extent) -> bool;
 
-    /// The next cut of a partition that is wider than its table's provisioned throughput allows.
+    /// Returns where to split a partition next, if it covers more of its table than the table's
+    /// provisioned throughput allows for one partition.
     fn planned_cut(&self, group: GroupId, extent: &Extent) -> Option<Cut>;
 
-    /// On an overloaded node, asks to detach the busiest table of a home group, because the control plane
-    /// moves only partitions.
+    /// If this node is overloaded, marks the busiest table of a home group to be detached into its
+    /// own partition. The control plane can move only partitions.
     fn relieve(&self, group: GroupId, holdings: &mut [Holding]);
 }
 
-/// The registry of a node or of a stand-alone router.
+/// Creates the registry of a node or of a stand-alone router.
 pub(crate) fn registry(node: &Node, config: &Config) -> Registry {
     let presumed = |store| presumed_nodes(node.id(), config, &node_info(config, store));
     Registry::new(node.clone(), node.store().map(|it| presumed(it.id())).unwrap_or_default())
@@ -80,7 +81,7 @@ pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn
     let interval = (Duration::from_secs(config.heal_after) / 4).min(REPORT_INTERVAL_MAX);
     let mut policy = Policy::healing_after(Tick(config.heal_after.saturating_mul(1_000_000)));
     policy.home_groups = config.groups;
-    // This counts until the cluster has recorded its settings.
+    // The local value applies until the cluster has recorded its settings.
     policy.home_copies = config.copies.unwrap_or(0);
     policy.rebalance = config.rebalance;
     let configured = config.replicas.iter().map(|it| it.id).chain(config.log_replicas.clone());
@@ -93,10 +94,12 @@ pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn
     spawn_until_stopped(node, Box::pin(agent));
 }
 
-/// Nodes hear of new nodes when they report. A router has to ask.
+/// Refreshes a router's registry periodically. Nodes do not need this, because they learn of
+/// changes from the answers to their reports.
 async fn keep_fresh(registry: Registry) {
     loop {
-        // A node that the router has connected to meanwhile may have named nodes that were removed.
+        // Reapply the cached addresses, because a node that the router has connected to in the
+        // meantime may have told it about nodes that were removed.
         if registry.refresh().await {
             registry.restore_addresses();
         }
@@ -104,7 +107,7 @@ async fn keep_fresh(registry: Registry) {
     }
 }
 
-/// What this node says about itself.
+/// Returns the description of this node that is sent to the control plane.
 pub(crate) fn node_info(config: &Config, store: u64) -> NodeInfo {
     let mut info = NodeInfo::new(store, config.zone.as_deref().unwrap_or_default());
     info.weight = if config.log_replicas.contains(&config.id) { 0 } else { config.weight };
@@ -119,7 +122,8 @@ pub(crate) fn node_info(config: &Config, store: u64) -> NodeInfo {
     info
 }
 
-/// The nodes that the configuration names. They stand in for records that the control plane has not sent.
+/// Returns records for the nodes in the configuration. They are used until the control plane has
+/// sent its own records for those nodes.
 fn presumed_nodes(own: NodeId, config: &Config, info: &NodeInfo) -> Vec<NodeRecord> {
     let others = config.peers().into_iter().map(|(id, address)| {
         let mut info = NodeInfo::new(0, "");

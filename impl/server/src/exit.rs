@@ -2,17 +2,18 @@
 
 use std::process::ExitCode;
 
-/// Why the program ends without having done what it was asked to do. Each kind has its exit code.
+/// A fatal error of the program. Each kind has its own exit code.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Failure {
-    /// Arguments or configuration, or what they point at, cannot be used: 2.
+    /// The arguments, the configuration or something that they refer to cannot be used. The exit
+    /// code is 2.
     #[error("{0}")]
     Configuration(String),
-    /// No node answered: 3.
+    /// No node answered. The exit code is 3.
     #[error("{0}")]
     NoAnswer(String),
-    /// The storage failed, or does not hold what it must: 4.
+    /// The storage failed, or lacks data that it must hold. The exit code is 4.
     #[error("{0}")]
     Storage(String),
 }

@@ -1,9 +1,9 @@
-//! Faults that a node is configured to have, for fault injection without privileges: a wrong clock, a bad
-//! disk. Only a node that was started with `--inject-faults FILE` has any; it says so loudly, at its
-//! start and at each change, and its status says what the faults did.
+//! Injects clock and disk faults into a node, without the need for privileges. Only a node that was
+//! started with `--inject-faults FILE` has any. Such a node logs a warning at startup and at each
+//! change, and its status reports the effects of the faults.
 //!
-//! The file is TOML and is read again whenever it changes; who writes it should rename another one
-//! over it. All keys but `number` may be left out and then mean no fault:
+//! The file is TOML, and is read again whenever it changes. Replace it atomically by renaming
+//! another file over it. Every key except `number` is optional, and an omitted key means no fault:
 //!
 //! ```toml
 //! number = 3                  # the status repeats it once this version is in force
@@ -19,8 +19,9 @@
 //! forgetful = false           # what no sync covered is kept in memory: gone with the process
 //! ```
 //!
-//! The LSM tree meets these faults once in each flush. `forgetful` does not reach it, because its library
-//! opens its own files; `impl/storage/examples/power_loss.sh` cuts the power under it on a real device.
+//! The disk faults affect the LSM tree once in each flush. `forgetful` does not affect the tree at
+//! all, because the tree's library opens its own files. To test the tree against power loss,
+//! `impl/storage/examples/power_loss.sh` uses a real device.
 
 use crate::exit::Failure;
 use ringleader_node::Skew;
@@ -31,19 +32,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How soon a change of the file is noticed.
+/// How often the file is checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How far the time of day is off, in milliseconds. One for the process: the time of day has no
-/// owner that a reading of it could be asked of.
+/// The injected offset of the wall clock, in milliseconds. It is a global, because the wall clock
+/// is read through free functions that have no access to a node.
 static WALL_OFFSET_MS: AtomicI64 = AtomicI64::new(0);
 
-/// How far the time of day is off, in milliseconds.
+/// Returns the injected offset of the wall clock, in milliseconds.
 pub(crate) fn wall_offset_ms() -> i64 {
     WALL_OFFSET_MS.load(Ordering::Relaxed)
 }
 
-/// The file.
+/// The contents of the fault file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Ordered {
@@ -72,24 +73,24 @@ struct DiskOrder {
     capacity_bytes: Option<u64>,
 }
 
-/// What the status says of injected faults.
+/// The part of a node's status that describes the injected faults and their effects.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct FaultReport {
     /// The version of the file that is in force.
     number: u64,
-    /// What the replica's clock shows.
+    /// The current reading of the replica's clock.
     clock_us: u64,
-    /// How far the time of day is off.
+    /// The injected offset of the wall clock.
     wall_offset_ms: i64,
     /// Syncs that were delayed.
     syncs_slowed: u64,
-    /// Writes that were refused for want of room.
+    /// Writes that were refused because the disk was full.
     writes_refused: u64,
     /// Syncs that failed.
     syncs_failed: u64,
-    /// Bytes that a power loss would take now.
+    /// The number of bytes that would be lost if the power failed now.
     unsynced_bytes: u64,
-    /// Operations on names of files that a power loss would undo now.
+    /// The number of operations on file names that would be undone if the power failed now.
     unsynced_names: u64,
 }
 
@@ -103,10 +104,10 @@ pub(crate) struct Injected {
 }
 
 impl Injected {
-    /// Reads the file and watches it from now on.
+    /// Reads the fault file, applies it, and starts a thread that watches it for changes.
     ///
     /// # Errors
-    /// When it cannot be read, or is none.
+    /// Fails if the file cannot be read or is not a valid fault file.
     pub(crate) fn start(path: &Path) -> Result<Arc<Self>, Failure> {
         let unusable =
             |error: String| Failure::Configuration(format!("faults {}: {error}", path.display()));
@@ -152,7 +153,7 @@ impl Injected {
                     self.obey(now, next);
                     (now, complained) = (next, false);
                 }
-                // What was ordered stays in force.
+                // The previous faults stay in force.
                 Err(error) if !complained => {
                     tracing::error!(%error, "cannot read the file of injected faults");
                     complained = true;
@@ -208,9 +209,10 @@ mod tests {
             std::thread::yield_now();
         }
         let passed_us = injected.report().clock_us - first.clock_us;
-        // One more hour, not the five seconds again.
+        // The clock has jumped by one more hour. The earlier jump of five seconds was not applied
+        // again.
         assert!((3_600_000_000..3_604_000_000).contains(&passed_us), "{passed_us}");
-        // What is no file of faults changes nothing.
+        // An invalid file changes nothing.
         write("number = three");
         assert_eq!(injected.report().number, 2);
     }

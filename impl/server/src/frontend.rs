@@ -1,8 +1,12 @@
 //! The API port: accepts clients, and hands each to HTTP or to the native protocol.
 //!
-//! An HTTP request is read, authenticated and parsed by a [`front`], on one of the front-end [`threads`]. The [`relay`]
-//! takes the call to the protocol thread ([`calls`]), where it takes the same [`route`] as a [`native`] request: [`guard`]
-//! authorizes it, and [`dispatch`] has it executed. Its [`output`] goes back the same way, and becomes JSON there.
+//! An HTTP request passes through these stages:
+//!
+//! 1. A [`front`] reads, authenticates and parses it, on one of the front-end [`threads`].
+//! 2. The [`relay`] takes the call to the protocol thread ([`calls`]).
+//! 3. There the call takes the same [`route`] as a [`native`] request: [`guard`] authorizes it, and
+//!    [`dispatch`] passes it to the layer that executes it.
+//! 4. The [`output`] returns through the relay, and is encoded as JSON on the front-end thread.
 
 mod access;
 mod admin;
@@ -63,13 +67,14 @@ use threads::Threads;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
-/// Wait after a connection could not be accepted, most likely for want of descriptors.
+/// The pause after a failure to accept a connection. The most likely cause is a lack of file
+/// descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The layers that answer clients.
 pub(crate) struct Backend {
     pub(crate) service: Rc<Service>,
-    /// `None` unless requests are throttled.
+    /// The admission controller, or `None` if admission control is off.
     pub(crate) admission: Option<Rc<Admission>>,
     pub(crate) kv: Kv,
     pub(crate) backups: Rc<Backups>,
@@ -78,14 +83,14 @@ pub(crate) struct Backend {
     pub(crate) settings: Rc<ClusterSettings>,
 }
 
-/// How the API port treats its clients.
+/// The settings of the API port.
 pub(crate) struct Settings {
     keys: Rc<Keys>,
     origins: Origins,
     audit: Rc<AuditLog>,
     access_grace: Duration,
     serves_clients: bool,
-    /// Connections that may be open at once.
+    /// The maximum number of open connections.
     connections: usize,
     threads: usize,
     cache: Option<cache::Settings>,
@@ -106,7 +111,8 @@ impl Settings {
     }
 }
 
-/// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
+/// Serves clients until `stop` completes. Then waits up to [`DRAIN_MAX`] for the requests in
+/// progress to finish.
 pub(crate) async fn run(
     listener: Listener,
     Settings { keys, origins, audit, access_grace, serves_clients, connections, threads, cache }: Settings,
@@ -200,7 +206,7 @@ async fn accept(
     }
 }
 
-/// Waits until another connection may be open, and closes an idle one for that.
+/// Waits for a free connection slot. If none is free, closes an idle connection to make room.
 async fn free_slot(slots: &Arc<Semaphore>, open: &Connections) -> OwnedSemaphorePermit {
     loop {
         if slots.available_permits() == 0 {

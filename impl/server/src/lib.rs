@@ -59,7 +59,7 @@ pub use cli::simulated;
 
 use std::process::ExitCode;
 
-/// Runs the subcommand that the process's arguments name.
+/// Runs the subcommand given on the process's command line.
 ///
 /// The exit code is 0 for success or a requested stop, 2 for bad arguments or configuration, 3 if the cluster did
 /// not answer, and 4 if the storage failed. `validate` exits with 1 for a violation, and with 3 if it has no verdict.

@@ -11,10 +11,10 @@ use std::io::{self, Read};
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Longer than a server waits for the control plane.
+/// The timeout of a request. It is longer than a server waits for the control plane.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// More than the longest policy has in UTF-16.
+/// The size limit for a policy file. Even in UTF-16, the longest valid policy is smaller.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Manage users, keys and policies, and explain why a request is allowed or denied.
@@ -44,7 +44,8 @@ pub(crate) struct Arguments {
     trust: Trust,
 }
 
-/// The text of a file in UTF-8, or in UTF-16 with a byte order mark.
+/// Reads the text of a file, or of standard input if `path` is `-`. The text must be UTF-8, or
+/// UTF-16 with a byte order mark.
 fn read_document(path: &str) -> io::Result<String> {
     let source: Box<dyn Read> =
         if path == "-" { Box::new(io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
@@ -84,7 +85,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     Ok(if answer["allowed"] == false { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// A string that a terminal only shows.
+/// Returns a JSON string with its control characters replaced, so that it is safe to print to a
+/// terminal.
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().replace(char::is_control, "\u{fffd}")
 }

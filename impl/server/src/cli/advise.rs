@@ -1,4 +1,5 @@
-//! `ringleader advise`: names problems in the design of tables, and compares the two billing modes.
+//! `ringleader advise`: reports problems in the design of tables, and compares the two billing
+//! modes.
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
@@ -11,18 +12,20 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// With fewer operations, no statement about keys is made.
+/// The minimum number of observed operations for any finding about the distribution of keys.
 const OPERATIONS_MIN: u64 = 50;
-/// A key is hot from this share of the load, if that is also well above an even share.
+/// A key is hot if it gets at least this share of the load, and also much more than an even
+/// distribution would give it.
 const HOT_SHARE: f64 = 0.2;
-/// So many partition keys or fewer cannot spread the load.
+/// Traffic that goes to at most this many partition keys is reported as having too few keys to
+/// spread the load.
 const FEW_KEYS: usize = 10;
 const ASCENDING_PERCENT: u64 = 90;
-/// Three quarters of the limit of 400 KB.
+/// The size from which an item is reported as large: three quarters of the 400 KB limit.
 const LARGE_ITEM_BYTES: usize = 300 << 10;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Name problems in the design of tables, and compare the cost of the two billing modes.
+/// Report problems in the design of tables, and compare the cost of the two billing modes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader advise
@@ -59,7 +62,7 @@ struct Prices {
     million_read_request_units: f64,
     million_write_request_units: f64,
     hours_per_month: Option<f64>,
-    /// The part of the provisioned capacity that the peak may use.
+    /// The fraction of the provisioned capacity that the peak load may use.
     target_utilization: Option<f64>,
     currency: Option<String>,
 }
@@ -69,7 +72,7 @@ struct Advice {
     table: String,
     observed_seconds: f64,
     findings: Vec<Finding>,
-    /// Per month, for the table and its global indexes.
+    /// The monthly cost of the table and its global indexes.
     cost: Option<Cost>,
 }
 
@@ -83,12 +86,12 @@ struct Finding {
 #[derive(Debug, Default, PartialEq, Serialize)]
 struct Cost {
     currency: String,
-    /// With the capacity that the observed peak needs.
+    /// The cost in provisioned mode, with the capacity that the observed peak needs.
     provisioned: f64,
     read_capacity_units: f64,
     write_capacity_units: f64,
     on_demand: f64,
-    /// With the capacity that is provisioned now.
+    /// The cost with the capacity that is currently provisioned.
     current: Option<f64>,
     cheaper: &'static str,
 }
@@ -117,7 +120,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     } else {
         in_words(&all, &report.silent_nodes, prices.is_some())
     };
-    // The reader may have closed the pipe.
+    // Ignore a write error, because the reader may have closed the pipe.
     let _ = io::stdout().write_all(text.as_bytes());
     Ok(())
 }
@@ -164,7 +167,8 @@ fn parse_prices(text: &str) -> Result<Prices, String> {
     Ok(prices)
 }
 
-/// `sources` are a table and then its global indexes.
+/// Returns the advice for one table. `sources` holds the table's report, followed by the reports of
+/// its global indexes.
 fn advise(sources: &[SourceReport], prices: Option<&Prices>) -> Advice {
     let table = &sources[0];
     let mut findings = Vec::new();

@@ -1,4 +1,5 @@
-//! `ringleader backup`: disaster recovery. It has a module for each action, and these:
+//! `ringleader backup`: disaster recovery. Each action has its own module, and the actions share
+//! these helper modules:
 //!
 //! | module | holds |
 //! |---|---|
@@ -49,7 +50,7 @@ enum Action {
     Status(status::Arguments),
     /// Show the backups and the restorable times in an archive.
     List(list::Arguments),
-    /// Read everything that a restore could need, and name what is damaged or missing.
+    /// Read everything that a restore could need, and report what is damaged or missing.
     Verify(verify::Arguments),
     /// Copy backups and series to another archive.
     Copy(verify::CopyArguments),
@@ -59,7 +60,7 @@ enum Action {
     RotateKey(rotate_key::Arguments),
 }
 
-/// Accepts the name of a table or a backup, which then needs no escaping in a URL.
+/// Validates the name of a table or a backup. A valid name needs no escaping in a URL.
 fn name(text: &str) -> Result<String, &'static str> {
     let is_valid = (1..=255).contains(&text.len()) && text.bytes().all(TableName::allows);
     is_valid.then(|| text.to_owned()).ok_or("a name has up to 255 characters of a-z A-Z 0-9 _ . -")
@@ -71,7 +72,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(u8::from(!is_good)))
 }
 
-/// Returns whether the action has found no damage, and no table has failed.
+/// Runs the action. Returns `false` if it finds damage or fails for some table.
 pub(super) async fn perform(arguments: &Arguments) -> Result<bool, Failure> {
     let output = &Output::new(arguments.json);
     match &arguments.action {

@@ -1,4 +1,5 @@
-//! `ringleader check`: has the cluster compare its copies, follows the work, and prints what differs.
+//! `ringleader check`: asks the cluster to compare its copies of the data, reports progress, and
+//! prints the differences.
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
@@ -17,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long the command waits for a cluster that cannot answer.
+/// How long the command retries while the cluster is unavailable.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
 
 /// Compare the replicas of each group, each index with its table, and each global table with its other regions.
@@ -66,13 +67,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Returns the result of a check that has begun after this call.
+/// Starts a check, waits for it to finish, and returns its result. The result always comes from a
+/// check that began after this call.
 fn follow(arguments: &Arguments, signer: Option<&Signer>) -> Result<Progress, Failure> {
     let query = arguments.table.as_ref().map(|it| format!("?table={it}")).unwrap_or_default();
     let mut shown = Instant::now();
     loop {
         let mut progress = ask(arguments, signer, (Method::POST, &format!("{ROUTE}{query}")))?;
-        // A check that was running already may have passed what the operator wants to know about.
+        // The result of a check that was already running is not used, because that check may be
+        // past the data that the operator is concerned about.
         let (id, is_own) =
             (progress.id.clone(), progress.table == arguments.table && progress.steps == 0);
         while progress.id == id && progress.state == Stage::Running {

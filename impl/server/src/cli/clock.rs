@@ -1,4 +1,4 @@
-//! `ringleader clock`: shows the nodes' clocks, or has the cluster accept the time.
+//! `ringleader clock`: shows the nodes' clocks, or makes the cluster accept this machine's time.
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
@@ -11,10 +11,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 const ROUTE: &str = "/ringleader/clock";
 
-/// Longer than a node waits for its peers.
+/// The timeout of a request. It is longer than a node waits for its peers.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The end of the year 9999, which is the last date that can be printed.
+/// The end of the year 9999 in Unix seconds. Later dates cannot be printed.
 const SECONDS_MAX: u64 = 253_402_300_799;
 
 /// Show the nodes' clocks, or have the cluster accept the time.
@@ -29,7 +29,8 @@ this machine's time, so check `date` first. A node takes the request only from i
 
 Exit codes: 0 done, 2 refused or bad arguments, 3 no answer, or some node has not accepted the time.")]
 pub(crate) struct Arguments {
-    /// Have the cluster go by this machine's clock at once. What has expired by that time is deleted.
+    /// Make the cluster adopt this machine's time at once. Data that has expired by that time is
+    /// deleted.
     #[arg(long)]
     accept: bool,
     /// The API address of a node.

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 
 Exit codes: 0 the configuration is usable, 2 it is not.")]
 pub(crate) struct Arguments {
-    /// `check`, which is also the default.
+    /// The action. `check` is the only one, and the default.
     #[arg(value_name = "ACTION", value_parser = ["check"])]
     _action: Option<String>,
     /// The node's configuration, in TOML. A node that joins needs none.
@@ -29,7 +29,8 @@ pub(crate) struct Arguments {
     flags: Flags,
 }
 
-/// Prints the command line, the environment, the file and the defaults as one file.
+/// Merges the command line, the environment, the file and the defaults, and prints the result as
+/// one TOML file.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load_optional(arguments.config.as_deref(), &arguments.flags)?;
     check(&config)?;
@@ -38,7 +39,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let mut settings = toml::Table::try_from(&config).expect("a configuration is TOML");
     if settings.contains_key("join") || has_joined(&config.data_dir) {
-        // The loaded configuration has only placeholders for these.
+        // The cluster assigns these settings to a joining node, so the loaded configuration has
+        // only placeholders for them.
         for name in ["id", "groups", "replicas", "members", "log_replicas"] {
             settings.remove(name);
         }
@@ -50,7 +52,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes the checks of a start that go beyond loading the configuration, and need no store.
+/// Runs the startup checks that come after loading the configuration and that do not need the
+/// store.
 fn check(config: &Config) -> Result<(), Failure> {
     config.api_address.resolve("api_address")?;
     config.peer_address.resolve("peer_address")?;
@@ -68,7 +71,8 @@ pub(super) fn check_certificates(config: &Config) -> Result<(), Failure> {
     if problems.is_empty() { Ok(()) } else { Err(Failure::Configuration(problems.join("; "))) }
 }
 
-/// Fails if a node that runs could not start again with this configuration. It changes nothing.
+/// Checks that a running node could restart with this configuration, without changing anything on
+/// disk.
 pub(super) fn check_restart(config: Config) -> Result<Config, Failure> {
     check(&config)?;
     let groups = Joined::read(&config)?.map_or(config.groups, |it| it.groups);
@@ -76,7 +80,8 @@ pub(super) fn check_restart(config: Config) -> Result<Config, Failure> {
     store::check_records(&config).map(|()| config)
 }
 
-/// The settings that the cluster has assigned to the node, if it has joined.
+/// Returns the settings that the cluster assigned to the node when it joined, or an empty table if
+/// it has not joined.
 fn assigned(config: &Config) -> Result<toml::Table, Failure> {
     if !has_joined(&config.data_dir) {
         return Ok(toml::Table::new());

@@ -1,7 +1,10 @@
-//! Keeps a copy of a data directory from starting while the node that it was copied from runs.
+//! Prevents a node from starting on a copy of another node's data directory while the original node
+//! is running.
 //!
-//! Both would have the same id, and the peers would take whichever of them has written less for outdated. A copy
-//! cannot be told from a node that has moved, except by asking at the address of the last start.
+//! The two nodes would have the same id, and their peers would treat the one that has written less
+//! as outdated. A copied directory looks the same as the directory of a node that has moved. The
+//! only way to tell them apart is to check whether the node still answers at the address of its
+//! last start.
 
 use super::join::Joined;
 use crate::config::Config;
@@ -12,10 +15,10 @@ use crate::system::files;
 use ringleader_core::host::NodeId;
 use ringleader_node::founding::node_at;
 
-/// The file with the peer address of the last start.
+/// The file in the data directory that records the node's peer address at its last start.
 const FILE: &str = "address.txt";
 
-/// The error for a directory whose node runs at another place.
+/// Returns the error for a data directory whose node is already running at another address.
 pub(super) fn refusal(config: &Config, node: NodeId, address: &str) -> Failure {
     Failure::Configuration(format!(
         "{} is a copy of the directory of node {node}, which runs at {address}; a new node needs an empty data_dir \
@@ -24,7 +27,8 @@ pub(super) fn refusal(config: &Config, node: NodeId, address: &str) -> Failure {
     ))
 }
 
-/// Returns the error if the node of this directory answers already. Call it before the peer port is open.
+/// Returns an error if the node that owns this data directory is already running. Call this before
+/// opening the peer port.
 pub(super) async fn find_original(config: &Config) -> Option<Failure> {
     let identity = store::identity(&config.data_dir).filter(|it| it.cluster.is_some())?;
     let own = NodeId(Joined::read(config).ok()?.map_or(config.id.into(), |it| it.node));
@@ -36,7 +40,7 @@ pub(super) async fn find_original(config: &Config) -> Option<Failure> {
     (found == Some(own)).then(|| refusal(config, own, &address))
 }
 
-/// Records the address of this start.
+/// Records the peer address with which the node is starting.
 pub(super) fn note_address(config: &Config) {
     let address = config.advertised();
     if files().read_text(&config.data_dir.join(FILE)).ok().as_ref() != Some(&address)

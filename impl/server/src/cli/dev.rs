@@ -1,4 +1,5 @@
-//! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
+//! `ringleader dev`: runs a cluster on this machine. Each node is a child process that runs this
+//! same binary.
 
 mod alone;
 mod cluster;
@@ -23,12 +24,12 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
-/// Nodes of a cluster that tolerates the loss of one.
+/// The default number of nodes. A cluster of this size tolerates the loss of one node.
 const NODES: u8 = 3;
 
 const NODES_MAX: u8 = 32;
 
-/// Run a whole cluster on this machine, each node a process.
+/// Run a whole cluster on this machine, with one process for each node.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader dev                        # three nodes, endpoints on ports 8000, 8001 and 8002
@@ -63,7 +64,8 @@ pub(crate) struct Arguments {
     /// Where the nodes keep their data.
     #[arg(long, value_name = "DIR", default_value = "ringleader-data")]
     data: PathBuf,
-    /// Keep the data in memory: it is gone when the cluster stops, and no disk is waited for.
+    /// Keep the data in memory. Writes do not wait for a disk, and the data is gone when the
+    /// cluster stops.
     #[arg(long, conflicts_with = "data")]
     in_memory: bool,
     /// One node only: it survives no failure, and starts faster.
@@ -83,10 +85,10 @@ pub(crate) struct Arguments {
     /// Replace the replicas of a node that has been silent for this long.
     #[arg(long, value_name = "SECONDS", default_value_t = placement::heal_after())]
     heal_after: u64,
-    /// Over how many replication groups the tables are spread. Fixed at the first start.
+    /// The number of replication groups over which the tables are spread. Fixed at the first start.
     #[arg(long, value_name = "N", default_value_t = 1)]
     groups: u32,
-    /// Take only requests that are signed with a key of this file, in the form of AWS's own
+    /// Accept only requests signed with a key from this file, which has the format of AWS's
     /// credentials file. Without it any access key is accepted.
     #[arg(long, value_name = "FILE")]
     credentials: Option<PathBuf>,
@@ -96,7 +98,7 @@ pub(crate) struct Arguments {
     /// Let web pages of these origins use the API without credentials; `*` allows all.
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     allowed_origins: Vec<String>,
-    /// Which of AWS's wordings error messages follow.
+    /// The version of AWS's wording to use in error messages.
     #[arg(long, value_name = "WORDING", default_value = "latest")]
     error_wording: ErrorWording,
     /// Delay global indexes on purpose, to test an application.
@@ -131,7 +133,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 async fn dev(arguments: &Arguments) -> Result<(), Failure> {
-    // Before anything is said: who hears "ready" may stop us at once.
+    // Listen for a stop request before printing anything, because the parent may stop us as soon as
+    // it reads "ready".
     let mut asked = stop_request(arguments.stop_with_stdin)?;
     let (report, mut cluster) = (report::Report { is_json: arguments.json }, Cluster::default());
     let serving = async {
@@ -141,7 +144,7 @@ async fn dev(arguments: &Arguments) -> Result<(), Failure> {
             report.died(&cluster.nodes[at], &status);
         }
         if arguments.stands_in {
-            // A test may start the nodes again, and needs their data for that.
+            // Keep running, because a test may restart the nodes and needs their data for that.
             std::future::pending::<()>().await;
         }
         Err(Failure::Storage("no node is left".to_owned()))
@@ -168,7 +171,7 @@ fn in_data(data: &Path, action: &str, error: impl std::fmt::Display + 'static) -
     }
 }
 
-/// The file with a shared secret, which is made at the first start that needs it.
+/// Returns the path of a file with a shared secret, and creates the file if it is missing or empty.
 fn secret(data: &Path, name: &str) -> Result<PathBuf, Failure> {
     let path = data.join(name);
     if fs::metadata(&path).map_or(true, |it| it.len() == 0) {

@@ -1,4 +1,5 @@
-//! Asks the cluster whether it can do without a node's store, before a repair or a rejoin gives the store up.
+//! Asks the cluster whether it can do without a node's store, before a repair or a rejoin discards
+//! that store.
 
 use crate::control::census::{Evidence, Groups};
 use crate::control::messages::{Request, Response, decode};
@@ -21,13 +22,13 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What a cluster says about the store of a node that is stopped.
+/// The cluster's answer to whether it still needs the store of a stopped node.
 pub(super) enum Need {
     /// Every group works without the store.
     None,
-    /// The cluster runs an earlier release, which may be unable to tell.
+    /// The cluster runs an earlier release, which may not support the check.
     Unchecked,
-    /// Why the store must stay.
+    /// The store must be kept, for the given reason.
     Kept(String),
 }
 
@@ -43,7 +44,8 @@ pub(super) async fn probe(client: Node<NodeState>, node: NodeId) -> Option<(Node
     Some((node, decode::<Option<u64>>(&answer)??))
 }
 
-/// Returns the groups that do not work without a node, unless the control plane does not say.
+/// Returns the groups that cannot work without `node`, or `None` if the control plane does not
+/// answer.
 async fn groups_in_need(registry: &Registry, node: NodeId) -> Option<Groups> {
     registry.refresh().await.then_some(())?;
     let others = registry.nodes().into_iter().filter(|it| it.id != node);
@@ -63,7 +65,8 @@ async fn groups_in_need(registry: &Registry, node: NodeId) -> Option<Groups> {
     Some(census.nodes.remove(&node).unwrap_or_default().needed_by)
 }
 
-/// Asks once. `registry` belongs to a client that has connected to the cluster.
+/// Asks the cluster whether it needs the store of `node`, without retrying. `registry` must belong
+/// to a client that has connected to the cluster.
 pub(super) async fn need_of(registry: &Registry, node: NodeId) -> Need {
     let level = || registry.node().cluster().identity().level;
     if level() < FeatureLevel::THIRD {

@@ -9,12 +9,12 @@ use std::io::{self, Write as _};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Longer than a node waits for the control plane.
+/// The timeout of a request. It is longer than a node waits for the control plane.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often the command asks what the drain waits for.
+/// How often the command fetches the reasons why the drain has not finished.
 const REASON_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Move all replicas off a node, so that it can be switched off.
@@ -93,8 +93,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// Refuses to cancel the drain of the endpoint's own node if that node is active while others are draining. The operator has
-/// then meant one of those.
+/// Refuses to cancel the drain of the endpoint's own node if that node is active while other nodes
+/// are draining. In that case the operator must have meant one of the draining nodes.
 fn check_cancelled_node(arguments: &Arguments, node: u64) -> Result<(), Failure> {
     let cluster = endpoint::cluster(&arguments.endpoint, &arguments.trust).unwrap_or_default();
     let nodes = || cluster["nodes"].as_array().into_iter().flatten();
@@ -109,7 +109,7 @@ fn check_cancelled_node(arguments: &Arguments, node: u64) -> Result<(), Failure>
     )))
 }
 
-/// The state of the node when the drain has ended or the time is up.
+/// Waits until the drain ends or the timeout expires, and returns the node's state at that time.
 fn wait(arguments: &Arguments, node: u64) -> Result<&'static str, Failure> {
     let (started, mut answered, mut shown) = (Instant::now(), Instant::now(), Value::Null);
     let (mut explained, mut shown_reasons) = (started, Vec::new());
@@ -129,7 +129,8 @@ fn wait(arguments: &Arguments, node: u64) -> Result<&'static str, Failure> {
                     say(&format!("node {node} is draining; replicas left: {shown}"));
                 }
             }
-            // The control group itself may be moving.
+            // Tolerate errors for a while, because the drain may be moving the control group
+            // itself.
             Err(_) if answered.elapsed() < TIMEOUT => {}
             Err(error) => {
                 return Err(Failure::NoAnswer(format!("{}: {error}", arguments.endpoint)));
@@ -149,14 +150,14 @@ fn wait(arguments: &Arguments, node: u64) -> Result<&'static str, Failure> {
     }
 }
 
-/// What the drain waits for. A node of an earlier release does not say.
+/// Returns the reasons why the drain has not finished. A node of an earlier release reports none.
 fn reasons(arguments: &Arguments, node: u64) -> Vec<String> {
     let health = endpoint::health(&arguments.endpoint, &arguments.trust).unwrap_or_default();
     let drain = health["drains"].as_array().into_iter().flatten().find(|it| it["node"] == node);
     drain.and_then(|it| serde_json::from_value(it["reasons"].clone()).ok()).unwrap_or_default()
 }
 
-/// Prints a line. The reader may have closed the pipe.
+/// Prints a line. Errors are ignored, because the reader may have closed the pipe.
 fn say(line: &str) {
     let _ = writeln!(io::stdout(), "{line}");
 }

@@ -1,4 +1,5 @@
-//! One HTTP request to a node's API address, for the subcommands that talk to running nodes.
+//! Sends single HTTP requests to a node's API address, for the subcommands that talk to running
+//! nodes.
 
 use crate::auth::credentials::Secret;
 use crate::auth::signature;
@@ -22,19 +23,23 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 const STATUS: &str = "/ringleader/status";
 
-/// The limit for one round trip: to connect, for the TLS handshake, or for a node to report its status.
+/// The timeout for one round trip: the TCP connection, the TLS handshake, or a request for a node's
+/// status.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longer than a node waits for the control plane.
+/// The timeout for a request that involves the control plane. It is longer than a node waits for
+/// the control plane.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longer than two surveys of a cluster in which nodes hang.
+/// The timeout for a request that probes the whole cluster. It is longer than two such surveys take
+/// when some nodes hang.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The longest document has some 400 bytes for each partition.
+/// The size limit for a response body. The largest document takes about 400 bytes for each
+/// partition.
 const ANSWER_LENGTH_MAX: usize = 256 << 20;
 
-/// How to reach a node whose API is encrypted.
+/// The TLS options for connecting to a node whose API is encrypted.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Trust {
     /// For https endpoints: the authority that signed the nodes' certificates, in PEM.
@@ -42,14 +47,14 @@ pub(super) struct Trust {
     authority: Option<PathBuf>,
 }
 
-/// What signs a request.
+/// The credentials and the region with which a request is signed.
 pub(super) struct Signer {
     pub(super) access_key: String,
     pub(super) secret: Secret,
     pub(super) region: String,
 }
 
-/// The status document of a node.
+/// Fetches the status document of a node.
 pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Value> {
     match exchange(endpoint, (Method::GET, STATUS), TIMEOUT, trust, None)? {
         (200, document) => Ok(document),
@@ -68,7 +73,7 @@ pub(super) async fn plain_status(endpoint: &str) -> io::Result<Value> {
     }
 }
 
-/// The nodes and partitions of a node's cluster.
+/// Fetches the nodes and partitions of the cluster to which a node belongs.
 pub(super) fn cluster(endpoint: &str, trust: &Trust) -> io::Result<Value> {
     match exchange(endpoint, (Method::GET, "/ringleader/cluster"), CONTROL_TIMEOUT, trust, None)? {
         (200, document) => Ok(document),
@@ -76,9 +81,10 @@ pub(super) fn cluster(endpoint: &str, trust: &Trust) -> io::Result<Value> {
     }
 }
 
-/// The answer of a route that probes the whole cluster.
+/// Sends a request to a route that probes the whole cluster, and returns the status code and the
+/// JSON document.
 pub(super) fn survey(endpoint: &str, path: &str, trust: &Trust) -> io::Result<(u16, Value)> {
-    // This fails quickly if the node hangs.
+    // Request the status first. Its timeout is short, so the call fails quickly if the node hangs.
     status(endpoint, trust)?;
     exchange(endpoint, (Method::GET, path), SURVEY_TIMEOUT, trust, None).map_err(|error| {
         let is_unknown_route = error.kind() == io::ErrorKind::Other;
@@ -87,7 +93,7 @@ pub(super) fn survey(endpoint: &str, path: &str, trust: &Trust) -> io::Result<(u
     })
 }
 
-/// The health of a node's cluster.
+/// Fetches the health report of the cluster to which a node belongs.
 pub(super) fn health(endpoint: &str, trust: &Trust) -> io::Result<Value> {
     let (_, document) = survey(endpoint, "/ringleader/health", trust)?;
     if document["problems"].is_array() { Ok(document) } else { Err(no_node()) }
@@ -135,7 +141,8 @@ pub(super) fn exchange_body(
         let stream = stream.map_err(|_| too_slow("the TLS handshake", limit))?;
         Box::pin(within(timeout, send(stream.map_err(tls::explain)?, request))).await
     };
-    // The request gets a thread of its own, because the caller's thread may already run a runtime.
+    // Run the request on its own thread, because the caller's thread may already be running a Tokio
+    // runtime.
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(asking)
@@ -163,7 +170,8 @@ fn build(
     Ok(Request::from_parts(head, Full::new(Bytes::copy_from_slice(body))))
 }
 
-/// Tries each address of the host: a node on `localhost` listens on only one of them.
+/// Connects to the first address of the host that accepts. For example, `localhost` may resolve to
+/// two addresses, and a node listens on only one of them.
 fn connect(authority: &str) -> io::Result<std::net::TcpStream> {
     let mut stream = Err(io::Error::other("the name has no address"));
     let failed =

@@ -1,8 +1,9 @@
-//! Keeps a node from encrypting its store with another master key than its peers have.
+//! Prevents a node from encrypting its store with a master key that differs from that of its peers.
 //!
-//! A conversion cannot be undone, and a node that was stopped before the cluster recorded its key has not stored that
-//! record. So such a node asks the peers that its seeds lead to. If none answers, it converts,
-//! because all nodes may be starting together.
+//! Converting a store to encrypted form cannot be undone. The cluster records which master key it
+//! uses, but a node that was stopped before that happened has no copy of the record. Such a node
+//! therefore asks the peers that it can reach through its seeds. If no peer answers, the node
+//! converts its store anyway, because all nodes may be starting at the same time.
 
 use super::join::Joined;
 use crate::config::Config;
@@ -19,12 +20,13 @@ use ringleader_state::NodeState;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a start waits for the first connection, and then for the answers.
+/// How long a starting node waits for the first connection, and then again for the answers.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Fails if the store is about to be converted, and the peers show that the key is wrong. It writes nothing.
+/// Fails if the store is about to be encrypted and the peers' reports show that the key is wrong.
+/// This function writes nothing.
 pub(super) async fn check_conversion(config: &Config) -> Result<(), Failure> {
     if !store::encryption::has_unconfirmed_key(config) {
         return Ok(());
@@ -32,7 +34,8 @@ pub(super) async fn check_conversion(config: &Config) -> Result<(), Failure> {
     let joined = Joined::read(config)?;
     let mut seeds: Vec<_> = config.peers().into_values().chain(config.join.clone()).collect();
     seeds.extend(joined.iter().flat_map(Joined::seeds));
-    // Without the cluster's id, a wrong seed could lead to another cluster.
+    // Skip the check if the cluster's id is unknown, because a wrong seed could then lead to
+    // another cluster.
     let identity = store::identity(&config.data_dir).filter(|it| it.cluster.is_some());
     let Some(identity) = identity.filter(|_| !seeds.is_empty()) else { return Ok(()) };
     let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
@@ -45,7 +48,8 @@ pub(super) async fn check_conversion(config: &Config) -> Result<(), Failure> {
     checked
 }
 
-/// Makes the same check before a join or a repair, if the peer that has sent `report` knows of no recorded key.
+/// Compares this node's key with those of its peers before a join or a repair creates a store. The
+/// comparison is needed only if the peer that sent `report` has no record of the cluster's key.
 pub(super) async fn check_new_store(
     config: &Config,
     client: &Node<NodeState>,

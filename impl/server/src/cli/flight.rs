@@ -1,4 +1,5 @@
-//! `ringleader debug flight`: replays the inputs that a replica's state machine recorded, in another process.
+//! `ringleader debug flight`: replays the recorded inputs of a replica's state machine, outside the
+//! node's process.
 
 use crate::exit::Failure;
 use crate::system::MasterKeys;
@@ -35,7 +36,7 @@ pub(crate) struct Command {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The file; without one, standard input.
+    /// The file with the recording. By default, standard input is read.
     #[arg(value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
     /// Show only the last N inputs.
@@ -53,7 +54,7 @@ pub(crate) fn run(Command { arguments, encryption_key_file }: &Command) -> Resul
         recording::decode(&bytes).map_err(|it| Failure::Configuration(it.to_string()))?;
     let mut out = BufWriter::new(io::stdout().lock());
     match replay(&recording, arguments, &mut out) {
-        // The reader may have closed the pipe.
+        // A closed pipe only means that the reader has stopped reading.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         Err(error) => Err(Failure::Configuration(format!("cannot write: {error}"))),
         Ok(ended) => ended,
@@ -82,7 +83,8 @@ fn read(file: Option<&Path>) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
-/// The inner result is whether it ended as it had.
+/// Replays a recording and prints its steps. The outer error is a failure to write. The inner error
+/// means that the replay diverged from the recording.
 pub(crate) fn replay(
     recording: &Recording,
     arguments: &Arguments,

@@ -1,5 +1,5 @@
-//! `ringleader init`, and the waiting of an empty node for it. The protocol is in
-//! [`ringleader_node::founding`].
+//! `ringleader init`, and the code with which an empty node waits for that command. The protocol is
+//! in [`ringleader_node::founding`].
 
 use super::join::{Joined, outsider};
 use super::serve::runtime;
@@ -19,10 +19,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The pause between two attempts, plus as much jitter, so that two commands do not keep locking each other out.
+/// The minimum pause between two attempts. Random jitter of up to the same length is added, so that
+/// two concurrent commands do not keep blocking each other.
 const RETRY_DELAY_MS: u64 = 250;
 
-/// Found a cluster from empty nodes that wait to join one.
+/// Create a cluster from empty nodes that are waiting to join one.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader init --join db0:7000,db1:7000,db2:7000 --peer-secret-file peer.secret
@@ -62,7 +63,7 @@ impl Arguments {
         Self { config: Some(config), timeout, settings: Settings::default() }
     }
 
-    /// The settings in the form of a node's.
+    /// Merges the flags with the configuration file, and returns the result as a node's `Config`.
     fn load(&self) -> Result<Config, Failure> {
         let unusable = |error: &dyn std::fmt::Display| {
             Failure::Configuration(match &self.config {
@@ -89,7 +90,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     runtime()?.block_on(init(arguments))
 }
 
-/// Returns once a seed is in a cluster.
+/// Asks the seeds to found a cluster, and retries until one of them is in a cluster or the timeout
+/// expires.
 pub(super) async fn init(arguments: &Arguments) -> Result<(), Failure> {
     let (config, begun) = (arguments.load()?, Instant::now());
     let (mut founder, mut last_reason) = (None, String::new());
@@ -125,8 +127,9 @@ pub(super) async fn init(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// [`Joined::obtain`], unless `init` chooses this node while it waits. The second result is then true, and
-/// the caller loads the configuration again and creates the store.
+/// Runs [`Joined::obtain`], unless `ringleader init` chooses this node as the founder while it
+/// waits to join. In that case the returned flag is `true`, and the caller must reload the
+/// configuration and create the store.
 pub(super) async fn join_or_found(
     config: &Config,
     peers: &Listener,

@@ -1,7 +1,9 @@
-//! `serve --join`: a node that no configuration lists asks a running cluster for its id.
+//! `serve --join`: a node that is not listed in any configuration asks a running cluster to assign
+//! it an id.
 //!
-//! The answer is kept in `DATA_DIR/joined.toml`, which is written before the store is made. A joined node's
-//! replicas are tied to the id of its store, so it may always begin again with an empty directory.
+//! The answer is stored in `DATA_DIR/joined.toml` before the store is created. The replicas of a
+//! joined node are tied to the id of its store, so it is always safe for such a node to start over
+//! with an empty directory.
 
 use super::{endpoint, first_key};
 use crate::config::placement::JOINED as FILE;
@@ -27,7 +29,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-/// How often a process that waits for its cluster logs the cause.
+/// How often a process logs why it is still waiting for its cluster.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long one attempt waits for a connection, and then for an answer.
@@ -43,15 +45,16 @@ pub(super) struct Joined {
     /// The number of home groups.
     pub(super) groups: u32,
     cluster: String,
-    /// The other nodes at that time.
+    /// The ids and addresses of the other nodes at the time of the join.
     peers: Vec<(u64, String)>,
-    /// The cluster's settings at that time. They are this node's defaults.
+    /// The cluster's settings at the time of the join. This node uses them as its defaults.
     settings: toml::Table,
 }
 
 impl Joined {
-    /// The id that the data directory holds, or a new one if the configuration asks to join. `None` for a
-    /// node that the configuration lists.
+    /// Returns the join record from the data directory. If there is none and the configuration asks
+    /// to join, joins the cluster and stores the new record. Returns `None` for a node that the
+    /// configuration lists.
     pub(super) async fn obtain(config: &Config) -> Result<Option<Self>, Failure> {
         if let Some(joined) = Self::read(config)? {
             return Ok(Some(joined));
@@ -62,7 +65,8 @@ impl Joined {
         {
             return Ok(None);
         }
-        // Before the cluster hears of a node that could not start.
+        // Create the directory first, so that the cluster does not register a node that then cannot
+        // start.
         files()
             .create_directories(&config.data_dir)
             .map_err(|it| unusable(&config.data_dir, &it))?;
@@ -71,7 +75,7 @@ impl Joined {
         Ok(Some(joined))
     }
 
-    /// What the data directory holds.
+    /// Reads the join record from the data directory, if there is one.
     pub(super) fn read(config: &Config) -> Result<Option<Self>, Failure> {
         let data_dir = &config.data_dir;
         match files().read_text(&data_dir.join(FILE)) {
@@ -81,7 +85,7 @@ impl Joined {
             Err(error) if error.kind() != io::ErrorKind::NotFound && !config.join.is_empty() => {
                 Err(unusable(data_dir, &error))
             }
-            // Opening the store says what is wrong with the directory.
+            // If the directory itself is unusable, opening the store will report that.
             Err(_) => Ok(None),
         }
     }
@@ -93,18 +97,18 @@ impl Joined {
         Ok(())
     }
 
-    /// The addresses of the nodes that there were when this one joined.
+    /// Returns the addresses of the nodes that existed when this node joined.
     pub(super) fn seeds(&self) -> impl Iterator<Item = String> {
         self.peers.iter().map(|it| it.1.clone())
     }
 
-    /// Tells a node that has just started about its cluster.
+    /// Gives a node that has just started the id of its cluster and the addresses of its peers.
     pub(super) fn introduce(self, node: &Node<NodeState>) -> Result<(), Failure> {
         let id = self.cluster.parse().ok();
         if id.is_none() || !node.cluster().learn(Identity::new(id, FeatureLevel::THIRD)) {
             return Err(Failure::Storage(format!("{FILE} and node.toml name different clusters")));
         }
-        // The store's addresses are newer.
+        // Prefer the addresses from the store, if it has any, because they are newer.
         if node.peers().is_empty() {
             for (peer, address) in self.peers {
                 node.set_address(NodeId(peer), address);
@@ -118,8 +122,8 @@ fn unusable(data_dir: &Path, error: &dyn std::fmt::Display) -> Failure {
     Failure::Storage(format!("storage {}: {error}", data_dir.join(FILE).display()))
 }
 
-/// Lets a node that has just started search for peers that have moved. A configured node without seeds keeps
-/// to the addresses in `replicas`.
+/// Lets a node that has just started use its seeds to find peers that have moved. A configured node
+/// without seeds uses only the addresses in `replicas`.
 pub(super) fn use_seeds(node: &Node<NodeState>, config: &Config) {
     if !config.join.is_empty() || node.id().configured().is_none() {
         node.set_port_lookup(peer_address);
@@ -127,7 +131,8 @@ pub(super) fn use_seeds(node: &Node<NodeState>, config: &Config) {
     }
 }
 
-/// What a process that knows no cluster id needs for the peer port.
+/// Returns the `Cluster` and the TLS settings with which a process uses the peer port before it
+/// knows the cluster's id.
 pub(super) fn outsider(config: &Config) -> Result<(Cluster, Option<PeerTls>), Failure> {
     let unknown = Identity::new(None, FeatureLevel::FIRST);
     let cluster = config.cluster(unknown)?;
@@ -142,15 +147,17 @@ pub(super) fn client(config: &Config, seeds: &[String]) -> Result<Node<NodeState
     Ok(client)
 }
 
-/// The configuration of a stopped founder with seeds, with the addresses at which the other founders of its
-/// cluster are now. `stored` are further seeds. Without an answer, the listed addresses stay.
+/// Returns the configuration of a stopped founder, updated with the current addresses of the other
+/// founders. The addresses are looked up through the seeds in `join` and the additional seeds in
+/// `stored`. If `join` is empty or no node answers, the listed addresses are kept.
 pub(super) async fn locate_founders(
     config: &Config,
     own: Identity,
     stored: Vec<String>,
 ) -> Result<Config, Failure> {
     let (mut config, (cluster, tls)) = (config.clone(), outsider(config)?);
-    // Without the cluster's id, a wrong seed could lead to another cluster.
+    // Skip the lookup if the cluster's id is unknown, because a wrong seed could then lead to
+    // another cluster.
     if config.join.is_empty()
         || config.first_members() == [config.id].into()
         || own.cluster.is_none()
@@ -161,7 +168,8 @@ pub(super) async fn locate_founders(
     let client = Node::<NodeState>::client([config.join.clone(), stored].concat(), cluster, tls);
     client.set_port_lookup(peer_address);
     let _ = client.connected(ATTEMPT).await;
-    // By default the initial members are those in `replicas`.
+    // Fix the initial members before changing `replicas`, because by default they are derived from
+    // that list.
     config.members = Some(config.first_members());
     for peer in client.peers() {
         if let Some((id, address)) = peer.configured().zip(client.address(peer))
@@ -175,7 +183,7 @@ pub(super) async fn locate_founders(
     Ok(config)
 }
 
-/// The wait for a cluster, which `join_timeout` limits.
+/// Tracks how long a process has waited for its cluster, up to `join_timeout`.
 pub(super) struct Wait {
     begun: Instant,
     timeout_seconds: u64,
@@ -188,7 +196,7 @@ impl Wait {
         Self { begun, timeout_seconds: config.join_timeout, next_warning: begun }
     }
 
-    /// Whether to try again after this failure.
+    /// Returns whether to try again after this failure, and logs a warning at intervals.
     pub(super) fn goes_on(&mut self, why: &str) -> bool {
         let is_late = (1..=self.begun.elapsed().as_secs()).contains(&self.timeout_seconds);
         if !is_late && Instant::now() >= self.next_warning {
@@ -204,7 +212,8 @@ pub(super) async fn ask(config: &Config, seeds: &[String]) -> Result<Joined, Fai
     let mut wait = Wait::new(config);
     loop {
         let client = client(config, seeds)?;
-        // The client also stops if this function is cancelled.
+        // Stop the client from a separate task, so that it is also stopped if this future is
+        // canceled.
         let ((in_use, unused), stopping) = (oneshot::channel::<()>(), client.clone());
         spawn(async move {
             let _ = unused.await;
@@ -221,14 +230,16 @@ pub(super) async fn ask(config: &Config, seeds: &[String]) -> Result<Joined, Fai
     }
 }
 
-/// The peer address of the node whose API address this is.
+/// Treats `seed` as an API address, and asks the node there for its peer address.
 pub(super) fn peer_address(seed: String) -> LocalBoxFuture<Option<String>> {
     Box::pin(async move {
         endpoint::plain_status(&seed).await.ok()?["peer_address"].as_str().map(str::to_owned)
     })
 }
 
-/// The other nodes. A new control plane has not heard from the founders yet, so the seed's peers count too.
+/// Returns the ids and addresses of the other nodes: those in `registered` and those that the
+/// client knows from its seed. The latter are needed because a new control plane may not have heard
+/// from the founders yet.
 fn with_known_peers(
     client: &Node<NodeState>,
     own: NodeId,
@@ -247,7 +258,7 @@ async fn attempt(config: &Config, client: &Node<NodeState>) -> Result<Joined, Fa
     first_key::check_new_store(config, client, None, &shared.report).await?;
     shared.admit(config)?;
     let registry = Registry::new(client.clone(), Vec::new());
-    // The store's id makes the request repeatable, also after a restart.
+    // The request carries the store's id, which makes it idempotent, even across a restart.
     let info = control::node_info(config, store::reserved_id::reserve_id(&config.data_dir)?);
     let answer = registry.ask(&Request::Join(info), ATTEMPT).await;
     match (answer, client.cluster().identity().cluster) {
@@ -258,7 +269,8 @@ async fn attempt(config: &Config, client: &Node<NodeState>) -> Result<Joined, Fa
             peers: with_known_peers(client, node, peers),
             settings: shared.inherited,
         }),
-        // The address is free once that node counts as silent.
+        // Retry, because the address becomes free once the control plane considers its previous
+        // owner silent.
         (Some(Response::Refused(refusal @ Refusal::AddressInUse(_))), _) => {
             Err(Failure::NoAnswer(refusal.to_string()))
         }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::env;
 use std::path::PathBuf;
 
-/// Where to find the key.
+/// The flags that say where to find the access key.
 #[derive(Debug, clap::Args)]
 pub(super) struct Key {
     /// Sign with a key of this credentials file, where a request needs a signature.
@@ -19,14 +19,15 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// A signer, if the node with this status asks for signatures. No key is read otherwise.
+    /// Returns a signer if the node's `status` says that it requires signatures. Otherwise no key
+    /// is read.
     pub(super) fn signer_for(&self, status: &Value) -> Result<Option<Signer>, Failure> {
         let region = status["region"].as_str().unwrap_or_default();
         (status["signatures"] == true).then(|| signer(self, region)).transpose()
     }
 }
 
-/// The key to sign with, from where AWS's own tools would take it.
+/// Loads the key to sign with, from the same places as AWS's own tools.
 fn signer(key: &Key, region: &str) -> Result<Signer, Failure> {
     let variable = |name| env::var(name).ok().filter(|it| !it.is_empty());
     let region = region.to_owned();

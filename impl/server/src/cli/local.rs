@@ -1,7 +1,8 @@
 //! `ringleader local`: a stand-in for `DynamoDB` Local, with its command line and its defaults.
 //!
-//! Without `-sharedDb`, each pair of access key and region has a database of its own. Each database is a cluster of
-//! one node within this process, and the main thread passes the requests on.
+//! Without `-sharedDb`, each pair of access key and region has its own database. Each database is a
+//! single-node cluster within this process, and the main thread forwards each request to the right
+//! one.
 
 mod database;
 mod databases;
@@ -76,25 +77,29 @@ pub(crate) struct Arguments {
     ignored: Vec<String>,
 }
 
-/// Databases that run at one time, unless more have a request in progress.
+/// The maximum number of databases that run at once. It is exceeded only if more databases than
+/// this have a request in progress.
 const RUNNING_MAX: usize = 64;
 
-/// The file descriptors of a running database, and those of a client's connection, which is passed on to a database.
+/// The file descriptors to reserve for each running database and, below, for each client connection
+/// that is forwarded to a database.
 const DESCRIPTORS_PER_DATABASE: usize = 24;
 const DESCRIPTORS_PER_CONNECTION: usize = 3;
 
-/// The different warnings about requests that are logged.
+/// The maximum number of distinct warnings about requests that are logged.
 const WARNINGS_MAX: usize = 1_000;
 
-/// The settings with which the allocator returns memory at once, and takes no huge pages. Otherwise each thread of each
-/// database would hold on to megabytes.
+/// Environment variables that make the allocator return freed memory at once and avoid huge pages.
+/// Without them, each thread of each database would hold on to megabytes.
 const ALLOCATOR: [(&str, &str); 2] = [("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")];
 
-/// The options of Java, other than those that begin with `-D` or `-X`, and whether a value follows each.
+/// The Java launcher's options that are skipped, each with whether it takes a value. Options that
+/// begin with `-D` or `-X` are skipped too.
 const JAVA: [(&str, bool); 5] =
     [("-jar", true), ("-cp", true), ("-classpath", true), ("-server", false), ("java", false)];
 
-/// Rewrites a command line that was written for `DynamoDB` Local, and leaves any other as it is.
+/// Translates a command line written for `DynamoDB` Local into one for `ringleader local`. Any
+/// other command line is returned unchanged.
 pub(super) fn in_our_form(mut line: Vec<OsString>) -> Vec<OsString> {
     let java = |word: &str| {
         let is_setting = word.starts_with("-D") || word.starts_with("-X");
@@ -143,7 +148,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     run_to_end(local(arguments))
 }
 
-/// Starts this program again within the same process, because the allocator reads its settings before `main`.
+/// Re-executes this program with the `ALLOCATOR` variables, if any of them is unset. This is
+/// necessary because the allocator reads its settings before `main`.
 fn configure_allocator() {
     let unset: Vec<_> =
         ALLOCATOR.into_iter().filter(|it| std::env::var_os(it.0).is_none()).collect();
@@ -155,7 +161,8 @@ fn configure_allocator() {
     }
 }
 
-/// Says that AWS would have refused a request. A test suite repeats its requests, so each text is logged once.
+/// Logs a warning that AWS would have refused a request. Each message is logged only once, because
+/// test suites repeat their requests.
 fn warn_once(error: &ApiError) {
     static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let (mut logged, message) =
@@ -202,7 +209,8 @@ async fn local(arguments: &Arguments) -> Result<(), Failure> {
 async fn listen(&Arguments { host, port, .. }: &Arguments) -> Result<TcpListener, Failure> {
     let bound = match host {
         Some(host) => TcpListener::bind((host, port)).await,
-        // A client may resolve `localhost` to an address of either version. The first listener takes both.
+        // A client may resolve `localhost` to IPv4 or IPv6. Prefer a dual-stack listener, which
+        // accepts both, and fall back to IPv4.
         None => match TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
             Ok(listener) if rustix::net::sockopt::ipv6_v6only(&listener) == Ok(false) => {
                 Ok(listener)
@@ -216,7 +224,8 @@ async fn listen(&Arguments { host, port, .. }: &Arguments) -> Result<TcpListener
     bound.map_err(|error| Failure::Configuration(format!("-port {port}: {error}")))
 }
 
-/// The values of `-cors` as origins. A domain stands for its pages over HTTP and HTTPS.
+/// Converts the values of `-cors` to origins. A bare domain allows both its HTTP and its HTTPS
+/// origin.
 fn origins(cors: &[String]) -> Result<Vec<String>, Failure> {
     let mut all = Vec::new();
     for given in cors.iter().map(|it| it.trim()) {

@@ -1,7 +1,7 @@
 //! `ringleader members`: adds a replica to every group of a cluster, or removes one.
 //!
-//! Each group changes on its own, so the command may end with some groups done and others not. Running it
-//! again continues where they stand.
+//! Each group is changed independently, so the command may end with only some groups done. Running
+//! it again continues with the remaining groups.
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
@@ -11,10 +11,11 @@ use serde_json::{Value, json};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Longer than a node waits for a change before it answers that the change has begun.
+/// The timeout of a request. It is longer than a node waits for a change to finish before it
+/// answers that the change has begun.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// For how long a refusal that passes by itself is retried: several elections.
+/// How long a temporary refusal is retried. This is long enough for several elections.
 const RETRY_FOR: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -61,7 +62,7 @@ pub(crate) struct Arguments {
     trust: Trust,
 }
 
-/// The same change, for every group.
+/// The membership change that is applied to every group.
 struct Change<'a> {
     arguments: &'a Arguments,
     is_add: bool,
@@ -103,7 +104,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Change<'_> {
-    /// The answer of one group's leader.
+    /// Requests the change from one group's leader, retries temporary refusals, and returns the
+    /// leader's answer.
     fn ask(&self, group: usize) -> Result<Value, Failure> {
         let verb = if self.is_add { "add" } else { "remove" };
         let path = format!("/ringleader/members?{verb}={}&group={group}", self.id);
@@ -135,22 +137,24 @@ impl Change<'_> {
                 Err(error) => silent.push(format!("{at}: {error}")),
             }
         }
-        // An endpoint on another machine refuses, but that is not why the change is not made.
+        // An endpoint on another machine always refuses the request. Report that refusal only if
+        // there is no other failure, because otherwise it is not the real cause.
         Err(match forbidden.filter(|_| silent.is_empty()) {
             Some(reason) => Failure::Configuration(reason),
             None => Failure::NoAnswer(format!("no leader answered: {}", silent.join(", "))),
         })
     }
 
-    /// An answer for a group that is led from another machine, if a follower here shows that the change is
-    /// committed.
+    /// Returns a "done" answer if a follower at one of the endpoints shows that the change is
+    /// committed. This covers a group whose leader is on another machine.
     fn seen_done(&self, group: usize) -> Option<Value> {
         self.arguments.endpoint.iter().find_map(|at| {
             let status = endpoint::status(at, &self.arguments.trust).ok()?;
             let status = group.checked_sub(1).map_or(&status, |other| &status["groups"][other]);
             let leader = status["leader"].as_u64().filter(|_| status["role"] == "follower")?;
             let is_member = status["members"].as_array()?.contains(&self.id.into());
-            // Only a leader knows its learner.
+            // A follower does not know about learners, so it cannot tell whether an add is in
+            // progress.
             let reason = if self.is_add {
                 "already a member".to_owned()
             } else {
@@ -163,7 +167,7 @@ impl Change<'_> {
     }
 
     fn report(&self, mut answer: Value) -> Result<(), Failure> {
-        // Only a leader that has considered the change lists its members beside a refusal.
+        // A refusal lists the members only if it comes from a leader that has evaluated the change.
         let is_member = answer["members"].as_array().map(|all| all.contains(&self.id.into()));
         let is_so_already = answer["outcome"] == "refused"
             && answer["retry"] != true

@@ -17,12 +17,12 @@ use std::time::Duration;
 
 const ROUTE: &str = "/ringleader/recover";
 
-/// Longer than a node waits for all others.
+/// The timeout of a request. It is longer than a node waits for answers from all other nodes.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The most tables that the plan names for one group.
+/// The maximum number of table names that the printed plan shows for one group.
 const NAMES_MAX: usize = 8;
 
 /// Bring back the groups that have lost their majority for good. This can lose acknowledged writes.
@@ -52,7 +52,7 @@ pub(crate) struct Arguments {
     /// Do not ask for a confirmation.
     #[arg(long)]
     yes: bool,
-    /// Start a group of which no copy is left again, without its data.
+    /// Recreate, without its data, any group of which no copy is left.
     #[arg(long)]
     create_empty: bool,
     /// Print the plan and the result as one JSON document, and the text to standard error.
@@ -190,7 +190,8 @@ impl Session<'_> {
         Err(Failure::Configuration(reason.to_owned()))
     }
 
-    /// Prints text. The reader may have closed the pipe.
+    /// Prints a line of text, to standard error if `--json` is set. Errors are ignored, because the
+    /// reader may have closed the pipe.
     fn say(&self, text: &str) {
         let _ = if self.arguments.json {
             writeln!(io::stderr(), "{text}")
@@ -298,7 +299,8 @@ fn describe(plan: &Plan) -> String {
     lines.join("\n") + "\n"
 }
 
-/// The rest of what may be lost, what else may hold it, and what is rebuilt.
+/// Returns the last lines of the printed plan: what else may be lost, where lost writes may still
+/// be found, and what the cluster rebuilds.
 fn consequences(plan: &Plan) -> Vec<String> {
     let mut lines = vec![
         "  - the latest changes of users, keys, policies, auditing and settings: review those afterwards".to_owned(),

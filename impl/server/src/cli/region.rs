@@ -11,12 +11,13 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-/// Longer than a node waits for the control plane and its peers.
+/// The timeout of a request. It is longer than a node waits for the control plane and its peers.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long the backlog must stay empty. A server takes writes until it learns of the evacuation.
+/// How long the backlog must stay empty before an evacuation counts as complete. A server keeps
+/// accepting writes until it learns of the evacuation.
 const QUIET: Duration = crate::global::SWITCH_DELAY_MAX;
 
 /// Show the replication of global tables, or cut, evacuate or restore a region.
@@ -59,7 +60,7 @@ enum Action {
     Cut,
     /// Answer clients with 503, and wait until the other regions have all its writes.
     Evacuate,
-    /// Undo both.
+    /// Undo a cut or an evacuation.
     Restore,
 }
 
@@ -89,10 +90,10 @@ fn silent(at: &str, error: &io::Error) -> Failure {
     Failure::NoAnswer(format!("{at}: {error}"))
 }
 
-/// A node of the region, and its report.
+/// Finds a node in the requested region, and returns its endpoint and its replication report.
 fn find(arguments: &Arguments) -> Result<(String, Value), Failure> {
     let Arguments { endpoint: at, trust, .. } = arguments;
-    // The status fails quickly if the node hangs.
+    // Request the status first. Its timeout is short, so the call fails quickly if the node hangs.
     let ask = |at| endpoint::status(at, trust).and_then(|_| regions(at, trust));
     let report = ask(at).map_err(|it| silent(at, &it))?;
     let Some(name) = arguments.name.as_deref().filter(|&it| report["region"] != it) else {
@@ -161,7 +162,8 @@ fn await_delivery(at: &str, report: &mut Value, arguments: &Arguments) -> Result
     }
 }
 
-/// Only leaders report a backlog, so every group needs one that has answered.
+/// Checks that the other regions have received all writes. Only leaders report a backlog, so every
+/// group must have a leader, and every live node must have answered.
 fn check_delivered(report: &Value, health: &Value) -> Result<(), String> {
     let is_behind = |it: &Value| it["backlog_bytes"] != 0 || it["seeding"] != 0;
     let nodes = health["nodes"].as_array().into_iter().flatten();

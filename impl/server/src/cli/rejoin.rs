@@ -1,9 +1,12 @@
-//! Turns a node that has forgotten data into a new node.
+//! Turns a node that has lost acknowledged data into a new node with a new id. There are three
+//! steps:
 //!
-//! 1. The node that a peer contradicts writes `DATA_DIR/forgotten.toml`, and starts again.
-//! 2. With that note it never opens its store. Once no group needs the store, it joins, and only then
-//!    moves the store to `DATA_DIR/damaged-N`.
-//! 3. Once it runs with its new id, it drains the old one and removes the note.
+//! 1. When a peer detects the loss, the node writes the marker `DATA_DIR/forgotten.toml` and
+//!    restarts.
+//! 2. While the marker exists, the node never opens its old store. It waits until no group needs
+//!    that store, joins the cluster as a new node, and only then moves the store to
+//!    `DATA_DIR/damaged-N`.
+//! 3. Once the node runs with its new id, it drains the old id and removes the marker.
 //!
 //! Each step can be repeated after a crash.
 
@@ -30,19 +33,20 @@ use tokio::time::sleep;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A new founder that has no cluster id after this time asks whether its cluster exists already.
+/// How long a new founder may run without a cluster id before it checks whether its cluster already
+/// exists.
 const FOUNDING_TIME: Duration = Duration::from_secs(5);
 
-/// The content of the note.
+/// The contents of the marker file, `forgotten.toml`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Forgotten {
     /// The id that the node gives up.
     node: u64,
-    /// The addresses of its peers.
+    /// The addresses of the node's peers.
     seeds: Vec<String>,
-    /// Whether the directory has the new id.
+    /// Whether the node has joined again and stored its new id in the data directory.
     has_joined: bool,
-    /// Whether the store had not met its cluster yet.
+    /// Whether the store had no cluster id yet, as is the case after a wipe.
     #[serde(default)]
     is_empty: bool,
 }
@@ -51,7 +55,8 @@ fn unusable(data_dir: &Path, error: impl Display) -> Failure {
     Failure::Storage(format!("storage {}: {}: {error}", data_dir.display(), store::FORGOTTEN))
 }
 
-/// Returns a node which knows that this one has forgotten data.
+/// Waits until this node is found to have lost data, and returns the peer that provided the
+/// evidence.
 pub(super) async fn contradicted(config: &Config, node: &Node<NodeState>) -> NodeId {
     tokio::select! {
         biased;
@@ -60,8 +65,11 @@ pub(super) async fn contradicted(config: &Config, node: &Node<NodeState>) -> Nod
     }
 }
 
-/// No peer accepts a wiped founder once all others in its `replicas` have new ids. As a client it can still ask the
-/// control plane whether it has had another store.
+/// Detects that this founder has been wiped, by asking the control plane whether it ran with
+/// another store before. If so, returns a reachable peer.
+///
+/// The usual data-loss detection fails once all other nodes in the founder's `replicas` have new
+/// ids, because no peer accepts the founder as a node. It can still connect as a client.
 async fn find_earlier_store(config: &Config, node: &Node<NodeState>) -> Option<NodeId> {
     let (store, address) = (node.store()?.id(), config.advertised());
     let is_new = || node.cluster().identity().cluster.is_none();
@@ -83,7 +91,7 @@ async fn find_earlier_store(config: &Config, node: &Node<NodeState>) -> Option<N
 }
 
 impl Forgotten {
-    /// Step 1.
+    /// Performs step 1: writes the marker. `by` is the peer that detected the loss.
     pub(super) fn note(config: &Config, node: &Node<NodeState>, by: NodeId) -> Result<(), Failure> {
         tracing::error!(witness = by.0, "this node has forgotten data, and joins as a new node");
         let others = node.peers().into_iter().filter(|&it| it != by);
@@ -106,8 +114,12 @@ impl Forgotten {
         toml::from_str(&text).map(Some).map_err(|it| unusable(data_dir, it.message()))
     }
 
-    /// Step 1 for a founder whose store has no cluster id, so that no node can have joined it. If a seed is in a cluster all
-    /// the same, the store is an old copy, and would found a second cluster. No peer could contradict it, because it knows none.
+    /// Performs step 1 for a founder whose store has no cluster id although one of its seeds is in
+    /// a cluster.
+    ///
+    /// No node can have joined a founder that has no cluster id. The store must therefore be an old
+    /// copy, and starting on it would found a second cluster. The usual data-loss detection cannot
+    /// catch this, because the store knows no peers.
     async fn note_unsettled_founder(config: &Config) -> Result<(), Failure> {
         let data_dir = &config.data_dir;
         let is_unsettled = store::identity(data_dir).is_some_and(|it| it.cluster.is_none());
@@ -126,7 +138,7 @@ impl Forgotten {
         Self { node, seeds, has_joined: false, is_empty: false }.write(data_dir)
     }
 
-    /// Step 2, if there is a note.
+    /// Performs step 2 if there is a marker, and returns the marker for step 3.
     pub(super) async fn rejoin(config: &Config) -> Result<Option<Self>, Failure> {
         if Self::read(&config.data_dir)?.is_none() {
             Box::pin(Self::note_unsettled_founder(config)).await?;
@@ -173,7 +185,7 @@ impl Forgotten {
                 _ if is_copy => {
                     return Err(copies::refusal(config, node, &elsewhere.unwrap_or_default()));
                 }
-                // A wiped node has nothing to give up.
+                // A wiped node has no data that the cluster could need.
                 _ if self.is_empty => return Ok(()),
                 Need::None | Need::Unchecked => return Ok(()),
                 Need::Kept(why) => {
@@ -187,7 +199,10 @@ impl Forgotten {
         }
     }
 
-    /// Step 3. A node at another address may be a copy, whose original still has all its data.
+    /// Performs step 3: drains the old id and removes the marker.
+    ///
+    /// The old id is not drained if the control plane records another address for it. This node may
+    /// then be a copy of a node that still has all its data.
     pub(super) async fn drain(self, registry: Registry, data_dir: PathBuf, address: String) {
         let node = NodeId(self.node);
         while !registry.refresh().await {
@@ -201,18 +216,19 @@ impl Forgotten {
                 "node {node} was at {address}; if it is gone for good, run `ringleader drain --node {node}`"
             );
         }
-        // A control plane of an earlier release gives a joined node its old id.
+        // A control plane of an earlier release gives a joined node its old id again, and that id
+        // must not be drained.
         while node != registry.node().id() && elsewhere.is_none() {
             match registry.ask(&Request::Drain { node, cancel: false }, ASK_TIMEOUT).await {
                 Some(Response::Done | Response::Refused(Refusal::UnknownNode(_))) => break,
                 _ => sleep(RETRY_DELAY).await,
             }
         }
-        // A note that stays only repeats this step.
+        // Ignore a failure: a leftover marker only causes this step to be repeated.
         let _ = files().remove_file(&data_dir.join(store::FORGOTTEN));
     }
 
-    /// Makes peers accept the store as it is, in place of step 2.
+    /// Makes the peers accept the outdated store as it is, instead of performing step 2.
     pub(super) async fn overrule(config: &Config) -> Result<(), Failure> {
         let data_dir = &config.data_dir;
         let note = Self::read(data_dir)?.filter(|it| !it.has_joined && store::exists(data_dir));

@@ -1,7 +1,8 @@
-//! `ringleader repair`: a new store for a node that is stopped, from the leaders of its groups.
+//! `ringleader repair`: builds a new store for a stopped node by copying from the leaders of its
+//! groups.
 //!
-//! Only the home groups that the operator manages are copied. The control plane sees the new store, and replaces
-//! all other replicas of the node.
+//! The command copies only the home groups whose membership the operator manages. The control plane
+//! notices that the store is new, and replaces all other replicas of the node.
 
 use super::discard::{self, Need};
 use super::first_key;
@@ -39,13 +40,13 @@ use std::time::Duration;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 
-/// Wait before the peers are asked again: an election.
+/// The pause before the peers are asked again. It is about the length of an election.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// How long one attempt waits for the control plane.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a long copy says how far it is.
+/// How often a long copy reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Rebuild a node's damaged or lost store from its peers.
@@ -63,7 +64,7 @@ pub(crate) struct Arguments {
     /// The node's configuration, in TOML.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// For how long to ask again while no peer gives a copy.
+    /// How long to keep retrying while no peer provides a copy.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     wait: u64,
     /// The same as `recover --keep-store`.
@@ -85,7 +86,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     on_store(&config, repair(&config, Duration::from_secs(arguments.wait)))
 }
 
-/// Has a stopped node use the store that was set aside under this name, or else the one that its peers have refused.
+/// Prepares a stopped node to run on an outdated store. With `name`, that is the store that was set
+/// aside under this name. Otherwise it is the current store, which the peers have refused.
 pub(super) fn use_outdated_store(
     path: &Path,
     flags: &Flags,
@@ -99,7 +101,8 @@ pub(super) fn use_outdated_store(
     on_store(&config, keep_store(&config))
 }
 
-/// Runs work that makes files in the node's directory.
+/// Runs `work`, which creates files in the node's data directory. The files are private, and end up
+/// owned by the directory's owner.
 fn on_store(
     config: &Config,
     work: impl Future<Output = Result<(), Failure>>,
@@ -109,7 +112,7 @@ fn on_store(
     LocalSet::new().block_on(&super::serve::runtime()?, work)
 }
 
-/// What follows when an outdated store is used.
+/// The instruction that is printed after a node has been prepared to use an outdated store.
 const RECOVER_ADVICE: &str = "start the node, and then run `ringleader recover`";
 
 /// Makes the peers accept a store that they have refused.
@@ -138,7 +141,7 @@ async fn use_store(config: &Config, name: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The configuration of a node that can be repaired.
+/// Loads the node's configuration, and fails if the node cannot be repaired.
 pub(super) fn load(path: &Path, flags: &Flags) -> Result<Config, Failure> {
     let config = Config::load(path, flags)?;
     store::encryption::check_key(&config)?;
@@ -151,7 +154,8 @@ pub(super) fn load(path: &Path, flags: &Flags) -> Result<Config, Failure> {
                 config.data_dir.display()
             )))
         }
-        // Without a record of its own, a node with `join` has the values of a single founder.
+        // A configuration with `join` falls back to the values of a single founder if the directory
+        // has no record of the node's identity. Those values may be wrong for this node.
         None if !config.join.is_empty()
             && config.replicas.len() == 1
             && !store::exists(&config.data_dir)
@@ -166,7 +170,9 @@ pub(super) fn load(path: &Path, flags: &Flags) -> Result<Config, Failure> {
     }
 }
 
-/// A node whose directory was taken from under it holds no lock that we could see, but its port.
+/// Binds the node's peer port, to make sure that the node is not running. The directory's lock is
+/// not enough: a node whose directory was removed while it runs holds no visible lock, but still
+/// holds its port.
 async fn hold_port(config: &Config) -> Result<Listener, Failure> {
     let address = config.peer_address.resolve("peer_address")?;
     Listener::bind(address).await.map_err(|error| {
@@ -174,7 +180,8 @@ async fn hold_port(config: &Config) -> Result<Listener, Failure> {
     })
 }
 
-/// Replaces the store. It asks the peers again for `wait` while none gives a copy.
+/// Replaces the node's store with a copy from its peers. Retries for up to `wait` while no peer
+/// provides a copy.
 pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failure> {
     let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
     let _port = hold_port(config).await?;
@@ -187,7 +194,8 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
     seeds.extend(joined.iter().flat_map(Joined::seeds));
     let mut renewal = Renewal::begin(config)?;
     let identity = renewal.old_identity.unwrap_or(Identity::new(None, FeatureLevel::FIRST));
-    // Without the cluster's id, an old address could lead to another cluster.
+    // Use the stored addresses only if the cluster's id is known, because an old address could lead
+    // to another cluster.
     let stored = if identity.cluster.is_some() { renewal.old_addresses() } else { Vec::new() };
     seeds.extend(stored.iter().cloned());
     let config = &join::locate_founders(config, identity, stored).await?;
@@ -211,7 +219,8 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
         filled?;
         let salvaged = renewal.salvage()?;
         let need = peers.await_release(renewal.replaces_sound_store(&salvaged)).await?;
-        // Without this cache the node would take no request, not even a recovery, until it has met a peer.
+        // Copy the control plane's registry into the new store. Without this cache, the node would
+        // accept no request, not even a recovery, until it has reached a peer.
         peers.registry()?.copy_to(&renewal.store.shared);
         renewal.store.shared.flush().map_err(|it| in_storage(config, it))?;
         Ok((need, salvaged))
@@ -266,22 +275,23 @@ fn in_storage(config: &Config, error: impl Display) -> Failure {
     Failure::Storage(format!("storage {}: {error}", config.data_dir.display()))
 }
 
-/// Those who can be asked.
+/// The means to reach the peers from which a repair copies.
 struct Peers<'c> {
     config: &'c Config,
     id: NodeId,
-    /// Through these it finds the control plane, if it needs that.
+    /// The addresses through which the control plane is found, if the repair needs it.
     seeds: Vec<String>,
     control: OnceCell<Registry>,
     tls: Option<PeerTls>,
     cluster: Cluster,
     incarnation: Incarnation,
-    /// For how long to ask again.
+    /// How long to keep retrying.
     wait: Duration,
 }
 
 impl Peers<'_> {
-    /// Gives an empty store the state of each home group that is copied, and a log that begins with it.
+    /// Fills an empty store. Each home group that is copied gets its state, and a log that starts
+    /// at that state.
     async fn fill(&self, store: &mut Store) -> Result<(), Failure> {
         let failed = |error: &dyn Display| in_storage(self.config, error);
         for group in 0..self.config.groups {
@@ -298,7 +308,8 @@ impl Peers<'_> {
             } else {
                 give_up_configured(&store.shared, GroupId(group.into()))
                     .map_err(|it| failed(&it))?;
-                // The configuration may name no node that is left.
+                // Store the control plane's list of nodes, because none of the nodes in the
+                // configuration may still exist.
                 self.control.get().inspect(|it| it.copy_to(&store.shared));
                 store.shared.set_record(crate::health::NEW_STORE, Some(&[]));
                 store.shared.flush().map_err(|it| failed(&it))?;
@@ -316,7 +327,8 @@ impl Peers<'_> {
         Ok(registry)
     }
 
-    /// Waits until the cluster can do without a sound store. For a damaged one it only asks.
+    /// Asks whether the cluster still needs the old store. If that store is sound, waits until it
+    /// is not needed, and fails after `wait`. If it is damaged, returns the first answer.
     async fn await_release(&self, is_sound: bool) -> Result<Need, Failure> {
         let begun = Instant::now();
         loop {
@@ -333,7 +345,8 @@ impl Peers<'_> {
         }
     }
 
-    /// Refuses to copy tables without the cluster's master key. Returns false if no peer has said which that is.
+    /// Checks that this node has the cluster's master key, and fails if it does not. Returns
+    /// `false` if no peer has reported the cluster's encryption settings.
     async fn check_encryption(&self, said: &mut Vec<String>) -> Result<bool, Failure> {
         let node = self.registry()?.node();
         let asking = async {
@@ -355,7 +368,8 @@ impl Peers<'_> {
         }
     }
 
-    /// Names each peer that cannot be reached or belongs to another cluster, with the cause.
+    /// Adds a line to `said` for each peer that cannot be reached or belongs to another cluster,
+    /// with the cause.
     async fn explain_silence(&self, said: &mut Vec<String>) {
         let own = self.cluster.identity().cluster;
         for (to, address) in self.config.peers() {
@@ -371,13 +385,15 @@ impl Peers<'_> {
         }
     }
 
-    /// Whether the control plane runs, and decides about this node's replica of a home group.
+    /// Returns whether the control plane is running and manages this node's replica of the home
+    /// group, so that the repair need not copy it.
     async fn is_left_to_control_plane(&self, home: u32) -> Result<bool, Failure> {
         let registry = self.registry()?;
         if while_connecting(CONTROL_TIMEOUT, registry.refresh()).await != Some(true) {
             return Ok(false);
         }
-        // A store that has lost its cluster id takes that of a cluster which lists this node at its address.
+        // A store that has lost its cluster id adopts the id of a cluster that lists this node at
+        // this address.
         let address = self.config.advertised();
         let is_own = self.cluster.identity().cluster.is_some()
             || registry
@@ -393,8 +409,9 @@ impl Peers<'_> {
         Hello { from: ReplicaId(self.config.id), to, incarnation: self.incarnation }
     }
 
-    /// Whether it is clear which cluster to copy from. A store that has lost its cluster id takes the one
-    /// on which two peers agree, so that one wrong address cannot fetch another cluster's tables.
+    /// Determines which cluster to copy from, and returns whether that is known. A store that has
+    /// lost its cluster id adopts the id on which two peers agree, so that a single wrong address
+    /// cannot fetch another cluster's tables.
     async fn know_cluster(&self, said: &mut Vec<String>) -> Result<bool, Failure> {
         if self.cluster.identity().cluster.is_some() {
             return Ok(true);
@@ -420,7 +437,8 @@ impl Peers<'_> {
         Ok(answers.len() >= peers.len().min(2) && self.cluster.learn(identity))
     }
 
-    /// Asks one after another, until one has given a whole copy of a group's state. `None` if the node needs none.
+    /// Asks the peers in turn until one has provided a complete copy of a group's state. Returns
+    /// `None` if the control plane manages the replica, so that no copy is needed.
     async fn copy(
         &self,
         group: u32,
@@ -464,7 +482,8 @@ impl Peers<'_> {
                 if !is_known && self.cluster.identity().cluster.is_some() {
                     self.explain_silence(&mut said).await;
                 }
-                // A node that has joined asks only the control plane, so no line names a peer yet.
+                // A node that has joined asks only the control plane, so the message does not name
+                // any peer yet. List the seeds.
                 if self.id.configured().is_none() {
                     let seeds: BTreeSet<_> = self.seeds.iter().collect();
                     let line = |it| format!("{it}: no answer from this cluster's control plane");

@@ -40,6 +40,6 @@ pub(crate) fn run(&Arguments { nodes, replicas, zones }: &Arguments) {
             "{name:17} {fullest:+7.1} % {emptiest:+8.1} % {taken:14.2} % {moved:10.2} %"
         ));
     }
-    // The reader may have closed the pipe.
+    // Ignore a write error, because the reader may have closed the pipe.
     let _ = writeln!(io::stdout(), "{}", lines.join("\n"));
 }

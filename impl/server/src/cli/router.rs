@@ -1,4 +1,4 @@
-//! `ringleader router`: the API without a store, in front of a cluster.
+//! `ringleader router`: serves the API in front of a cluster, without a store of its own.
 
 use super::join;
 use super::serve::{StopRequest, bind, runtime, stop_request};
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
-/// For how many seconds a router waits for its cluster at the start, by default.
+/// The default time, in seconds, that a starting router waits for its cluster.
 const JOIN_TIMEOUT: u64 = 10;
 const ATTEMPT: Duration = Duration::from_secs(1);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ pub(crate) struct Arguments {
     settings: Settings,
 }
 
-/// Each is absent unless it was given.
+/// The router's settings. A setting that was not given is `None` or empty.
 #[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[command(
@@ -64,7 +64,7 @@ struct Settings {
     /// How long to wait for the cluster at the start: 10 by default; 0 waits without a limit.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_JOIN_TIMEOUT")]
     join_timeout: Option<u64>,
-    /// The address that it listens on for clients.
+    /// The address on which the router listens for clients.
     #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_API_ADDRESS")]
     api_address: Option<Address>,
     /// Threads for TLS, HTTP and JSON; 0 for none. The default depends on the number of cores.
@@ -73,7 +73,7 @@ struct Settings {
     /// Memory for a write-through cache of items and query results; none by default.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_ROUTER_CACHE_BYTES")]
     cache_bytes: Option<u64>,
-    /// For how long the cache may miss a write that did not pass this router: 5 by default.
+    /// How long the cache may stay stale after a write that bypassed this router: 5 by default.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ROUTER_CACHE_TTL")]
     cache_ttl: Option<u64>,
     /// A file of access keys, in the form that AWS's tools read.
@@ -82,16 +82,16 @@ struct Settings {
     /// A file with the secret from which the users' keys are derived.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_ACCESS_SECRET_FILE")]
     access_secret_file: Option<PathBuf>,
-    /// For how long users are served by keys and policies that cannot be confirmed.
+    /// How long cached keys and policies stay in use while they cannot be confirmed.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ACCESS_GRACE")]
     access_grace: Option<u64>,
     /// The directory of the audit log. Without it the records go to standard error.
     #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_AUDIT_DIR")]
     audit_dir: Option<PathBuf>,
-    /// The bound on the audit log.
+    /// The size limit of the audit log.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_AUDIT_BYTES")]
     audit_bytes: Option<u64>,
-    /// What a full audit log does.
+    /// What to do when the audit log is full.
     #[arg(long, value_name = "ACTION", env = "RINGLEADER_AUDIT_WHEN_FULL")]
     audit_when_full: Option<WhenFull>,
     /// A file with the secret that all nodes share.
@@ -105,7 +105,7 @@ struct Settings {
         value_delimiter = ','
     )]
     allowed_origins: Option<Vec<String>>,
-    /// Which of AWS's wordings error messages follow.
+    /// The version of AWS's wording to use in error messages.
     #[arg(long, value_name = "WORDING", env = "RINGLEADER_ERROR_WORDING")]
     error_wording: Option<ErrorWording>,
     #[arg(skip)]
@@ -125,7 +125,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (connections, with_stdin) =
         (process::client_connections(1, 0, config.threads())?, arguments.stop_with_stdin);
     let ready = Box::new(move || stop_request(with_stdin));
-    // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
+    // Keep a panic from dropping the runtime. The drop would wait for the blocking read of standard
+    // input, and the process would never exit.
     let runtime = ManuallyDrop::new(runtime()?);
     let ended =
         LocalSet::new().block_on(&runtime, route(arguments, (config, seeds), connections, ready));
@@ -133,7 +134,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     ended
 }
 
-/// The settings in the form of a node's, and the addresses to join.
+/// Loads the router's settings, and returns them as a node's `Config` together with the addresses
+/// to join.
 pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String>), Failure> {
     let unusable = |error: &dyn std::fmt::Display| {
         Failure::Configuration(match &arguments.config {
@@ -179,7 +181,8 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
     Ok((config, seeds))
 }
 
-/// Runs a router that takes so many client connections. `ready` is called when it has reached its cluster.
+/// Runs a router that accepts up to `connections` client connections. `ready` is called once the
+/// router has reached its cluster.
 pub(super) async fn route(
     arguments: &Arguments,
     (mut config, seeds): (Config, Vec<String>),
@@ -207,7 +210,7 @@ pub(super) async fn route(
     Ok(())
 }
 
-/// What the next start of a router with this configuration would load.
+/// Returns a function that loads and checks the configuration as the router's next start would.
 fn next_start(arguments: &Arguments, running: &Config) -> crate::health::Load {
     let (arguments, running) = (arguments.clone(), running.clone());
     let is_piped = super::serve::is_piped(arguments.config.as_deref());

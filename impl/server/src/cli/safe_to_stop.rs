@@ -1,4 +1,4 @@
-//! `ringleader safe-to-stop`: says whether the cluster can do without a node now.
+//! `ringleader safe-to-stop`: reports whether the cluster can currently do without a node.
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
@@ -35,7 +35,8 @@ pub(crate) struct Arguments {
     /// Print the result as one JSON document.
     #[arg(long)]
     json: bool,
-    // No signature is needed. A script can give the same flags to every command.
+    // This command needs no signature. It accepts the key flags so that a script can pass the same
+    // flags to every command.
     #[command(flatten)]
     _key: Key,
     #[command(flatten)]
@@ -65,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         Some(node) if is_safe => format!("node {node} is safe to stop"),
         Some(node) => format!("node {node} must keep running:\n  {}", reasons.join("\n  ")),
     };
-    // The reader may have closed the pipe.
+    // Ignore a write error, because the reader may have closed the pipe.
     let _ = writeln!(io::stdout(), "{text}");
     Ok(if is_safe { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

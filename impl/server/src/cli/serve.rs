@@ -1,4 +1,4 @@
-//! `ringleader serve`: one node, until it is asked to stop or its storage fails.
+//! `ringleader serve`: runs one node until it is asked to stop or its storage fails.
 
 use super::config::check_restart;
 use super::copies;
@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
     /// of the database only.
     #[arg(long, hide = true)]
     replay_flight: bool,
-    /// Be a node of `dev --stand-in`, which takes any KMS key id.
+    /// Run as a node of `dev --stand-in`, which accepts any KMS key id.
     #[arg(long, hide = true)]
     stand_in: bool,
     #[command(flatten)]
@@ -76,7 +76,7 @@ impl Arguments {
         Config::load_optional(self.config.as_deref(), &flags)
     }
 
-    /// What the next start of a node with this configuration would load.
+    /// Returns a function that loads and checks the configuration as the node's next start would.
     fn next_start(&self, running: &Config) -> Load {
         let (arguments, running) = (self.clone(), running.clone());
         let is_piped = is_piped(self.config.as_deref());
@@ -86,22 +86,24 @@ impl Arguments {
     }
 }
 
-/// Whether a configuration comes from a pipe, which can be read only once.
+/// Returns whether the configuration comes from a pipe, which can be read only once.
 pub(super) fn is_piped(path: Option<&Path>) -> bool {
     path.is_some_and(process::is_special_file)
 }
 
-/// Ends when the process is asked to stop, and says what asked.
+/// A future that completes when the process is asked to stop. Its value names the cause, such as a
+/// signal.
 pub(super) type StopRequest = LocalBoxFuture<&'static str>;
 
-/// Is called when the node runs.
+/// A callback that is called once the node is running. It returns the future that tells the node to
+/// stop.
 type Ready = Box<dyn FnOnce(&Node<NodeState>) -> Result<StopRequest, Failure>>;
 
 /// Why a node has ended without a failure.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Ended {
     Stopped,
-    /// It has forgotten data, and a new process must [take over](Forgotten).
+    /// The node has lost data, and a new process must [take over](Forgotten).
     Outdated,
 }
 
@@ -127,18 +129,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-/// Runs a future and its tasks on this thread, and does not wait for the work on other threads that it leaves behind.
+/// Runs a future and its tasks on this thread. When the future completes, returns without waiting
+/// for work that is still running on other threads.
 pub(super) fn run_to_end<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
+    // Keep a panic from dropping the runtime. The drop would wait for the blocking read of standard
+    // input, and the process would never exit.
     let runtime = ManuallyDrop::new(runtime()?);
     let tasks = LocalSet::new();
     let ended = tasks.block_on(&runtime, work);
-    // Reads from the log that are still running have no receiver left.
+    // Do not wait for log reads that are still running, because nobody is left to receive their
+    // results.
     ManuallyDrop::into_inner(runtime).shutdown_background();
     ended
 }
 
-/// Replaces this process by a new one with the same id and arguments.
+/// Replaces this process with a new one that has the same process id and arguments. Returns only on
+/// failure.
 fn restart() -> std::io::Error {
     match std::env::current_exe() {
         Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
@@ -146,7 +152,7 @@ fn restart() -> std::io::Error {
     }
 }
 
-/// A runtime on this thread.
+/// Builds a single-threaded Tokio runtime.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -154,7 +160,7 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .map_err(|error| Failure::Configuration(format!("cannot start a runtime: {error}")))
 }
 
-/// Runs a node that takes so many client connections.
+/// Runs a node that accepts up to `connections` client connections.
 pub(super) async fn serve(
     arguments: &Arguments,
     config: &Config,
@@ -167,7 +173,8 @@ pub(super) async fn serve(
     store::encryption::check_key(config)?;
     Box::pin(first_key::check_conversion(config)).await?;
     let original = Box::pin(copies::find_original(config)).await;
-    // The ports first: of two processes with one configuration the second touches nothing.
+    // Bind the ports before writing anything, so that a second process with the same configuration
+    // fails without touching the data.
     let api = bind("api_address", &config.api_address).await?;
     let peers = bind("peer_address", &config.peer_address).await?;
     original.map_or(Ok(()), Err)?;
@@ -184,11 +191,14 @@ pub(super) async fn serve(
     });
     let (forgotten, (joined, founds)) = refusing_clients(&api, joining).await?;
     if found_a_reservation {
-        // The directory may be a snapshot from before a store had that id. A second such store would reuse its dots.
+        // Release a store id that was reserved before this start. The directory may be a snapshot
+        // taken before a store was created with that id, and a second store with the same id would
+        // reuse the first one's dots (write ids in Dynamo mode).
         store::reserved_id::release(&config.data_dir)?;
     }
     let config = &match &joined {
-        // Once more, because a node that has just joined has inherited settings.
+        // Load the configuration again, because a node that has just joined has inherited the
+        // cluster's settings.
         Some(joined) => Config { groups: joined.groups, ..arguments.load()? },
         None if founds => arguments.load()?,
         None => config.clone(),
@@ -196,7 +206,8 @@ pub(super) async fn serve(
     let is_first =
         if joined.is_some() { !store::exists(&config.data_dir) } else { arguments.bootstrap };
     if is_first && joined.is_some() {
-        // Its replicas and dots are tied to the id of its store, so an empty one forgets nothing.
+        // A joined node's replicas and dots are tied to the id of its store, so starting with an
+        // empty store does not count as data loss.
         store::runs::renew(&config.data_dir, &config.data_dir, crate::clock::unix_ms())?;
     }
     let start = if is_first || founds { Start::First } else { Start::Again };
@@ -242,13 +253,14 @@ pub(super) async fn serve(
         node.cleared().await;
         let clients = spawn(clients);
         announce(node.id(), config);
-        // Not within the line below: where that is not logged, it is not evaluated either.
+        // Await this outside the logging macro, which does not evaluate its arguments if the level
+        // is disabled.
         let reason = stop_requested.await;
         tracing::info!(reason, "stopping");
         health.begin_stop();
         node.hand_over().await;
         drop(stop_serving);
-        // It panicked or ended: there is nothing to wait for.
+        // An error means that the task has panicked or was canceled. Either way it has ended.
         let _ = clients.await;
         node.stop().await;
         std::future::pending().await
@@ -272,13 +284,14 @@ pub(super) async fn bind(setting: &str, address: &Address) -> Result<Listener, F
         .map_err(|error| Failure::Configuration(format!("{setting} {address}: {error}")))
 }
 
-/// Says on standard output that the ports are open.
+/// Prints to standard output that the node is ready and its ports are open.
 fn announce(id: NodeId, config: &Config) {
     let Config { api_address, peer_address, .. } = config;
     process::print(&format!("ringleader node {id} ready: api {api_address}, peers {peer_address}"));
 }
 
-/// Waits for SIGTERM, SIGINT, or the end of standard input, and says which came.
+/// Returns a future that waits for SIGTERM, SIGINT or, if `with_stdin` is set, the end of standard
+/// input. Its value names the event.
 pub(super) fn stop_request(with_stdin: bool) -> Result<StopRequest, Failure> {
     let listen = |kind| {
         signal(kind)

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const ROUTE: &str = "/ringleader/settings";
 
-/// Longer than a node waits for the control plane and its peers.
+/// The timeout of a request. It is longer than a node waits for the control plane and its peers.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'=').remove(b'_').remove(b'.').remove(b'-');

@@ -1,7 +1,7 @@
-//! The subcommands that a simulator runs as its processes. Each reads a configuration file and does what the
-//! program does, but leaves signals and the limits of the process alone.
+//! The subcommands that a simulator runs as simulated processes. Each reads a configuration file
+//! and behaves like the real subcommand, except that it does not touch signals or process limits.
 //!
-//! This module is no part of the stable interface.
+//! This module is not part of the stable interface.
 
 pub use crate::archive::bucket::{Bucket, Error as BucketError, Opener, Reply, substitute_buckets};
 pub use crate::exit::Failure;
@@ -20,16 +20,16 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The failure with which a node ends where the program would replace its own process.
+/// The error message with which a simulated node ends when the real program would restart itself.
 pub const RESTARTS: &str = "this node has forgotten data, and restarts";
 
 /// A running subcommand. It must be polled within a `LocalSet`.
 pub type Command = LocalBoxFuture<Result<(), Failure>>;
 
-/// Gets the node once it runs.
+/// A callback that receives the node once it is running.
 pub type Started = Box<dyn FnOnce(&Node<NodeState>)>;
 
-/// `ringleader serve`. `stop` stands for SIGTERM.
+/// Runs `ringleader serve`. The completion of `stop` takes the place of SIGTERM.
 #[must_use]
 pub fn serve(
     config: PathBuf,
@@ -51,13 +51,13 @@ pub fn serve(
     })
 }
 
-/// `ringleader init`.
+/// Runs `ringleader init`.
 #[must_use]
 pub fn init(config: PathBuf, timeout_seconds: u64) -> Command {
     Box::pin(async move { init::init(&init::Arguments::new(config, timeout_seconds)).await })
 }
 
-/// `ringleader router`.
+/// Runs `ringleader router`.
 #[must_use]
 pub fn router(config: PathBuf, stop: LocalBoxFuture<&'static str>) -> Command {
     Box::pin(async move {
@@ -72,21 +72,22 @@ pub fn router(config: PathBuf, stop: LocalBoxFuture<&'static str>) -> Command {
     })
 }
 
-/// `ringleader repair`.
+/// Runs `ringleader repair`.
 #[must_use]
 pub fn repair(config: PathBuf, wait: Duration) -> Command {
     Box::pin(async move { repair::repair(&repair::load(&config, &Flags::default())?, wait).await })
 }
 
-/// Stands for the node and the terminal of a command that an operator runs.
+/// The simulated environment of an operator's command: the node that it talks to, and the terminal
+/// that it prints to.
 pub trait Console {
-    /// The id of the node's cluster.
+    /// Returns the id of the node's cluster.
     fn cluster(&self) -> Option<String>;
 
     /// Sends a request without a body to the node, and returns the status and the document of its answer.
     fn ask(&self, method: &str, path: &str) -> LocalBoxFuture<(u16, Value)>;
 
-    /// Gets each line of the command's output, and each warning.
+    /// Receives each line of the command's output, and each warning.
     fn print(&self, line: &str);
 }
 
@@ -99,7 +100,7 @@ pub(super) fn console() -> Option<Rc<dyn Console>> {
     with_variable(&CONSOLE, |it| it.borrow().clone())
 }
 
-/// `ringleader backup`, with the words that follow on its command line.
+/// Runs `ringleader backup`. `words` is the rest of the command line.
 #[must_use]
 pub fn backup(words: Vec<String>, console: Rc<dyn Console>) -> Command {
     Box::pin(async move {
@@ -115,7 +116,7 @@ pub fn backup(words: Vec<String>, console: Rc<dyn Console>) -> Command {
     })
 }
 
-/// The headers that sign a request to `localhost` with an access key and its secret.
+/// Returns the headers that sign a request to `localhost` with an access key and its secret.
 #[must_use]
 pub fn signed_headers(
     route: (&str, &str),
@@ -127,7 +128,8 @@ pub fn signed_headers(
     signed_headers_in(None, route, headers, body, key, unix_s)
 }
 
-/// The same for a cluster in this region. `None` stands for the default region.
+/// Returns the headers that sign a request to `localhost` for a cluster in `region`. `None` means
+/// the default region.
 #[must_use]
 pub fn signed_headers_in(
     region: Option<&str>,

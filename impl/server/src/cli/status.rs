@@ -11,7 +11,8 @@ use std::time::Duration;
 
 pub(super) const REGIONS: &str = "/ringleader/regions";
 
-/// Longer than a node waits for the lag of the others.
+/// The timeout of a request for the replication report. It is longer than a node waits for the
+/// other nodes to report their lag.
 const REGIONS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Show the state of some nodes, and the nodes and partitions of their cluster.
@@ -33,7 +34,8 @@ pub(crate) struct Arguments {
     /// Print one JSON document.
     #[arg(long)]
     json: bool,
-    // No signature is needed. A script can give the same flags to every command.
+    // This command needs no signature. It accepts the key flags so that a script can pass the same
+    // flags to every command.
     #[command(flatten)]
     _key: super::key::Key,
     #[command(flatten)]
@@ -77,7 +79,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         let health = [String::new()].into_iter().chain(health_lines(&health));
         lines.chain(health.filter(|_| has_answer)).collect()
     };
-    // The reader may have closed the pipe.
+    // Ignore a write error, because the reader may have closed the pipe.
     let _ = writeln!(io::stdout(), "{}", lines.join("\n"));
     let silent: Vec<&str> =
         answers.iter().filter(|(_, answer)| answer.is_err()).map(|&(it, _)| it).collect();
@@ -91,7 +93,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     }
 }
 
-/// The first health report. A check looks further for a bad one, because a node may be cut off from another.
+/// Returns the first health report that an endpoint provides. With `--check`, prefers an unhealthy
+/// report from any endpoint, because nodes that are cut off from each other may disagree.
 fn health(answers: &[(&str, io::Result<Value>)], arguments: &Arguments) -> io::Result<Value> {
     let cause = answers.iter().find_map(|(_, answer)| answer.as_ref().err());
     let cause = cause.filter(|_| arguments.check).map(|it| format!(": {it}")).unwrap_or_default();
@@ -178,7 +181,7 @@ fn cluster_lines(cluster: &io::Result<Value>) -> Vec<String> {
         };
         let replicas: Vec<String> = all(&partition["replicas"]).map(replica).collect();
         partition["replicas"] = replicas.join(" ").into();
-        // The first digits tell tokens apart.
+        // Show only the first eight digits, which are enough to tell tokens apart.
         for end in ["start", "end"] {
             partition[end] = text(&partition[end]).chars().take(8).collect::<String>().into();
         }
@@ -189,7 +192,8 @@ fn cluster_lines(cluster: &io::Result<Value>) -> Vec<String> {
     lines
 }
 
-/// How far the other regions are behind that of a node.
+/// Fetches a node's replication report, which says how far the other regions lag behind the node's
+/// region.
 pub(super) fn regions(at: &str, trust: &Trust) -> io::Result<Value> {
     match endpoint::exchange(at, (Method::GET, REGIONS), REGIONS_TIMEOUT, trust, None) {
         Ok((200, report)) => Ok(report),
@@ -218,7 +222,8 @@ pub(super) fn region_lines(report: &Value) -> Vec<String> {
     lines
 }
 
-/// These fields of each row in aligned columns, after an empty line. The first column is called `title`.
+/// Formats the fields `columns` of each row as an aligned table, preceded by an empty line. `title`
+/// replaces the heading of the first column.
 fn table(title: &str, columns: &[&str], rows: Vec<Value>) -> Vec<String> {
     if rows.is_empty() {
         return Vec::new();

@@ -1,8 +1,8 @@
-//! `ringleader debug validate`: joins the full flight recordings of a cluster's nodes, and holds them against what the
-//! models assume and what they prove.
+//! `ringleader debug validate`: merges the full flight recordings of a cluster's nodes, and checks
+//! them against the assumptions of the models and the invariants that the models prove.
 //!
-//! No check compares the clocks of two nodes. A node's own events are in order, and the checks across nodes hold in
-//! any order, so the recordings are read one after the other.
+//! No check compares the clocks of two nodes. Each node's own events are in order, and the checks
+//! across nodes do not depend on order, so the recordings can be read one after another.
 //!
 //! | module | holds |
 //! |---|---|
@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let report = validate(&arguments.paths)?;
     let text = if arguments.json { format!("{}\n", report.document()) } else { report.to_string() };
     match io::stdout().write_all(text.as_bytes()) {
-        // The reader may have closed the pipe.
+        // A closed pipe only means that the reader has stopped reading.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             return Err(Failure::Configuration(format!("cannot write: {error}")));
         }

@@ -1,18 +1,20 @@
-//! The API port of a process that waits for its cluster.
+//! Turns clients away from the API port while a process waits for its cluster.
 //!
-//! The operating system queues connections with their requests. Serving those after a long wait would run requests
-//! that their clients have given up, such as a `DeleteTable` for a table that was created again since.
+//! The operating system queues connections together with their requests. Serving them after a long
+//! wait would run requests that their clients have abandoned. For example, an old `DeleteTable`
+//! could delete a table that has since been created again.
 
 use crate::system::Listener;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Clients wait in the queue for at most this time.
+/// The longest time that a client's connection stays in the listen queue.
 const QUEUED_MAX: Duration = Duration::from_secs(3);
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Awaits `waiting`. If that takes long, it closes the clients' connections, so that they try another node.
+/// Awaits `waiting`. After `QUEUED_MAX`, starts to close incoming connections, so that their
+/// clients try another node.
 pub(super) async fn refusing_clients<T>(api: &Listener, waiting: impl Future<Output = T>) -> T {
     let refusing = async {
         sleep(QUEUED_MAX).await;

@@ -1,4 +1,5 @@
-//! Shows the nodes' clocks to an operator, and has the cluster accept a time that the operator knows to be right.
+//! Reports the nodes' clocks to an operator, and makes the cluster accept a time that the operator
+//! knows to be right.
 
 use super::compare::{Answer, ask, describe};
 use super::{dispute, doubted_gap, keeper, moment, pending_step, unix_ms, update};
@@ -14,16 +15,18 @@ use std::time::Duration;
 
 type Node = ringleader_node::Node<NodeState>;
 
-/// How long a node has to accept a time.
+/// The timeout for a node to confirm that it has accepted a time.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// How long a node that has accepted a time heeds no comparison, so that its peers can accept that time too.
+/// How long a node ignores clock comparisons after it has accepted a time. This gives its peers
+/// time to accept the same time.
 const HOLD: Duration = Duration::from_secs(4);
 
 const DONE: &[u8] = b"done";
 
-/// Lets a node have this one accept the time of its machine. This node asks for that time itself, so that a call which
-/// arrives late sets no old one.
+/// Registers the service through which a peer makes this node accept the peer's machine time. The
+/// request carries no time: this node asks the caller for it, so that a delayed request cannot set
+/// a stale time.
 pub(super) fn serve(node: &Node) {
     let own = node.clone();
     node.serve(PeerService::AcceptTime.into(), move |caller, _| {
@@ -42,7 +45,7 @@ async fn vote_of(node: Node, peer: NodeId) -> Option<(NodeId, Vote)> {
     if let Answer::Vote(vote) = ask(node, peer).await? { Some((peer, vote)) } else { None }
 }
 
-/// All nodes, in the order of their ids.
+/// Returns the ids of all nodes in ascending order.
 fn nodes(node: &Node) -> Vec<NodeId> {
     let mut all = node.peers();
     all.extend((!node.is_client()).then(|| node.id()));
@@ -55,7 +58,8 @@ async fn votes(node: &Node) -> Vec<(NodeId, Vote)> {
     concurrently(asking.collect()).await.into_iter().flatten().collect()
 }
 
-/// The document of `/ringleader/clock`: the cluster's time, and how far each machine's clock is ahead of it.
+/// Returns the document for `/ringleader/clock`: the cluster's time, and how far each machine's
+/// clock is ahead of it.
 pub(crate) async fn document(node: &Node) -> Value {
     let (votes, time_ms) = (votes(node).await, unix_ms());
     let used = time_ms.cast_signed().saturating_sub(since_boot_ms());
@@ -69,8 +73,8 @@ pub(crate) async fn document(node: &Node) -> Value {
     json!({ "version": 1, "time_ms": time_ms, "problems": problems, "nodes": nodes })
 }
 
-/// Has all nodes accept the time of this machine, and returns those that have not confirmed it. It refuses a time that the
-/// other machines would outvote again.
+/// Makes all nodes accept this machine's time, and returns the nodes that have not confirmed. Fails
+/// if most other machines show a different time, because they would outvote this one again.
 pub(crate) async fn accept(node: &Node) -> Result<Vec<NodeId>, String> {
     if node.is_client() {
         return Err("a router has no time of its own: run the command on a node".to_owned());

@@ -17,24 +17,26 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// Peers that one comparison asks.
+/// The maximum number of peers that are asked in one comparison.
 const PEERS_MAX: usize = 4;
 
-/// An answer that takes longer says too little about the peer's clock.
+/// The timeout for a peer's answer. A slower answer would measure the peer's clock too imprecisely.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// The pauses between comparisons: until the first has succeeded, while the node's time is in question, and otherwise.
+/// The pause between comparisons until the first one succeeds. After that, `OFF_INTERVAL` applies
+/// while the node's time is uncertain, and `INTERVAL` applies otherwise.
 const FIRST_INTERVAL: Duration = Duration::from_millis(10);
 const OFF_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) enum Answer {
     Vote(Vote),
-    /// The peer does not have the service.
+    /// The peer runs an earlier release that lacks the clock service.
     EarlierRelease,
 }
 
-/// Answers the comparisons of peers, and makes those of this node until it stops.
+/// Starts to answer the peers' clock requests. Unless `follows_machine` is set, also compares this
+/// node's clock with its peers' until the node stops.
 pub(crate) fn start(node: &Node<NodeState>, data_dir: &Path, follows_machine: bool) {
     if follows_machine || node.is_client() {
         let role = if follows_machine { Role::Machine } else { Role::Router };
@@ -90,7 +92,8 @@ fn report(is_off: bool) {
     }
 }
 
-/// Takes in the clocks of some peers. If none answers, the node's clock just runs on.
+/// Asks up to `PEERS_MAX` peers for their time, and passes the answers to the timekeeper. If no
+/// peer answers, the node's clock keeps running unchanged.
 async fn compare(node: &Node<NodeState>, turn: usize) {
     let mut peers = node.peers();
     let is_alone = peers.is_empty();
@@ -124,7 +127,8 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
     note_disagreement(node, &votes);
 }
 
-/// Keeps the description of a split between the nodes up to date, and logs when one begins.
+/// Updates the description of a disagreement between the nodes' clocks, and logs a warning when a
+/// disagreement begins.
 fn note_disagreement(node: &Node<NodeState>, votes: &[(NodeId, Vote)]) {
     if !keeper().is_split() {
         findings(|it| it.disagreement.take());
@@ -136,7 +140,7 @@ fn note_disagreement(node: &Node<NodeState>, votes: &[(NodeId, Vote)]) {
     }
 }
 
-/// Says how the peers' clocks differ from this machine's.
+/// Describes how the peers' clocks differ from this machine's.
 pub(super) fn describe(node: &Node<NodeState>, votes: &[(NodeId, Vote)]) -> String {
     let offset = |(peer, vote): &(NodeId, Vote)| {
         format!("node {peer} is {}", ahead(vote.own.saturating_sub(moment().own())))
@@ -163,7 +167,8 @@ pub(super) async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
         };
     note_release(peer, false);
     let message = serde_json::from_slice(&answer).ok()?;
-    // Timers stand still while the machine is suspended.
+    // Check the round trip again, because the timeout above does not advance while the machine is
+    // suspended.
     let received =
         Some(since_boot_ms()).filter(|it| it.abs_diff(sent) <= 2_000 * ANSWER_MAX.as_secs())?;
     Some(Answer::Vote(Vote::new(&message, sent.midpoint(received))))

@@ -1,4 +1,5 @@
-//! `clock.json`: the last time that a node went by, with which it checks the machine's clock at its next start.
+//! The file `clock.json`, which stores the last time that a node used. At its next start, the node
+//! checks the machine's clock against that time.
 
 use super::{is_checked, keeper};
 use crate::system::{Work, blocking, boot_id, files, since_boot_ms};
@@ -11,7 +12,7 @@ use tokio::time::sleep;
 
 const FILE: &str = "clock.json";
 
-/// How often the file is written while the time just passes.
+/// How often the file is rewritten if nothing changes apart from the passing of time.
 const INTERVAL_MS: i64 = 60_000;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -21,13 +22,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Saved {
-    /// Within one boot, the monotonic clock tells how old the reading is.
+    /// The id of the boot in which the file was written. Within the same boot, the monotonic clock
+    /// gives the age of the reading.
     boot: Option<String>,
     since_boot_ms: i64,
     reading: Reading,
 }
 
-/// Takes up the stored time. Without a readable file, the node trusts the machines' clocks.
+/// Creates a timekeeper from the stored time. If the file cannot be read, the node trusts the
+/// machines' clocks.
 pub(super) fn load(data_dir: &Path) -> Timekeeper {
     let bytes = files().read(&data_dir.join(FILE)).unwrap_or_default();
     let Ok(saved) = serde_json::from_slice::<Saved>(&bytes) else {
@@ -43,7 +46,7 @@ pub(super) fn load(data_dir: &Path) -> Timekeeper {
     }
 }
 
-/// Keeps the file up to date, for ever.
+/// Keeps the file up to date. Never returns.
 pub(super) async fn keep(data_dir: PathBuf) {
     let mut last: Option<(i64, Clock)> = None;
     loop {

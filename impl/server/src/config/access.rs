@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 const AUDIT_BYTES_MIN: u64 = 64 << 10;
 
-/// A healthy server uses what it has read for two seconds.
+/// The lower limit for `access_grace`, in seconds. Even a healthy server uses the keys and policies
+/// that it has read for two seconds.
 const GRACE_MIN: u64 = 2;
 
 /// What happens when the audit log has reached its bound, or cannot be written.
@@ -35,7 +36,7 @@ pub(super) fn client_api() -> bool {
 }
 
 impl Config {
-    /// Whether this process would serve clients that do not sign.
+    /// Returns whether this process would serve unsigned client requests.
     pub(crate) fn is_open(&self) -> bool {
         self.client_api && self.credentials.is_none()
     }

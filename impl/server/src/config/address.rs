@@ -22,12 +22,12 @@ impl Address {
         }
     }
 
-    /// Whether it stands for all interfaces, as `0.0.0.0` does.
+    /// Returns whether the address stands for all interfaces, as `0.0.0.0` does.
     pub(crate) fn is_wildcard(&self) -> bool {
         matches!(self, Self::Ip(address) if address.ip().is_unspecified())
     }
 
-    /// The host, without the brackets of an IPv6 address.
+    /// Returns the host, without the brackets of an IPv6 address.
     pub(crate) fn host(&self) -> String {
         match self {
             Self::Ip(address) => address.ip().to_string(),
@@ -35,8 +35,9 @@ impl Address {
         }
     }
 
-    /// The socket address for the setting of this name. Of several, the first IPv4 address is taken, so
-    /// that `localhost` means the same on every machine.
+    /// Resolves the address. If a name has several addresses, the first IPv4 address is preferred,
+    /// so that `localhost` means the same on every machine. `setting` names the setting in an error
+    /// message.
     pub(crate) fn resolve(&self, setting: &str) -> Result<SocketAddr, Failure> {
         let (host, port) = match self {
             Self::Ip(address) => return Ok(*address),

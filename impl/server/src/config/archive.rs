@@ -47,7 +47,7 @@ impl fmt::Display for Location {
     }
 }
 
-/// The S3 service. What is absent comes from AWS's environment variables.
+/// The S3 service to use. Settings that are not given come from AWS's environment variables.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct S3 {
     /// The address of an S3-compatible service, in place of AWS's.
@@ -102,7 +102,7 @@ impl fmt::Display for NamedBucket {
 }
 
 impl NamedBucket {
-    /// Where the bucket that a request names is, if this entry allows it.
+    /// Returns the location of the bucket called `name`, if this entry allows that bucket.
     pub(crate) fn find(&self, name: &str) -> Option<Location> {
         match &self.location {
             _ if !is_bucket_name(name) => None,

@@ -1,5 +1,6 @@
-//! The settings of a node that its command line can give. What is not there is taken from the
-//! environment, and then from the file. Members, replicas and TLS are in the file only.
+//! The settings of a node that can be given on its command line. A setting without a flag is taken
+//! from the environment, or else from the file. Members, replicas and TLS can be set only in the
+//! file.
 
 use super::access::WhenFull;
 use super::address::Address;
@@ -8,13 +9,15 @@ use crate::config::admission::AdmissionMode;
 use serde::Serialize;
 use std::path::PathBuf;
 
-/// Kubernetes sets an empty variable for a label that is missing.
+/// Returns whether a value is absent or empty. Kubernetes sets a variable to the empty string if
+/// the label that it comes from is missing.
 #[expect(clippy::ref_option, reason = "the form that serde takes")]
 fn is_blank(value: &Option<String>) -> bool {
     value.as_ref().is_none_or(String::is_empty)
 }
 
-/// Each is named as in the file, and absent unless it was given.
+/// The flags for a node's settings. Each has the same name as in the file, and is `None` unless it
+/// was given.
 #[derive(Clone, Debug, Default, clap::Args, Serialize)]
 #[command(
     next_help_heading = "Settings (flags override the environment, which overrides the file)"
@@ -23,13 +26,13 @@ pub(crate) struct Flags {
     /// The id of a listed member.
     #[arg(long, value_name = "N", env = "RINGLEADER_ID", hide = true)]
     id: Option<u8>,
-    /// The directory of its log and tables.
+    /// The directory of the node's log and tables.
     #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// The address that it listens on for clients.
+    /// The address on which the node listens for clients.
     #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_API_ADDRESS")]
     api_address: Option<Address>,
-    /// The address that it listens on for other nodes.
+    /// The address on which the node listens for other nodes.
     #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_PEER_ADDRESS")]
     peer_address: Option<Address>,
     /// How long a follower waits for a leader before it starts an election.
@@ -68,7 +71,7 @@ pub(crate) struct Flags {
     /// The storage engine of a new store.
     #[arg(long, value_name = "ENGINE", env = "RINGLEADER_ENGINE")]
     engine: Option<Engine>,
-    /// The largest share of the time that compaction works.
+    /// The largest percentage of time that may be spent on compaction.
     #[arg(long, value_name = "1..100", env = "RINGLEADER_COMPACTION_PERCENT")]
     compaction_percent: Option<u8>,
     /// Refuse writes that add data while less than this is free on the disk; 0 never does.
@@ -86,7 +89,7 @@ pub(crate) struct Flags {
     /// A file with the secret from which the users' keys are derived.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_ACCESS_SECRET_FILE")]
     access_secret_file: Option<PathBuf>,
-    /// For how long users are served by keys and policies that cannot be confirmed.
+    /// How long cached keys and policies stay in use while they cannot be confirmed.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ACCESS_GRACE")]
     access_grace: Option<u64>,
     /// Threads for TLS, HTTP and JSON; 0 for none. The default depends on the number of cores.
@@ -95,10 +98,10 @@ pub(crate) struct Flags {
     /// The directory of the audit log. A node's default is `audit` in its data directory.
     #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_AUDIT_DIR")]
     audit_dir: Option<PathBuf>,
-    /// The bound on the audit log.
+    /// The size limit of the audit log.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_AUDIT_BYTES")]
     audit_bytes: Option<u64>,
-    /// What a full audit log does.
+    /// What to do when the audit log is full.
     #[arg(long, value_name = "ACTION", env = "RINGLEADER_AUDIT_WHEN_FULL")]
     audit_when_full: Option<WhenFull>,
     /// Whether the node serves clients itself, or only through routers.
@@ -116,13 +119,13 @@ pub(crate) struct Flags {
     /// The authority that signed the API certificates of the other regions.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_REPLICATION_AUTHORITY")]
     replication_authority: Option<PathBuf>,
-    /// The changes that a partition keeps for a region that is behind.
+    /// The most bytes of changes that a partition keeps for a region that is behind.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_REPLICATION_BACKLOG_BYTES")]
     replication_backlog_bytes: Option<u64>,
-    /// The least time for which a global table keeps the stamps of writes and deletes.
+    /// The minimum time for which a global table keeps the timestamps of writes and deletes.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_REPLICATION_TOMBSTONE_SECONDS")]
     replication_tombstone_seconds: Option<u64>,
-    /// Delays messages between regions on purpose, in each direction, to test an application.
+    /// Delay messages between regions on purpose, in each direction, to test an application.
     #[arg(long, value_name = "MS", env = "RINGLEADER_REPLICATION_DELAY_MS")]
     replication_delay_ms: Option<u64>,
     /// A file with the secret that all nodes share.
@@ -136,7 +139,7 @@ pub(crate) struct Flags {
         value_delimiter = ','
     )]
     allowed_origins: Option<Vec<String>>,
-    /// Which of AWS's wordings error messages follow.
+    /// The version of AWS's wording to use in error messages.
     #[arg(long, value_name = "WORDING", env = "RINGLEADER_ERROR_WORDING")]
     error_wording: Option<ErrorWording>,
     /// Delay global indexes on purpose, to test an application.
@@ -148,7 +151,7 @@ pub(crate) struct Flags {
     /// Throttle requests that exceed the capacity of their tables.
     #[arg(long, value_name = "MODE", env = "RINGLEADER_ADMISSION")]
     admission: Option<AdmissionMode>,
-    /// Over how many replication groups the tables are spread.
+    /// The number of replication groups over which the tables are spread.
     #[arg(long, value_name = "N", env = "RINGLEADER_GROUPS")]
     groups: Option<u32>,
     /// How many copies of the data a new cluster keeps; 3 by default. `ringleader settings` changes it later.
@@ -160,11 +163,11 @@ pub(crate) struct Flags {
     /// How long an empty node waits for its cluster, or for `init`; 0 waits without a limit.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_JOIN_TIMEOUT")]
     join_timeout: Option<u64>,
-    /// Whether `serve` has `--bootstrap`.
+    /// Whether `serve` was given `--bootstrap`.
     #[arg(skip)]
     #[serde(skip)]
     pub(crate) bootstrap: bool,
-    /// Where other nodes reach a node that joins, if not at its peer address.
+    /// The address at which other nodes reach a joining node, if not its peer address.
     #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_ADVERTISE_ADDRESS")]
     advertise_address: Option<Address>,
     /// The node's failure domain. An empty value is ignored.
@@ -180,7 +183,7 @@ pub(crate) struct Flags {
     /// Split a table or partition that keeps getting more requests a second than this; 0 never does.
     #[arg(long, value_name = "N", env = "RINGLEADER_SPLIT_LOAD")]
     split_load: Option<u64>,
-    /// A busy partition with more items than this estimates its counts.
+    /// Estimate the counts of a busy partition that has more items than this.
     #[arg(long, value_name = "COUNT", env = "RINGLEADER_EXACT_COUNT_ITEMS")]
     exact_count_items: Option<u64>,
     /// Replace the replicas of a node that has been silent for this long.
@@ -192,7 +195,7 @@ pub(crate) struct Flags {
     /// How long a request of Dynamo mode waits for its quorum.
     #[arg(long, value_name = "MS", env = "RINGLEADER_KV_TIMEOUT_MS")]
     kv_timeout_ms: Option<u64>,
-    /// The bound on the hints that a node keeps for others.
+    /// The size limit for the hints that a node keeps for other nodes.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_KV_HINT_BYTES")]
     kv_hint_bytes: Option<u64>,
     /// The bytes a second that a node may move for anti-entropy, range transfer and hints.
@@ -201,7 +204,7 @@ pub(crate) struct Flags {
     /// How long a tombstone is kept after every node has confirmed it.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_KV_TOMBSTONE_GRACE")]
     kv_tombstone_grace: Option<u64>,
-    /// How long a node that is being drained may be silent before the ring gives it up.
+    /// How long a draining node may be silent before it is dropped from the ring.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_KV_ABANDON_AFTER")]
     kv_abandon_after: Option<u64>,
     /// Whether a leader serves strong reads under a lease, without a round of messages.

@@ -1,4 +1,5 @@
-//! Hostile configuration files: each is refused with a reason, or is one that a replica starts with.
+//! Fuzz tests for configuration files. Each file must either be refused with a reason, or yield a
+//! configuration with which a replica can start.
 
 use super::Config;
 use super::tests::GOOD;
@@ -18,7 +19,8 @@ const SETTINGS: &str = "id data_dir api_address peer_address election_timeout_ms
     join advertise_address zone weight split_bytes split_load heal_after rebalance \
     log_replicas api_tls peer_tls replicas";
 
-/// Every type of TOML, and numbers at the limits of the settings and of their types.
+/// Test values of every TOML type, including numbers at the limits of the settings and of their
+/// integer types.
 const VALUES: &str = r#"-1 0 1 2 63 64 255 256 60000 65536 1073741824 4294967296
     9223372036854775807 9223372036854775808 18446744073709551615 1.5 nan false 2020-01-01
     "" "\u0000" "é" "." "[::1]:1" [] [0] [63] [64] [0,1,2,3,4,5,6,7,8] [[]] {}
@@ -28,7 +30,7 @@ fn words(text: &str) -> Vec<&str> {
     text.split_whitespace().collect()
 }
 
-/// A good file with these settings changed.
+/// Returns a valid configuration file with these settings replaced.
 fn changed(settings: &BTreeMap<&str, &str>) -> String {
     let mut rest: toml::Table = GOOD.parse().unwrap();
     rest.retain(|name, _| !settings.contains_key(name));
@@ -36,7 +38,7 @@ fn changed(settings: &BTreeMap<&str, &str>) -> String {
     format!("{}\n{rest}", lines.join("\n"))
 }
 
-/// Whether the file is accepted.
+/// Loads a file, checks that the result is consistent, and returns whether the file was accepted.
 fn check(bytes: &[u8]) -> bool {
     let file = tempfile::NamedTempFile::new().unwrap();
     let load = |bytes: &[u8]| {

@@ -1,11 +1,12 @@
-//! How a node came into its cluster. That decides where `id`, `members` and `replicas` come from.
+//! Determines how a node entered its cluster, which decides where the settings `id`, `members` and
+//! `replicas` come from.
 //!
 //! | The data directory holds | The node is | These settings come from |
 //! |---|---|---|
-//! | `joined.toml` | a joined node | nowhere: they get neutral values |
-//! | `founded.txt` | node 0 of a cluster that `init` has founded | nowhere: the same values describe it |
-//! | another store | a configured node | the settings; with `join` and no `replicas`, `node.toml` |
-//! | no store | a new node if `join` is set, else a configured one | as above |
+//! | `joined.toml` | a joined node | placeholders, because the cluster assigns the real values |
+//! | `founded.txt` | node 0 of a cluster that `init` has founded | the same placeholders, which are correct for this node |
+//! | another store | a configured node | the configuration, or `node.toml` if it has `join` and no `replicas` |
+//! | no store | a new node if `join` is set, else a configured one | placeholders for a new node, else the configuration |
 
 use super::address::Address;
 use super::placement::{JOINED, has_joined};
@@ -16,8 +17,8 @@ use figment::Figment;
 use figment::providers::Format;
 use std::path::{Path, PathBuf};
 
-/// Marks the store of the node that `ringleader init` has chosen. Its content does not matter. It never
-/// causes a store to be created.
+/// The file that marks the store of the node that `ringleader init` chose as the founder. Its
+/// content does not matter, and its presence never causes a store to be created.
 pub(crate) const FOUNDED: &str = "founded.txt";
 
 const MARKER: &str = "node.toml";
@@ -25,7 +26,8 @@ const MARKER: &str = "node.toml";
 type Extracted = Result<Config, Box<figment::Error>>;
 
 impl Config {
-    /// The configuration in these settings, for a start with or without `--bootstrap`.
+    /// Builds the configuration from `settings`, according to the node's origin. `bootstrap` is
+    /// whether the node was started with `--bootstrap`.
     pub(super) fn extract(settings: Figment, bootstrap: bool) -> Extracted {
         let data_dir = settings.extract_inner::<PathBuf>("data_dir").unwrap_or_default();
         let has = |name| files().exists(&data_dir.join(name));
@@ -48,14 +50,16 @@ impl Config {
         }
     }
 
-    /// Whether this node is one of several initial members, at the address that `replicas` lists for it. A
-    /// new node that was given a copy of a founder's file has another address.
+    /// Returns whether this node is one of several initial members, and runs at the address that
+    /// `replicas` lists for it. The address tells a founder from a new node that was given a copy
+    /// of the founder's file.
     pub(crate) fn is_listed_founder(&self) -> bool {
         let members = self.first_members();
         members.len() > 1 && members.contains(&self.id) && self.own_address() == self.advertised()
     }
 
-    /// Where a node that may move is reached now. Its entry in `replicas` is the last resort.
+    /// Returns the current address of a node that may have moved. Its entry in `replicas` is used
+    /// only if the node listens on all interfaces and advertises no address.
     fn own_address(&self) -> String {
         match &self.advertise_address {
             Some(address) => address.to_string(),
@@ -74,14 +78,16 @@ impl Config {
     }
 }
 
-/// The configuration of a node that no `replicas` list.
+/// Builds the configuration of a node that is not listed in any `replicas`. `defaults` is TOML for
+/// settings that were not given.
 fn unlisted(settings: Figment, defaults: &str) -> Extracted {
     let neutral = Toml::string("id = 0\nreplicas = []\nmembers = [0]\nlog_replicas = []");
     let settings = of_former_founder(settings.join(Toml::string(defaults)));
     Ok(settings.merge(neutral).extract::<Config>()?.at_own_address())
 }
 
-/// A founder that has joined as a new node keeps the address and the kind that its file gives to its old id.
+/// Carries over the settings of a founder that has rejoined as a new node. The node keeps the
+/// address and the replica kind that its file gives to its old id.
 fn of_former_founder(mut settings: Figment) -> Figment {
     let Ok(id) = settings.extract_inner::<u8>("id") else { return settings };
     let replicas: Vec<Replica> = settings.extract_inner("replicas").unwrap_or_default();
@@ -100,15 +106,16 @@ fn has_seeds(settings: &Figment) -> bool {
     settings.find_value("join").is_ok_and(|it| it.as_array().is_none_or(|it| !it.is_empty()))
 }
 
-/// The configuration of a configured node that has a store and seeds.
+/// Builds the configuration of a configured node that has both a store and seeds.
 fn configured(settings: Figment, data_dir: &Path) -> Extracted {
     if settings.contains("replicas") {
         return Ok(settings.extract::<Config>()?.at_own_address());
     }
     let mut stored = read_table(&data_dir.join(MARKER)).unwrap_or_default();
-    // Opening the store reports a damaged file.
+    // If the file is damaged, opening the store will report that.
     let Some(members) = stored.remove("group") else { return unlisted(settings, "") };
-    // A joined node's store has the same values. Started as node 0, it would be a second cluster.
+    // The store of a joined node has these values too. Starting such a store as node 0 would create
+    // a second cluster.
     if members == vec![0].into() && stored.get("id") == Some(&0.into()) {
         return Err(Box::new(figment::Error::from(format!(
             "join: {} holds the store of a single founder, which needs `id` and `replicas`, or of a node \
@@ -121,7 +128,7 @@ fn configured(settings: Figment, data_dir: &Path) -> Extracted {
     Ok(settings.join(Toml::string(&defaults)).extract::<Config>()?.at_own_address())
 }
 
-/// The settings that a node took from its cluster when it joined, as TOML.
+/// Returns, as TOML, the settings that a node inherited from its cluster when it joined.
 fn inherited(data_dir: &Path) -> Option<String> {
     toml::to_string(read_table(&data_dir.join(JOINED))?.get("settings")?.as_table()?).ok()
 }

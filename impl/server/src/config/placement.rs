@@ -10,33 +10,34 @@ use std::path::Path;
 /// The file in which a node keeps the id that it got when it joined.
 pub(crate) const JOINED: &str = "joined.toml";
 
-/// The longest name of a zone.
+/// The maximum length of a zone's name, in bytes.
 const ZONE_LENGTH_MAX: usize = 64;
 
 const WEIGHT_MAX: u32 = 10_000;
 
-/// A partition below this size would split for every few items.
+/// The lower limit for `split_bytes`. With less, a partition would split every few items.
 const SPLIT_BYTES_MIN: u64 = 1024;
 
-/// A year. It keeps the planner's times far from overflow.
+/// The upper limit for `heal_after`: one year. This keeps the planner's times far from overflow.
 const HEAL_AFTER_MAX: u64 = 365 * 24 * 3600;
 
-/// The size at which tables split unless a setting says otherwise. 0 turns splits by size off.
+/// Returns the default size at which tables split. A setting of 0 turns splits by size off.
 pub(crate) fn split_bytes() -> u64 {
     10_000_000_000
 }
 
-/// About as many small items as the default cache holds.
+/// Returns the default for `exact_count_items`: about as many small items as the default cache
+/// holds.
 pub(crate) fn exact_count_items() -> u64 {
     250_000
 }
 
-/// Long enough for a reboot.
+/// Returns the default for `heal_after`, which is long enough for a node to reboot.
 pub(crate) fn heal_after() -> u64 {
     300
 }
 
-/// The cluster may be starting too.
+/// Returns the default for `join_timeout`, which allows for a cluster that is still starting.
 pub(crate) fn join_timeout() -> u64 {
     30
 }
@@ -82,7 +83,7 @@ impl Config {
         Ok(())
     }
 
-    /// Where other nodes reach this one.
+    /// Returns the address at which other nodes reach this node.
     pub(crate) fn advertised(&self) -> String {
         let listed = self.replicas.iter().find(|it| it.id == self.id);
         let own = self.advertise_address.as_ref().unwrap_or(&self.peer_address);
@@ -90,7 +91,7 @@ impl Config {
     }
 }
 
-/// Whether this is the data directory of a node that has joined its cluster.
+/// Returns whether this is the data directory of a node that has joined its cluster.
 pub(crate) fn has_joined(data_dir: &Path) -> bool {
     files().exists(&data_dir.join(JOINED))
 }

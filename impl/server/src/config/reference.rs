@@ -1,4 +1,4 @@
-//! Holds the configuration reference against the real settings, defaults and flags.
+//! Checks the configuration reference in the docs against the actual settings, defaults and flags.
 
 use super::Config;
 use super::flags::Flags;
@@ -21,7 +21,8 @@ fn the_reference_lists_every_setting_with_its_default_and_its_flag() {
     let listed: BTreeMap<String, [String; 2]> =
         cells.map(|it: Vec<String>| (it[0].clone(), [it[1].clone(), it[2].clone()])).collect();
 
-    // serde names all fields when it meets an unknown one.
+    // Get the list of settings from the error message: serde lists all fields when it meets an
+    // unknown one.
     let unknown = toml::from_str::<Config>("unknown = 1").unwrap_err();
     let settings = unknown.message().split('`').skip(3).step_by(2);
     let required: toml::Table = GOOD.parse().unwrap();

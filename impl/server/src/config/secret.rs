@@ -1,4 +1,4 @@
-//! The further peer secrets that a node accepts while the secret is rotated.
+//! The additional peer secrets that a node accepts while the secret is being rotated.
 
 use super::Config;
 use crate::exit::Failure;
@@ -10,14 +10,16 @@ use std::io;
 use std::path::PathBuf;
 
 impl Config {
-    /// The file has a fixed name beside the secret, so that a rotation changes no setting.
+    /// Returns the path of the file with the additional secrets. The path is derived from
+    /// `peer_secret_file`, so that a rotation needs no change of settings.
     pub(crate) fn accepted_secrets_file(&self) -> Option<PathBuf> {
         let mut name = self.peer_secret_file.clone()?.into_os_string();
         name.push(".accepted");
         Some(name.into())
     }
 
-    /// One secret per line. The whole text counts too, because a secret may have several lines.
+    /// Reads the additional secrets, one from each line. The file's whole text is accepted as well,
+    /// because a secret may span several lines.
     pub(crate) fn accepted_secrets(&self) -> Result<Vec<Vec<u8>>, Failure> {
         let Some(path) = self.accepted_secrets_file() else { return Ok(Vec::new()) };
         let unusable = |why: String| Failure::Configuration(format!("{}: {why}", path.display()));
@@ -33,7 +35,7 @@ impl Config {
         Ok(secrets.filter(|it| it.len() >= PEER_SECRET_LENGTH_MIN).map(Vec::from).collect())
     }
 
-    /// A view of the cluster with the secrets that the files hold now.
+    /// Creates a `Cluster` with this identity and the secrets that the files currently hold.
     pub(crate) fn cluster(&self, identity: Identity) -> Result<Cluster, Failure> {
         let cluster = Cluster::new(identity, None);
         self.load_secrets(&cluster).map(|()| cluster)

@@ -3,10 +3,10 @@
 use super::address::Address;
 use serde::{Deserialize, Deserializer};
 
-/// A DNS name can stand for more nodes.
+/// The maximum number of seeds. A seed that is a DNS name can stand for several nodes.
 const SEEDS_MAX: usize = 128;
 
-/// The longest DNS name, and a port.
+/// The maximum length of a seed: the longest DNS name plus a port.
 const SEED_LENGTH_MAX: usize = 260;
 
 /// Reads the setting as a list of `HOST:PORT`.

@@ -1,4 +1,4 @@
-//! Loading and checking a configuration.
+//! Tests of loading and validating a configuration.
 
 use super::*;
 
@@ -38,7 +38,8 @@ fn a_file_is_a_configuration_with_defaults() {
     assert_eq!(config.peers().into_keys().collect::<Vec<_>>(), [ReplicaId(0)]);
     let group = config.group();
     assert_eq!(group.voters.size(), 2);
-    // A follower that promised the leader not to elect another has waited before its own timer fires.
+    // A follower's promise not to elect another leader expires before the follower's own election
+    // timer fires.
     let lease = group.timing.lease.unwrap();
     assert_eq!((lease.span, lease.wait()), (Tick(200_000), Tick(244_445)));
     assert!(lease.wait() < group.election_timeout);

@@ -1,11 +1,12 @@
-//! How many front-end threads a process has.
+//! Chooses the number of front-end threads of a process.
 
 use super::Config;
 use crate::system::process::cores;
 
 const THREADS_MAX: usize = 64;
 
-/// By default. More threads would only wait for a node's protocol thread.
+/// The cap on a node's default number of threads. More threads would only wait for the node's
+/// protocol thread.
 const NODE_THREADS_MAX: usize = 8;
 
 fn for_machine(cores: usize, is_router: bool) -> usize {

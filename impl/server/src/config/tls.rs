@@ -1,4 +1,4 @@
-//! Certificates and keys: for clients of the API, and for nodes among themselves.
+//! TLS certificates and keys, for the client API and for the connections between nodes.
 //!
 //! Files are PEM. They are read when a node starts, and again when they change.
 
@@ -26,25 +26,29 @@ use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// What a node shows to clients of the API.
+/// The certificate and key that a node presents to API clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ApiTls {
-    /// Its certificate, and those between it and the authority that clients trust.
+    /// The node's certificate, followed by any intermediates up to the authority that clients
+    /// trust.
     certificate: PathBuf,
     /// The certificate's private key.
     key: PathBuf,
 }
 
-/// What a node shows to its peers, and what it wants to see.
+/// The certificate and key that a node presents to its peers, and the authority against which it
+/// verifies theirs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeTls {
-    /// Its certificate, for the host by which the others' `replicas` name it.
+    /// The node's certificate. It must be valid for the host under which the other nodes'
+    /// `replicas` list this node.
     certificate: PathBuf,
     /// The certificate's private key.
     key: PathBuf,
-    /// Who signed the certificates of all nodes. Any holder of one is taken for a node.
+    /// The authority that signed the certificates of all nodes. Anyone who holds a certificate from
+    /// it is accepted as a node.
     authority: PathBuf,
 }
 
@@ -62,7 +66,7 @@ impl ApiTls {
         check_dates("api_tls", &self.certificate)
     }
 
-    /// Reads the files.
+    /// Reads the certificate and the key, and builds a TLS acceptor.
     pub(crate) fn load(&self) -> Result<TlsAcceptor, Failure> {
         let (certificate, key) = identity(&self.certificate, &self.key)?;
         let config = ServerConfig::builder_with_provider(provider())
@@ -83,13 +87,14 @@ impl NodeTls {
         dates::expiry(&certificates(&self.certificate).ok()?)
     }
 
-    /// The host of an address, if the certificate is valid for it.
+    /// Returns the host of `address` if the certificate is valid for that host.
     pub(crate) fn named_host(&self, address: &str) -> Option<String> {
         let host = host_of(address);
         self.check(Some(host)).is_ok().then(|| host.to_owned())
     }
 
-    /// Fails if peers with the same authority would refuse the certificate from a client, or from a server at `host`.
+    /// Fails if peers that trust the same authority would refuse this certificate, either as a
+    /// client certificate or as the server certificate for `host`.
     pub(crate) fn check(&self, host: Option<&str>) -> Result<(), Failure> {
         let ((chain, _), now) = (identity(&self.certificate, &self.key)?, UnixTime::now());
         let trusted = authority(&self.authority)?;
@@ -113,7 +118,7 @@ impl NodeTls {
         Err(Failure::Configuration(why))
     }
 
-    /// Reads the files.
+    /// Reads the certificate, the key and the authority, and builds a TLS connector and acceptor.
     pub(crate) fn load(&self) -> Result<PeerTls, Failure> {
         let (certificate, key) = identity(&self.certificate, &self.key)?;
         let wrong_key = |error| unusable(&self.key, error);
@@ -139,8 +144,8 @@ impl NodeTls {
     }
 }
 
-/// Why peers or clients would refuse this node's certificates. `config check` fails on these; `serve`
-/// warns and starts.
+/// Returns the reasons why peers or clients would refuse this node's certificates. `config check`
+/// fails on these problems, whereas `serve` logs warnings and starts.
 pub(crate) fn problems(config: &Config) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
     if let Some(tls) = &config.peer_tls {
@@ -157,7 +162,7 @@ pub(crate) fn problems(config: &Config) -> Result<Vec<String>, Failure> {
     Ok(found)
 }
 
-/// Says which of this node's certificates expire soon.
+/// Returns a warning for each of this node's certificates that expires soon.
 pub(crate) fn expiring(config: &Config) -> Vec<String> {
     let api = config.api_tls.iter().map(|it| ("api_tls", &it.certificate));
     let all = config.peer_tls.iter().map(|it| ("peer_tls", &it.certificate)).chain(api);
@@ -175,8 +180,8 @@ fn check_dates(setting: &str, path: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Says so if the API's certificate does not name the IP address that the node listens on. That is fine
-/// if clients use a host name.
+/// Returns a warning if the API's certificate does not cover the IP address that the node listens
+/// on. This is not an error, because clients may connect by host name.
 pub(crate) fn doubt(config: &Config) -> Result<Option<String>, Failure> {
     match (&config.api_tls, &config.api_address) {
         (Some(tls), Address::Ip(address)) if !address.ip().is_unspecified() => {
@@ -197,13 +202,14 @@ fn server_name(host: &str) -> Result<ServerName<'_>, Error> {
     ServerName::try_from(host).map_err(|_| Error::General(format!("{host:?} is no host name")))
 }
 
-/// The host of `HOST:PORT`, without the brackets of an IPv6 address.
+/// Returns the host of `HOST:PORT`, without the brackets of an IPv6 address.
 pub(crate) fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').filter(|(_, port)| !port.contains(']'));
     host.map_or(address, |(host, _port)| host).trim_matches(['[', ']'])
 }
 
-/// Says in words what is wrong with a certificate, where the library would print its internal form.
+/// Describes what is wrong with a certificate. Errors that the TLS library would print in debug
+/// form get a readable message.
 fn describe(error: &CertificateError) -> String {
     let internal = format!("{error:?}");
     if internal.contains("UnsupportedSignatureAlgorithm") {
@@ -230,7 +236,7 @@ fn problem(setting: &str, certificate: &Path, error: &Error) -> String {
     format!("{setting}: {}: {why}", certificate.display())
 }
 
-/// For a client of the API that trusts one authority.
+/// Builds the TLS configuration for an API client that trusts the authority in the file `trusted`.
 pub(crate) fn client(trusted: &Path) -> io::Result<Arc<ClientConfig>> {
     let authority = authority(trusted).map_err(|error| io::Error::other(error.to_string()))?;
     let config = ClientConfig::builder_with_provider(provider())

@@ -13,7 +13,8 @@ impl Format for Toml {
     const NAME: &'static str = "TOML";
 
     fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Self::Error> {
-        // A table refuses integers outside TOML's signed 64 bits, so the checks of the settings cannot overflow.
+        // Parse as a `Table` first. That rejects integers outside TOML's signed 64-bit range, so
+        // the checks of the settings cannot overflow.
         text.parse::<toml::Table>()?;
         toml::from_str(text)
     }

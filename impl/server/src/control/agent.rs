@@ -1,5 +1,5 @@
-//! The control plane's tasks on every node: one observes the local replicas and reports them, and the
-//! steps that the leader orders run beside it.
+//! The control plane's agent, which runs on every node. One task observes the local replicas and
+//! reports them to the control leader. The steps that the leader orders run as separate tasks.
 
 use super::counting::Counting;
 use super::messages::{Request, Response, decode};
@@ -25,41 +25,43 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A node whose disk has hung for this long stops reporting, so that the control plane replaces it as it does a dead one.
+/// A node whose disk has hung for this long stops reporting, so that the control plane replaces it
+/// like a dead node.
 const SILENT_AFTER_HANG: Duration = Duration::from_secs(10);
 
 /// How often all replicas are checked for changes.
 const SCAN_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The least time between two reports. Changes within it share a report.
+/// The minimum time between two reports. Changes within that time are sent in one report.
 const REPORT_GAP: Duration = Duration::from_millis(10);
 
-/// Request rates are averages over at least this long.
+/// The minimum time over which request rates are averaged.
 const RATE_WINDOW: Duration = Duration::from_secs(1);
 
-/// A report that takes longer has gone to a leader that hangs.
+/// The timeout of a report. A leader that takes longer to answer is assumed to hang.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How long a reason for not splitting must hold before it is logged.
 const REFUSAL_LOG_DELAY: Duration = Duration::from_secs(10);
 
-/// What the reporting task shares with the steps.
+/// The state that the reporting task shares with the tasks that execute steps.
 struct Shared {
     node: Node,
     agent: RefCell<Agent>,
-    /// The groups to observe before the next scan.
+    /// The groups that have changed, and must be observed without waiting for the next scan.
     changed: RefCell<BTreeSet<GroupId>>,
     wake: Notify,
 }
 
-/// What shows cheaply that an idle replica has not changed: term, commit, applied index, peer list version.
+/// A cheap fingerprint that shows whether an idle replica has changed: its term, commit index,
+/// applied index and peer list version.
 type Mark = (Term, LogIndex, LogIndex, u64);
 
 /// The request rates of one range.
 #[derive(Clone, Copy)]
 struct Meter {
     since: Instant,
-    /// Reads and writes up to then.
+    /// The total numbers of reads and writes at the time `since`.
     counts: (u64, u64),
     rates: (u32, u32),
 }
@@ -67,23 +69,25 @@ struct Meter {
 /// What the reporting task remembers about a replica.
 #[derive(Default)]
 struct Seen {
-    /// `None` while it must be observed at every scan.
+    /// The replica's fingerprint at the last observation, or `None` if the replica must be observed
+    /// at every scan.
     mark: Option<Mark>,
     refusal: RefusalLog,
     meters: BTreeMap<(u128, Option<String>), Meter>,
 }
 
-/// Which reason for not splitting to log. Most pass by themselves, such as that of an index whose table is about to
-/// be detached.
+/// Decides when to log the reason why a group is not split. Most reasons are temporary and not
+/// worth logging, such as an index waiting for its table to be detached.
 #[derive(Default)]
 struct RefusalLog {
-    /// The present reason, and since when it holds.
+    /// The current reason, and the time since which it has applied.
     present: Option<(String, Instant)>,
     logged: Option<String>,
 }
 
 impl RefusalLog {
-    /// True once for a reason that has held for [`REFUSAL_LOG_DELAY`].
+    /// Returns whether to log `reason` now. That is the case once, when the reason has applied for
+    /// [`REFUSAL_LOG_DELAY`].
     fn is_due(&mut self, reason: Option<&String>, now: Instant) -> bool {
         self.present.take_if(|it| Some(&it.0) != reason);
         let Some(reason) = reason else { return false };
@@ -101,14 +105,14 @@ struct Observer {
     registry: Registry,
     splits: SplitPolicy,
     counting: Counting,
-    /// Over how many nodes small tables are spread.
+    /// The number of nodes over which small tables are spread.
     spread_over: usize,
     advisor: Option<Rc<dyn LoadAdvisor>>,
     started: Instant,
     seen: BTreeMap<GroupId, Seen>,
 }
 
-/// Takes steps, and reports at least every `interval`.
+/// Runs the agent: executes the leader's orders, and sends a report at least every `interval`.
 pub(super) async fn run(
     registry: Registry,
     info: NodeInfo,
@@ -176,8 +180,11 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// Begins the steps that are not fenced off. Tasks start in order, so the calls reach the replicas in
-    /// order. Their number is bounded by the node's limit of open requests and by the planner's retries.
+    /// Starts a task for each ordered step, unless the step is fenced off as stale.
+    ///
+    /// Tasks start in the order in which they are spawned, so the calls reach the replicas in
+    /// order. The number of tasks is bounded by the node's limit on open requests and by the
+    /// planner's retries.
     fn obey(self: &Rc<Self>, orders: Orders) {
         if self.node.with_host(Host::is_recovering) == Some(true) {
             return;
@@ -199,13 +206,17 @@ impl Shared {
         }
     }
 
-    /// Whether a split may create its child now. A fork dates the shards of streams, so it needs the cluster's time.
+    /// Returns whether a split may create its child now. The node's clock must be checked, because
+    /// a fork timestamps the shards of streams, and most of the child's storage replicas must be
+    /// reachable.
     fn may_fork(&self, child: &Birth) -> bool {
         is_checked() && self.reaches_most_copies(child)
     }
 
-    /// The planner notices a stopped node only after seconds. Beside a log replica, a child that forks in that time
-    /// may be left with one copy of its data.
+    /// Returns whether a commit quorum of the child's storage replicas is reachable.
+    ///
+    /// The planner takes seconds to notice a stopped node. If the group has a log replica, a child
+    /// that is forked during that time could end up with only one copy of its data.
     fn reaches_most_copies(&self, child: &Birth) -> bool {
         let copies = child.roster.members.iter().filter(|it| !it.is_log_replica());
         let reached = copies.clone().filter(|it| self.node.is_reachable(it.node)).count();
@@ -274,7 +285,8 @@ impl Observer {
             .map_or_else(Room::default, |disk| Room::new(disk.spare_bytes, disk.reserve_bytes))
     }
 
-    /// Observes the groups that are known to have changed, and with `scans` all that may have.
+    /// Observes the groups that are known to have changed. If `scans` is set, also observes every
+    /// group that may have changed.
     fn observe_changes(&mut self, host: &Host<NodeState>, scans: bool) {
         let mut groups = self.shared.changed.take();
         if scans {
@@ -334,7 +346,8 @@ impl Observer {
         if seen.refusal.is_due(refusal, Instant::now()) {
             tracing::warn!(group = group.0, reason = refusal.map(String::as_str), "not splitting");
         }
-        // Reads change no index, and an advice may have waited for the disk.
+        // Observe an active group again at the next scan. Its fingerprint misses reads, which
+        // change no log index, and the split advice may still be waiting for the disk.
         let is_active =
             |it: &Holding| it.reads > 0 || it.writes > 0 || it.bytes > self.splits.bytes;
         if !host.is_asleep(group) || leader.holdings.iter().any(is_active) {
@@ -356,7 +369,7 @@ fn mark(host: &Host<NodeState>, group: GroupId) -> Option<Mark> {
     ))
 }
 
-/// The meter of a range, brought up to date.
+/// Returns the updated meter of a range. The rates are recomputed once `RATE_WINDOW` has passed.
 fn measure(meter: Option<Meter>, state: &NodeState, holding: &Holding) -> Meter {
     let source = control::source_of(&holding.extent);
     let counts = source.map(|it| state.tables().requests(&it)).unwrap_or_default();

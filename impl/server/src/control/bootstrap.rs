@@ -1,7 +1,7 @@
-//! Creates the control group, by a fork of group 0, once the cluster has feature level 3.
+//! Creates the control group by forking group 0, once the cluster has reached feature level 3.
 //!
-//! The planner creates the replicas that a fork has not started. There is no planner while the control group has no
-//! leader, so the members of that group then create each other's replicas.
+//! Normally the planner creates the replicas that a fork has not started. While the control group
+//! has no leader there is no planner, so the members of that group create each other's replicas.
 
 use super::messages::{decode, encode};
 use super::{Node, Registry};
@@ -19,16 +19,18 @@ use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The pause after a proposal, in which the store flushes the new group.
+/// The pause after a proposal, which gives the store time to flush the new group.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// How long the creation waits for members that do not answer. Those get their replica later.
+/// How long the creation of the group waits for members that do not answer. Such members get their
+/// replicas later.
 const ABSENCE_MAX: Duration = Duration::from_secs(3);
 
-/// How often a member looks whether the control group has a leader. An election takes less time.
+/// How often a member checks whether the control group has a leader. The interval is longer than an
+/// election.
 const WATCH_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Runs until this node has heard from the control plane.
+/// Tries to create the control group, until this node has heard from the control plane.
 pub(super) async fn run(registry: Registry) {
     let node = registry.node();
     let store = encode(&node.store().map(ringleader_storage::store::Store::id));
@@ -43,7 +45,8 @@ pub(super) async fn run(registry: Registry) {
             continue;
         }
         if node.report(GroupId::CONTROL).is_some() {
-            // No fork starts a log replica, and the first leader may need their votes.
+            // Create the log replicas. A fork never starts them, and the first leader may need
+            // their votes.
             create_replicas(node, Member::is_log_replica);
         } else if node.leader(GroupId(0)) == Some(node.id()) {
             let is_overdue = first_attempt.get_or_insert_with(Instant::now).elapsed() > ABSENCE_MAX;
@@ -54,7 +57,8 @@ pub(super) async fn run(registry: Registry) {
     }
 }
 
-/// Proposes the creation. It has no effect if the group was created before.
+/// Proposes the entry that creates the control group. The entry has no effect if the group already
+/// exists.
 async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
     let home = node.report(GroupId(0)).filter(|it| it.status.role == Role::Leader)?;
     let expected = node.with_host(|host| Some(host.replica(GroupId(0))?.group().members()))??;
@@ -69,7 +73,8 @@ async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
         let store = answer.ok().and_then(Result::ok).and_then(|it| decode(&it)).flatten();
         members.push(Member::new(slot, holder, store.or(is_overdue.then_some(0))?, 0));
     }
-    // A member that is named with an unknown store does not start the group.
+    // A member whose store id is unknown will not start the group, so the members with known stores
+    // must form both quorums.
     let known = members.iter().filter(|it| it.store != 0).map(|it| it.slot).collect::<ReplicaSet>();
     Quorum::both_are_met(known, expected.voters).then_some(())?;
     let birth =
@@ -81,7 +86,8 @@ async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
 
 /// Creates the missing replicas of the control group whenever the group stays without a leader.
 ///
-/// A member that gets a snapshot of group 0 never applies the fork, and an election may need that member's vote.
+/// This is needed because a member that receives a snapshot of group 0 never applies the fork, and
+/// an election may need that member's vote.
 pub(super) async fn watch(node: Node) {
     let mut was_leaderless = false;
     loop {
@@ -93,8 +99,9 @@ pub(super) async fn watch(node: Node) {
     }
 }
 
-/// Tells the chosen members to create an empty replica, if this node's replica knows of no leader. A member ignores the
-/// order if it has its replica, or may still apply the fork.
+/// Orders the chosen members to create an empty replica of the control group, if this node's
+/// replica knows of no leader. A member ignores the order if it already has its replica, or may
+/// still apply the fork.
 fn create_replicas(node: &Node, is_chosen: fn(Member) -> bool) {
     let group = GroupId::CONTROL;
     let report = node.report(group).filter(|it| it.leader.is_none());

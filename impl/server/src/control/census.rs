@@ -1,4 +1,5 @@
-//! Sums up the health of all groups, in an answer whose size does not depend on their number.
+//! Summarizes the health of all groups in a census, whose size does not depend on the number of
+//! groups.
 
 use ringleader_core::control::{GroupHealth, Health, NodeRecord, NodeState, Planner};
 use ringleader_core::host::{GroupId, NodeId};
@@ -6,23 +7,25 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// How many groups of a set are named.
+/// The maximum number of groups that are listed by name in a set.
 const NAMED_MAX: usize = 5;
 
-/// What a node has just found by probing all nodes. It overrides the reports, which may be seconds old.
+/// The results that a node has just obtained by probing all nodes. They override the nodes'
+/// reports, which may be seconds old.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Evidence {
     pub(crate) prober: NodeId,
     /// The nodes that answered and whose disks do not hang, with the ids of their stores. An id is 0 if it is unknown.
     pub(crate) answered: BTreeMap<NodeId, u64>,
-    /// Their replicas that lack committed entries, or that their leaders cannot reach.
+    /// The replicas on those nodes that lack committed entries, or that their leaders cannot reach.
     pub(crate) lagging: BTreeSet<(NodeId, GroupId)>,
-    /// The nodes whose disks are full. The set travels beside the other fields, whose wire form cannot grow.
+    /// The nodes whose disks are full. This set is sent separately, because no field can be added
+    /// to the wire format of this struct.
     #[serde(skip)]
     pub(crate) full: BTreeSet<NodeId>,
 }
 
-/// The size of a set of groups, and the names of its first ones.
+/// A summary of a set of groups: their number, and the names of the first few.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Groups {
     pub(crate) count: usize,
@@ -42,7 +45,7 @@ impl Groups {
         }
     }
 
-    /// A sentence that ends with these groups, unless there are none.
+    /// Returns `beginning` followed by the list of these groups, or `None` if there are no groups.
     pub(crate) fn after(&self, beginning: &str) -> Option<String> {
         (self.count > 0).then(|| format!("{beginning} {self}"))
     }
@@ -78,18 +81,19 @@ pub(crate) struct NodeCensus {
     pub(crate) obstacles: BTreeMap<Obstacle, Groups>,
 }
 
-/// What the groups can still take.
+/// A summary of how much more failure the groups can tolerate.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outlook {
-    /// How many further nodes every group can lose, and still take writes.
+    /// The number of further nodes that can fail while every group still accepts writes.
     pub(crate) survives: usize,
-    /// The groups that refuse writes, because too few of their members have room.
+    /// The groups that refuse writes because too few of their members have free disk space.
     pub(crate) without_room: Groups,
     /// The setting `copies` and the number of nodes, if there are fewer nodes than copies.
     pub(crate) lacks_nodes: Option<(usize, usize)>,
 }
 
-/// The order of the fields, here and in the types above, is the wire form.
+/// The health of all groups and nodes. The order of the fields, here and in the types above, is
+/// part of the wire format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Census {
     pub(crate) groups: usize,
@@ -97,19 +101,22 @@ pub(crate) struct Census {
     pub(crate) short: Groups,
     /// The groups that the prober must wait for if its store is new.
     pub(crate) awaited: Groups,
-    /// Which of the home groups and the control group are available.
+    /// The available groups among the home groups and the control group.
     pub(crate) available: BTreeSet<GroupId>,
     pub(crate) nodes: BTreeMap<NodeId, NodeCensus>,
-    /// `None` from a leader of an earlier release. It travels beside the other fields.
+    /// The outlook, or `None` if the leader runs an earlier release. It is sent separately from the
+    /// other fields.
     #[serde(skip)]
     pub(crate) outlook: Option<Outlook>,
 }
 
 impl Census {
-    /// Counts the planner's groups, on a node with so many seeds.
+    /// Takes a census of the planner's groups. `seeds` is the number of seeds in this node's
+    /// configuration.
     pub(super) fn of_planner(planner: &Planner, seeds: usize, evidence: &Evidence) -> Self {
         let (state, mut census) = (planner.state(), Self::default());
-        // A node that is alone cannot keep more than one copy, and is healthy so. But a founder's other seeds are about to join.
+        // A single node cannot keep more than one copy, and counts as healthy with one. The
+        // exception is a founder that has other seeds, because those are about to join.
         let present = state.nodes.values().filter(|it| it.state != NodeState::Removed).count();
         let awaits_seeds = seeds > 1 && state.nodes.len() <= 1;
         let most = match planner.copies().count() {
@@ -137,7 +144,8 @@ impl Census {
         census
     }
 
-    /// Counts a group that should have `wanted` storage replicas, even if the cluster has fewer nodes.
+    /// Adds a group to the census. The group is short of copies if it has fewer than `wanted`
+    /// storage replicas, even if the cluster has fewer nodes than that.
     pub(crate) fn add(
         &mut self,
         (mut group, wanted): (GroupHealth, usize),
@@ -178,7 +186,7 @@ impl Census {
         }
     }
 
-    /// Adds a group to the outlook. A member on a full disk helps no write.
+    /// Adds a group to the outlook. A member with a full disk does not count toward a write quorum.
     fn look_ahead(&mut self, mut group: GroupHealth, table: Option<&str>, full: &BTreeSet<NodeId>) {
         let first = || Outlook { survives: usize::MAX, ..Outlook::default() };
         let outlook = self.outlook.get_or_insert_with(first);
@@ -194,7 +202,8 @@ impl Census {
     }
 }
 
-/// Whether a group takes writes now, and would refuse them without a node, because the disks of other members are full.
+/// Returns whether a group accepts writes now but would refuse them without `node`, because the
+/// disks of other members are full.
 fn needs_room_of(group: &GroupHealth, node: NodeId, full: &BTreeSet<NodeId>) -> bool {
     let takes_writes_without = |stopped: Option<NodeId>| {
         let mut group = group.clone();
@@ -206,7 +215,7 @@ fn needs_room_of(group: &GroupHealth, node: NodeId, full: &BTreeSet<NodeId>) -> 
     !full.is_empty() && takes_writes_without(None) && !takes_writes_without(Some(node))
 }
 
-/// Whether a node is meant to hold data.
+/// Returns whether a node is meant to hold data.
 pub(crate) fn takes_storage(node: &NodeRecord) -> bool {
     node.state == NodeState::Active && node.info.weight > 0
 }

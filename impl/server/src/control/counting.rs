@@ -1,4 +1,5 @@
-//! Has the counts of large, busy tables sampled, and later made exact again.
+//! Switches a large, busy table from exact item counts to estimates, so that a write need not read
+//! the old item. Schedules a recount for later.
 
 use super::Node;
 use crate::clock::{is_checked, unix_ms};
@@ -17,19 +18,22 @@ use std::rc::Rc;
 pub(super) struct Counting {
     node: Node,
     exact_items_max: u64,
-    /// The groups to which a command is on its way.
+    /// The groups for which a proposal is in flight.
     proposing: Rc<RefCell<BTreeSet<GroupId>>>,
 }
 
 impl Counting {
     pub(super) fn new(node: &Node, config: &Config) -> Self {
-        // Under admission control every write reads the old item, for its size.
+        // Estimates save nothing under admission control, where every write reads the old item
+        // anyway to get its size.
         let is_off = config.exact_count_items == 0 || config.admission != AdmissionMode::Off;
         let exact_items_max = if is_off { u64::MAX } else { config.exact_count_items };
         Self { node: node.clone(), exact_items_max, proposing: Rc::default() }
     }
 
-    /// Proposes what is due in a group that this node leads. Returns whether a recount will fall due later.
+    /// Proposes a switch to estimates or a recount, if either is due for a table in a group that
+    /// this node leads. Returns whether the table's counts are estimates, so that a recount will be
+    /// due later.
     pub(super) fn review(&self, group: GroupId, state: &NodeState, holding: &Holding) -> bool {
         let (table, now, level) =
             (TableId(holding.extent.table), unix_ms(), self.node.cluster().identity().level);

@@ -1,7 +1,8 @@
 //! Looks up the partitions of a table in the control plane's map, for routers.
 //!
-//! Look-ups of one table share one request and its recent answer, so that many requests on a cold router
-//! put the load of one on the control plane. An answer may be stale: a partition's own log is the truth.
+//! Concurrent lookups of one table share one request, and its answer is reused for a short time.
+//! Many requests on a router with an empty cache therefore cause only one request to the control
+//! plane. An answer may be stale: only a partition's own log is authoritative.
 
 use super::Registry;
 use super::messages::{Request, Response};
@@ -19,15 +20,16 @@ use tokio::time::Instant;
 /// How long a look-up waits for each page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For how long an answer is given again.
+/// How long an answer is reused.
 const REUSE: Duration = Duration::from_millis(100);
 
-/// The routes of a table, with `None`, and of its global indexes, each in token order.
+/// The routes of a table and of its global indexes, each in token order. Each route comes with the
+/// name of its index, or `None` for the table itself.
 pub(crate) type Routes = Rc<[(Option<String>, Route)]>;
 
 type LookUp = Rc<OnceCell<(Routes, Instant)>>;
 
-/// Clones share their look-ups.
+/// A client for partition lookups. Clones share their pending and recent lookups.
 #[derive(Clone)]
 pub(crate) struct Directory {
     registry: Registry,
@@ -39,12 +41,13 @@ impl Directory {
         Self { registry, recent: Rc::default() }
     }
 
-    /// The nodes with a storage replica of a home group, if they are known.
+    /// Returns the nodes with a storage replica of a home group, if they are known.
     pub(crate) fn nodes_of(&self, group: GroupId) -> Vec<NodeId> {
         self.registry.nodes_of(group)
     }
 
-    /// The partitions of a table. There are none if it is in its home group or the control plane is down.
+    /// Returns the partitions of a table. The result is empty if the table is in its home group, or
+    /// if the control plane is down.
     pub(crate) async fn lookup(&self, table: TableId) -> Routes {
         let look_up = {
             let mut recent = self.recent.borrow_mut();

@@ -1,4 +1,5 @@
-//! The cluster's [`History`], and the outcome of its checks. Both are values of the control plane, in JSON.
+//! The cluster's [`History`], and the results of its consistency checks. The control plane stores
+//! both as JSON values.
 
 use super::messages::{Request, Response};
 use super::{ASK_TIMEOUT, Registry};
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const HISTORY: &str = "cluster/history";
 pub(crate) const CHECKED: &str = "cluster/checked";
 
-/// The value [`HISTORY`].
+/// The contents of the control plane's value [`HISTORY`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Recorded {
     pub(crate) history: History,
@@ -18,12 +19,13 @@ pub(crate) struct Recorded {
 }
 
 impl Recorded {
-    /// A cluster of an earlier release has no such value.
+    /// Decodes the value. Returns the default if the value is missing, as it is in a cluster of an
+    /// earlier release.
     pub(super) fn of(bytes: Option<&[u8]>) -> Self {
         bytes.and_then(|it| serde_json::from_slice(it).ok()).unwrap_or_default()
     }
 
-    /// Adds the run of a new control leader, and returns the value.
+    /// Adds the run of a new control leader to the history, and returns the encoded value.
     pub(super) fn begin_run(&mut self, id: u64, revision: u64, is_cold_start: bool) -> Vec<u8> {
         self.history.begin_run(id, revision, is_cold_start);
         if self.history.branch == id {
@@ -33,7 +35,7 @@ impl Recorded {
     }
 }
 
-/// What a check has compared.
+/// The kind of data that a check has compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Compared {
@@ -42,7 +44,7 @@ pub(crate) enum Compared {
     Region,
 }
 
-/// Differences that a check has found. Any client may read this, so it names no item.
+/// A difference that a check has found. It names no item, because any client may read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Finding {
     pub(crate) kind: Compared,
@@ -52,24 +54,26 @@ pub(crate) struct Finding {
     pub(crate) is_mended: bool,
 }
 
-/// The value [`CHECKED`].
+/// The contents of the control plane's value [`CHECKED`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Checked {
-    /// Indexes and regions have been compared since this era began, and since this cold start.
+    /// The era and the cold start that the last comparison of indexes and regions covers. The
+    /// comparison was made after both began.
     pub(crate) covers: (Era, u64),
-    /// When the last check of everything ended, in milliseconds since 1970.
+    /// When the last full check ended, in milliseconds since 1970.
     pub(crate) finished_ms: u64,
     pub(crate) findings: Vec<Finding>,
 }
 
 impl Registry {
-    /// The cluster's era, as far as the cache knows.
+    /// Returns the cluster's era according to the cache.
     pub(crate) fn era(&self) -> Era {
         Era::of(self.revision())
     }
 
-    /// Whether every node takes part in noticing rollbacks, and can compare and mend data.
+    /// Returns whether the feature level guarantees that every node detects rollbacks, and can
+    /// compare and repair data.
     pub(crate) fn has_history(&self) -> bool {
         self.node().cluster().identity().level >= FeatureLevel::SIXTH
     }
@@ -78,23 +82,27 @@ impl Registry {
         self.value(CHECKED).and_then(|it| serde_json::from_slice(&it.1).ok()).unwrap_or_default()
     }
 
-    /// What [`Checked::covers`] should be.
+    /// Returns the current era and cold start, which [`Checked::covers`] equals when the checks are
+    /// up to date.
     pub(crate) fn to_be_covered(&self) -> (Era, u64) {
         (self.era(), self.recorded().history.cold_start)
     }
 
-    /// Whether indexes and regions have not been compared since the last rollback or stop of all nodes.
+    /// Returns whether indexes and regions still have to be compared after the last rollback, or
+    /// after the last time that all nodes were stopped.
     pub(crate) fn may_have_gone_back(&self) -> bool {
         self.checked().covers != self.to_be_covered()
     }
 
-    /// Whether the cluster has gone back, and its indexes and regions have not been rebuilt yet.
+    /// Returns whether the cluster has been rolled back and its indexes and regions have not been
+    /// rebuilt yet.
     pub(crate) fn is_rebuilding(&self) -> bool {
         self.has_history() && self.checked().covers.0 < self.era()
     }
 
-    /// Has the control plane judge another cluster's mark of this one, and returns a mark of the present moment.
-    /// The cache is up to date afterwards.
+    /// Asks the control plane to check `mark`, another cluster's record of this cluster's history,
+    /// for evidence of a rollback. Returns a mark of the current state. On success, the cache is up
+    /// to date.
     pub(crate) async fn vouch(&self, mark: Option<Mark>) -> Option<Mark> {
         let Response::Vouched(now) = self.ask(&Request::Vouch(mark), ASK_TIMEOUT).await? else {
             return None;
@@ -102,7 +110,8 @@ impl Registry {
         self.refresh().await.then_some(now)
     }
 
-    /// Ends an era in which something has gone back. Returns whether a later era has begun.
+    /// Asks the control plane to end an era in which a rollback was detected. Returns whether a
+    /// later era has begun.
     pub(crate) async fn end_era(&self, era: Era) -> bool {
         self.has_history()
             && matches!(self.ask(&Request::EndEra(era), ASK_TIMEOUT).await, Some(Response::Done))

@@ -1,7 +1,8 @@
 //! The leader of the control group: it runs the planner, commits its updates and sends its orders.
 //!
-//! Reports and requests change the planner at once. A request is answered when the update that holds its
-//! effect is committed. If an update fails, the planner is dropped and made anew from the stored state.
+//! Reports and requests change the planner's state immediately, but a request is answered only when
+//! the update that contains its effect is committed. If an update fails, the planner is dropped,
+//! and a new one is created from the stored state.
 
 use super::Node;
 use super::Registry;
@@ -29,32 +30,32 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The most routes or partitions in one answer.
+/// The maximum number of routes or partitions in one answer.
 const PAGE: usize = 2048;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One planner, from its start to the first update that fails.
+/// The state of one planner. It lives until the leader's term ends or an update fails.
 struct PlannerState {
     node: Node,
     term: Term,
     home_groups: u32,
-    /// How many seeds this node's configuration has.
+    /// The number of seeds in this node's configuration.
     seeds: usize,
     /// The version of the cluster's settings that the planner follows.
     settings: Cell<u64>,
     started: Instant,
     planner: RefCell<Planner>,
-    /// The committed part of what nodes cache.
+    /// The committed state of the overview, which is the data that nodes cache.
     overview: RefCell<Overview>,
     /// The committed revision.
     committed: Cell<u64>,
-    /// The cluster's history, with the run of this planner.
+    /// The cluster's history, including the run of this planner.
     history: History,
-    /// The era that must begin, once there is evidence of a rollback.
+    /// The era that must begin next. It is set when there is evidence of a rollback.
     next_era: Cell<Option<Era>>,
     has_ended: Cell<bool>,
-    /// One of these two has changed.
+    /// Notified when `committed` or `has_ended` changes.
     progress: Notify,
     work: Notify,
 }
@@ -115,7 +116,7 @@ fn leading_term(node: &Node) -> Option<Term> {
     (status.role == Role::Leader).then_some(status.term)
 }
 
-/// Commits an entry without an effect. Afterwards the local replica has applied all earlier ones.
+/// Commits a no-op entry. On success, the local replica has applied all earlier entries.
 async fn barrier(node: &Node) -> Option<()> {
     let no_op = ringleader_state::NodeState::no_op()?;
     matches!(node.write_here(GroupId::CONTROL, no_op).await, Outcome::Done(_)).then_some(())
@@ -135,7 +136,8 @@ async fn start_planner(node: &Node, policy: Policy) -> Option<Planner> {
     }
 }
 
-/// Adds the run of a new planner to the cluster's history, with that planner's first update.
+/// Adds the run of a new planner to the cluster's history. The change is committed with that
+/// planner's first update.
 fn begin_run(planner: &mut Planner, is_cold_start: bool) -> History {
     let (state, id) = (planner.state(), Random::seeded().next());
     let value = state.values.get(HISTORY);
@@ -153,8 +155,10 @@ impl PlannerState {
         Tick(self.started.elapsed().as_micros().try_into().unwrap_or(u64::MAX))
     }
 
-    /// Whether this planner was still the current one when the call began. Unlike a barrier, a strong read leaves no
-    /// entry, so routers that poll do not keep the log growing.
+    /// Returns whether this planner was still the current one when the call began.
+    ///
+    /// The check uses a strong read instead of a barrier. A read adds no log entry, so polling
+    /// routers do not make the log grow.
     async fn is_confirmed(&self) -> bool {
         let Ok(read) = codec::encode_read(&Read::Applied, FeatureLevel::THIRD) else {
             return false;
@@ -164,7 +168,8 @@ impl PlannerState {
             && !self.has_ended.get()
     }
 
-    /// Gives the planner the `copies` in its own state. The first step for a new value is then committed with that value, or later.
+    /// Passes the `copies` setting from the planner's own state to the planner. Because the value
+    /// comes from that state, no step for a new value is committed before the value itself.
     fn follow_settings(&self) {
         let mut planner = self.planner.borrow_mut();
         let Some(value) = planner.state().values.get(agreed::KEY) else { return };
@@ -203,7 +208,8 @@ impl PlannerState {
                     self.node.send(*node, PeerService::ControlOrders.into(), encode(orders));
                 }
             } else if let Some(era) = self.next_era.get() {
-                // This fails if the evidence only showed that another planner has taken over.
+                // The commit fails if the apparent rollback only meant that another planner has
+                // taken over.
                 let update = era.begin(self.planner.borrow().state());
                 if self.commit(&update).await {
                     tracing::error!(
@@ -216,7 +222,7 @@ impl PlannerState {
             if self.planner.borrow().has_work() {
                 tokio::task::yield_now().await;
             } else {
-                // The timeout is for the planner's timers.
+                // Wake up periodically even without work, so that the planner's timers fire.
                 let _ = timeout(POLL_INTERVAL, self.work.notified()).await;
             }
         }
@@ -233,7 +239,7 @@ impl PlannerState {
         took_effect
     }
 
-    /// Makes a change, and answers once it is committed.
+    /// Applies a change to the planner, and returns the response once the change is committed.
     async fn change<T>(
         &self,
         change: impl FnOnce(&mut Planner) -> Result<T, Refusal>,
@@ -243,7 +249,7 @@ impl PlannerState {
         self.follow_settings();
         let revision = self.planner.borrow().pending_revision();
         self.work.notify_one();
-        // A refusal waits too: it may rest on an update that is not committed.
+        // Wait even for a refusal, because it may be based on an update that is not committed yet.
         while self.committed.get() < revision {
             if self.has_ended.get() {
                 return Response::Unknown;
@@ -253,7 +259,8 @@ impl PlannerState {
         result.map_or_else(Response::Refused, answer)
     }
 
-    /// Ends this planner in favour of a new era. The sender asks again, and reaches the next planner.
+    /// Ends this planner so that a new era can begin. The `NotLeader` response makes the sender
+    /// retry, and the retry reaches the next planner.
     fn begin_era(&self, era: Era) -> Response {
         self.next_era.update(|it| it.max(Some(era)));
         self.work.notify_one();
@@ -334,7 +341,8 @@ impl PlannerState {
     }
 
     fn take_report(&self, report: NodeReport, known: u64) -> Response {
-        // Orders and the overview must reach a node that has only just joined.
+        // Record the sender's address, so that orders and the overview can reach a node that has
+        // only just joined.
         if let Some(info) = report.info.as_ref().filter(|_| report.node != self.node.id()) {
             self.node.set_address(report.node, info.peer_address.clone());
         }
@@ -343,8 +351,8 @@ impl PlannerState {
         Response::Reported { is_in_sequence, changes: self.overview.borrow().since(known) }
     }
 
-    /// Counts the groups, unless this planner has ended. A new planner first waits for reports, or it would take every group
-    /// for leaderless.
+    /// Takes a census, or returns `None` if this planner has ended. A new planner first waits for
+    /// the nodes' reports, because without them it would consider every group leaderless.
     async fn census(&self, evidence: &Evidence) -> Option<Box<Census>> {
         let has_reported = |&node| self.planner.borrow().census_of_node(node).1;
         while self.started.elapsed() < super::REPORT_INTERVAL_MAX * 2
@@ -389,7 +397,7 @@ impl PlannerState {
     }
 }
 
-/// Logs a decision.
+/// Logs a committed decision of the planner.
 fn log(record: &Record) {
     if let Record::Node(node) = record {
         let (id, state, info) = (node.id.0, node.state, &node.info);

@@ -1,6 +1,7 @@
-//! What nodes and routers say to the leader of the control group, and its answers.
+//! The requests that nodes and routers send to the leader of the control group, and the leader's
+//! responses.
 //!
-//! The order of variants and fields is the wire form.
+//! The order of the variants and fields is part of the wire format.
 
 use super::census::{Census, Evidence, Outlook};
 use bytes::Bytes;
@@ -23,7 +24,7 @@ pub(crate) enum Request {
         report: NodeReport,
         known: u64,
     },
-    /// Asks for every change that was committed before.
+    /// Asks for every change that was committed before this request.
     Refresh {
         known: u64,
     },
@@ -53,16 +54,20 @@ pub(crate) enum Request {
     Partitions {
         from: GroupId,
     },
-    /// A leader of an earlier release answers [`Response::Unknown`].
+    /// Asks for a census of all groups. A leader of an earlier release answers
+    /// [`Response::Unknown`].
     Census(Evidence),
-    /// A request of a sender whose cache has this mark. This and the following requests need feature level 6.
+    /// Another request, together with the history mark of the sender's cache. This and the
+    /// following requests need feature level 6.
     Marked(Mark, Box<Request>),
-    /// Asks for a mark of the present moment, after the leader has judged the given one.
+    /// Asks the leader to check the given mark for evidence of a rollback, and to return a mark of
+    /// the current state.
     Vouch(Option<Mark>),
-    /// Says that something has gone back in this era.
+    /// Reports that a rollback was detected in this era.
     EndEra(Era),
-    /// A report with the node's free space. A leader of an earlier release answers [`Response::Unknown`] to this and the
-    /// following requests, and is then sent the plain form.
+    /// A report that includes the node's free space. A leader of an earlier release answers
+    /// [`Response::Unknown`] to this and the following requests. The sender then falls back to the
+    /// older request.
     ReportWithRoom {
         report: NodeReport,
         known: u64,
@@ -75,9 +80,11 @@ pub(crate) enum Request {
 /// The leader's answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
-    /// The request had no effect. This node may lead.
+    /// The receiver is not the leader, and the request had no effect. The id, if present, is a hint
+    /// at the leader.
     NotLeader(Option<NodeId>),
-    /// The leader lost its leadership while it committed the request.
+    /// The outcome is unknown: the leader lost its leadership while it was committing the request,
+    /// or did not understand it.
     Unknown,
     Refused(Refusal),
     Done,
@@ -109,7 +116,8 @@ pub(crate) enum Response {
     Outlook(Box<Census>, Outlook),
 }
 
-/// The wire form. One that would be too long is empty, which no receiver understands.
+/// Encodes a message. A message that would be too long is logged and encoded as empty bytes, which
+/// every receiver rejects.
 pub(crate) fn encode<T: Serialize>(message: &T) -> Bytes {
     let encoded = codec::encode(message, COMMAND_LENGTH_MAX);
     encoded

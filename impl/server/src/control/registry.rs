@@ -1,4 +1,5 @@
-//! A node's cache of the control plane's nodes, home groups and values, and its way to the control leader.
+//! The registry: a node's cache of the control plane's nodes, home groups and values, and its
+//! client for requests to the control leader.
 //!
 //! The cache is kept in the store, so a node that restarts while the control group is down still has it.
 
@@ -17,15 +18,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The store's record of the cache.
+/// The key of the record in which the store keeps the cache.
 const RECORD: &[u8] = b"coverview";
 
-/// How long a request looks for a leader: several elections.
+/// How long a request searches for the leader. This is long enough for several elections.
 pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SEARCH_DELAY: Duration = Duration::from_millis(50);
 
-/// The most nodes that one search for the leader asks.
+/// The maximum number of nodes that one search for the leader asks.
 const SEARCH_NODES_MAX: usize = 8;
 
 /// Why a value was not written.
@@ -35,12 +36,12 @@ pub(crate) enum PutError {
     Conflict,
     #[error("the value is too long")]
     TooLarge,
-    /// The value may have been written all the same.
+    /// The control plane did not answer. The value may have been written anyway.
     #[error("the control plane does not answer")]
     Unavailable,
 }
 
-/// Clones share the cache.
+/// A handle to the cache of the control plane's state. Clones share the cache.
 #[derive(Clone)]
 pub(crate) struct Registry(Rc<Shared>);
 
@@ -49,15 +50,16 @@ struct Shared {
     presumed: Vec<NodeRecord>,
     overview: RefCell<Overview>,
     revision: watch::Sender<u64>,
-    /// The decoded history in `overview`.
+    /// The history stored in `overview`, in decoded form.
     recorded: RefCell<Recorded>,
     /// Whether any control leader has answered this process.
     has_heard: Cell<bool>,
     /// When a control leader last brought the cache up to date.
     updated: Cell<Option<Instant>>,
-    /// The node that answered last.
+    /// The node that most recently answered as the control leader.
     leader: Cell<Option<NodeId>>,
-    /// Counts searches, so that each begins with another node.
+    /// The number of searches for the leader so far. It makes each search begin with a different
+    /// node.
     searches: Cell<usize>,
 }
 
@@ -66,7 +68,8 @@ fn recorded_in(overview: &Overview) -> Recorded {
 }
 
 impl Registry {
-    /// The registry of a node or router. `presumed` stands in for nodes of which it has no record.
+    /// Creates the registry of a node or router. The records in `presumed` are used for nodes that
+    /// the control plane has not reported.
     pub(crate) fn new(node: Node, presumed: Vec<NodeRecord>) -> Self {
         let stored = node.store().and_then(|it| it.record(RECORD));
         let overview: Overview = stored.and_then(|it| decode(&it)).unwrap_or_default();
@@ -89,7 +92,7 @@ impl Registry {
         &self.0.node
     }
 
-    /// Every node, in the order of their ids.
+    /// Returns every node, in the order of their ids.
     pub(crate) fn nodes(&self) -> Vec<NodeRecord> {
         let mut nodes = self.0.overview.borrow().nodes.clone();
         for node in &self.0.presumed {
@@ -98,19 +101,21 @@ impl Registry {
         nodes.into_values().collect()
     }
 
-    /// How many reachable nodes take new storage replicas, as far as the control plane has said.
+    /// Returns the number of reachable nodes that accept new storage replicas, according to the
+    /// cache.
     pub(super) fn storage_nodes(&self) -> usize {
         let overview = self.0.overview.borrow();
         let active = overview.nodes.values().filter(|it| it.state == NodeState::Active);
         active.filter(|it| it.info.weight > 0 && self.0.node.is_reachable(it.id)).count()
     }
 
-    /// The record of a home group or of the control group.
+    /// Returns the record of a home group or of the control group.
     pub(crate) fn group(&self, group: GroupId) -> Option<GroupRecord> {
         self.0.overview.borrow().groups.get(&group).cloned()
     }
 
-    /// The nodes with a storage replica of a home group or of the control group, if they are known.
+    /// Returns the nodes with a storage replica of a home group or of the control group, if they
+    /// are known.
     pub(crate) fn nodes_of(&self, group: GroupId) -> Vec<NodeId> {
         self.0
             .overview
@@ -121,7 +126,8 @@ impl Registry {
             .unwrap_or_default()
     }
 
-    /// The revision of the cache. It is 0 until the control plane has answered once.
+    /// Subscribes to the revision of the cache. The revision is 0 until the control plane has
+    /// answered once.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.0.revision.subscribe()
     }
@@ -130,12 +136,12 @@ impl Registry {
         *self.0.revision.borrow()
     }
 
-    /// The history of the cluster.
+    /// Returns the cached history of the cluster.
     pub(crate) fn recorded(&self) -> Ref<'_, Recorded> {
         self.0.recorded.borrow()
     }
 
-    /// Whether any control leader has answered this process.
+    /// Returns whether any control leader has answered this process.
     pub(super) fn has_heard(&self) -> bool {
         self.0.has_heard.get()
     }
@@ -145,24 +151,24 @@ impl Registry {
         self.0.updated.get()
     }
 
-    /// The control leader that has answered last.
+    /// Returns the node that most recently answered as the control leader.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.0.leader.get()
     }
 
-    /// The whole cache.
+    /// Returns a copy of the whole cache.
     pub(crate) fn cached(&self) -> Overview {
         self.0.overview.borrow().clone()
     }
 
-    /// The version and the content of a value.
+    /// Returns the version and the content of a value.
     pub(crate) fn value(&self, key: &str) -> Option<(u64, Vec<u8>)> {
         let overview = self.0.overview.borrow();
         let value = overview.values.get(key)?;
         Some((value.version, value.bytes.clone()?))
     }
 
-    /// The version of a value, or 0 if it is absent.
+    /// Returns the version of a value, or 0 if the value is absent.
     pub(crate) fn version(&self, key: &str) -> u64 {
         self.0
             .overview
@@ -173,8 +179,8 @@ impl Registry {
             .map_or(0, |it| it.version)
     }
 
-    /// Brings the cache up to date with everything that was committed before. Returns false if the control
-    /// plane does not answer.
+    /// Updates the cache with everything that was committed before this call. Returns `false` if
+    /// the control plane does not answer.
     pub(crate) async fn refresh(&self) -> bool {
         let answer = self.ask(&Request::Refresh { known: self.revision() }, ASK_TIMEOUT).await;
         let Some(Response::Changes(changes)) = answer else { return false };
@@ -182,8 +188,9 @@ impl Registry {
         true
     }
 
-    /// Writes or deletes a value that has the expected version, which is 0 for an absent one. Returns its
-    /// new version. After a success or a conflict the cache has the current value.
+    /// Writes or deletes a value if its version is `expected`, and returns the new version. An
+    /// absent value has version 0. After a success or a conflict, the cache holds the current
+    /// value.
     pub(crate) async fn put(
         &self,
         key: &str,
@@ -202,7 +209,8 @@ impl Registry {
         }
     }
 
-    /// Takes in what the leader has sent.
+    /// Merges the changes that the leader has sent into the cache, and writes the cache to the
+    /// store.
     pub(super) fn learn(&self, changes: Option<Overview>) {
         self.0.updated.set(Some(Instant::now()));
         let Some(changes) = changes.filter(|it| it.revision > self.revision()) else { return };
@@ -227,12 +235,12 @@ impl Registry {
         self.0.revision.send_replace(revision);
     }
 
-    /// Gives a new store this cache.
+    /// Writes the cache to `store`, which may be a new store that a repair is building.
     pub(crate) fn copy_to(&self, store: &ringleader_storage::store::Store) {
         store.set_record(RECORD, Some(&encode(&*self.0.overview.borrow())));
     }
 
-    /// Stops dialling the nodes that were drained and have been switched off since.
+    /// Stops dialing the nodes that were drained and have since been switched off.
     pub(super) fn forget_removed(&self) {
         let node = &self.0.node;
         for other in self.0.overview.borrow().nodes.values() {
@@ -242,7 +250,7 @@ impl Registry {
         }
     }
 
-    /// Dials every node at the address that the cache has.
+    /// Sets every node's address to the one in the cache.
     pub(super) fn restore_addresses(&self) {
         self.connect(&self.0.overview.borrow());
     }
@@ -250,7 +258,7 @@ impl Registry {
     fn connect(&self, overview: &Overview) {
         let node = &self.0.node;
         for other in overview.nodes.values().filter(|it| it.id != node.id()) {
-            // A removed node stays known while it is connected: it may be made active again.
+            // Keep a removed node as long as it is connected, because it may be made active again.
             if other.state == NodeState::Removed && !node.is_reachable(other.id) {
                 node.forget(other.id);
             } else if !other.info.peer_address.is_empty() {
@@ -259,8 +267,8 @@ impl Registry {
         }
     }
 
-    /// The answer of the control leader, or `None` if none came in time. A request that a leader may have
-    /// seen is not sent again.
+    /// Finds the control leader, sends it a request and returns its response, or `None` if none
+    /// arrives within `wait`. A request that a leader may have received is never sent again.
     pub(crate) async fn ask(&self, request: &Request, wait: Duration) -> Option<Response> {
         let (request, deadline) =
             (self.marked(request), Instant::now() + crate::system::paced(wait));
@@ -298,7 +306,8 @@ impl Registry {
         }
     }
 
-    /// Returns all partitions, from a request that every control leader understands. Each page may take `wait`.
+    /// Returns all partitions, using a request that control leaders of every release understand.
+    /// `wait` is the timeout for each page.
     pub(crate) async fn partitions(
         &self,
         wait: Duration,
@@ -313,7 +322,8 @@ impl Registry {
         Some(all)
     }
 
-    /// Encodes a request, with the mark of the cache if the answer goes into the cache.
+    /// Encodes a request. If the response will be merged into the cache, attaches the cache's
+    /// history mark, so that the leader can detect a rollback.
     fn marked(&self, request: &Request) -> Bytes {
         let is_cached = matches!(
             request,
@@ -330,7 +340,7 @@ impl Registry {
         )
     }
 
-    /// The nodes to ask for the leader, the likeliest last.
+    /// Returns the nodes to ask in a search for the leader, with the most likely one last.
     fn candidates(&self) -> Vec<NodeId> {
         let node = &self.0.node;
         let turn = self.0.searches.replace(self.0.searches.get().wrapping_add(1));

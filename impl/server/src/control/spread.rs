@@ -1,11 +1,13 @@
-//! Spreads small tables over added nodes. The control plane moves only partitions, so a home group detaches the
-//! tables beyond its share.
+//! Spreads small tables over the nodes that have been added to a cluster. The control plane can
+//! move only partitions, so a home group keeps its share of the tables and detaches the others into
+//! partitions.
 
 use ringleader_core::control::{Cut, Extent, LeaderReport};
 use std::collections::BTreeSet;
 
-/// Asks to detach all but one in `nodes` of a home group's tables, with their global indexes, if some of these nodes
-/// hold no copy of the group.
+/// Marks the surplus tables of a home group, with their global indexes, to be detached. The group
+/// keeps `1 / nodes` of its tables. Does nothing unless some of the `nodes` storage nodes hold no
+/// copy of the group.
 pub(super) fn detach_surplus(
     home: &mut LeaderReport,
     nodes: usize,

@@ -1,4 +1,4 @@
-//! The size and the load from which a partition splits.
+//! The size and load thresholds at which a partition splits.
 
 use ringleader_core::load::SplitPolicy;
 
@@ -8,7 +8,8 @@ const SUSTAIN_MS: u64 = 10_000;
 /// The default load threshold, in requests per second: about half the puts that one leader can take.
 const LOAD: u64 = 20_000;
 
-/// Up to this many nodes, each applies every write, so by default nothing splits for load.
+/// The usual number of replicas. In a cluster of up to this many nodes, every node applies every
+/// write, so splitting for load is off by default.
 pub(super) const REPLICAS: usize = 3;
 
 /// The settings `split_bytes`, `split_load` and `rebalance`. 0 turns a threshold off.
@@ -20,12 +21,12 @@ pub(super) struct Thresholds {
 }
 
 impl Thresholds {
-    /// Whether small tables leave their home group when nodes are added.
+    /// Returns whether small tables leave their home group when nodes are added.
     pub(super) fn spreads(self) -> bool {
         self.rebalance && self.bytes > 0
     }
 
-    /// The policy of a cluster in which so many nodes can hold data.
+    /// Returns the split policy for a cluster in which `nodes` nodes can hold data.
     pub(super) fn policy(self, nodes: usize) -> SplitPolicy {
         let limit = |setting: u64| if setting == 0 { u64::MAX } else { setting };
         let load = self.load.unwrap_or(if nodes > REPLICAS { LOAD } else { 0 });

@@ -1,4 +1,5 @@
-//! Whether requests must be signed, which the cluster decides as well as the node.
+//! Decides whether this server serves clients, and whether their requests must be signed. Both the
+//! node's configuration and the cluster's settings have a say.
 
 use super::state::Server;
 use crate::access::Caller;
@@ -10,13 +11,15 @@ use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
-/// Why a node that has just started cannot check a request.
+/// The error message of a node that has just started, and does not know yet whether requests must
+/// be signed.
 pub(super) const NOT_REACHED: &str = "this node has not reached its cluster yet";
 
 pub(super) const NO_CREDENTIALS: &str =
     "the cluster requires signed requests, and this server has no credentials to check them";
 
-/// How a native connection signed in. It is checked again after the credentials file has changed.
+/// The credentials with which a native connection signed in. They are verified again after the
+/// credentials file has changed.
 pub(super) struct SignIn {
     pub(super) access_key: Arc<str>,
     session_token: Option<String>,
@@ -53,24 +56,28 @@ impl Server {
         self.keys.verifier.get().is_some()
     }
 
-    /// Holds a request back while a server without credentials finds out whether it may serve.
+    /// Delays a request until a server without credentials has learned whether the cluster requires
+    /// signatures.
     pub(super) async fn await_settings(&self) {
         if !self.settings.is_known() && !self.has_credentials() {
             Box::pin(self.settings.await_known()).await;
         }
     }
 
-    /// Whether clients are served at all.
+    /// Checks whether this server serves clients at all, and publishes the result to the front-end
+    /// threads.
     pub(super) fn check_open(&self) -> Result<(), ApiError> {
         let result = self.check_serves_clients().and_then(|()| self.verifier().map(drop));
-        // A store for each request would take the cache line from the other threads.
+        // Store only on a change. A store for every request would invalidate the cache line for the
+        // other threads.
         if self.shared.is_open.load(Relaxed) != result.is_ok() {
             self.shared.is_open.store(result.is_ok(), Relaxed);
         }
         result
     }
 
-    /// Holds a request back while this server finds out whether its region was evacuated in its absence.
+    /// Delays a request until this server has learned whether its region was evacuated while the
+    /// server was away. Fails if so.
     pub(super) async fn confirm_open(&self) -> Result<(), ApiError> {
         if !self.global.holds_clients() {
             return Ok(());
@@ -112,7 +119,8 @@ impl Server {
         self.keys.verifier.get().is_some_and(|it| it.knows(access_key))
     }
 
-    /// What checks signatures, or `None` if requests need none.
+    /// Returns the signature verifier, or `None` if requests need no signature. Fails if the server
+    /// has no credentials and may not accept unsigned requests.
     pub(super) fn verifier(&self) -> Result<Option<Arc<Verifier>>, ApiError> {
         let why = match self.keys.verifier.get() {
             None if !self.serves_clients => "this storage node has no credentials to check it with",

@@ -1,8 +1,11 @@
 //! The routes for operators and their tools.
 //!
-//! Health, status, partitions and metrics are open to every client: they name tables and show no item. The flight
-//! recording, backups, drains and changes of members are administrative: they are served to clients on the node's own
-//! machine, never to a web page, and with `credentials` only if they are signed with a key that has their action.
+//! Health, status, partitions and metrics are open to every client, because they show table names
+//! but no items.
+//!
+//! The flight recording, backups, drains and membership changes are *administrative* routes. They
+//! are served only to clients on the node's own machine, and never to a web page. If `credentials`
+//! is set, the request must also be signed with a key that is allowed the route's action.
 
 mod backups;
 mod capacity;
@@ -35,8 +38,9 @@ use ringleader_core::host::GroupId;
 pub(super) const ACCESS: &str = "/ringleader/access";
 
 impl Server {
-    /// Whether an evacuation fails the `/readyz` with this query. A load balancer must send clients elsewhere, but
-    /// replication and rollouts go on.
+    /// Returns whether `/readyz` with this query should fail because the region is evacuated. A
+    /// load balancer must then send clients elsewhere. Replication and rollouts continue, and their
+    /// probes pass `exclude=evacuation`.
     fn is_evacuated_for(&self, query: Option<&str>) -> bool {
         self.global.is_evacuated() && query != Some("exclude=evacuation")
     }

@@ -1,5 +1,6 @@
-//! Bounds the memory of answers that are being put together. A request reserves room for the longest answer
-//! that it can have before it is executed, so a refusal has no effect.
+//! Limits the memory used by responses that are being assembled. Before a request is executed, it
+//! reserves memory for the longest response that it could have. A request that is refused for lack
+//! of memory therefore has had no effect.
 
 use super::pool::{Party, Pool, Room};
 use super::tables::tables_of;
@@ -8,24 +9,27 @@ use ringleader_api::{ApiError, Call, ErrorKind, Request};
 use std::sync::Arc;
 use tokio::time::timeout;
 
-/// Items of the largest size in a page of 1 MiB, a transaction of 4 MiB and a batch of 16 MiB.
+/// The number of maximum-size items that fit into a page of 1 MiB. The next two constants are the
+/// same for a transaction of 4 MiB and a batch of 16 MiB.
 const PAGE: usize = 3;
 const TRANSACTION: usize = 10;
 const BATCH: usize = 40;
 
 pub(super) struct AnswerMemory {
-    /// For reads that need no leader. They must not wait for requests that wait for one.
+    /// The pool for reads that need no leader. It is separate so that they are not blocked by
+    /// requests that are waiting for a leader.
     leaderless: Arc<Pool>,
     other: Arc<Pool>,
 }
 
-/// Whether an eventually consistent read needs a leader all the same.
+/// Whether a read needs a leader even though it is eventually consistent.
 #[derive(Clone, Copy)]
 pub(super) enum NeedsLeader<'a> {
     No,
-    /// It has a session token.
+    /// The read needs a leader because it has a session token.
     Yes,
-    /// A cache fills its entries from leaders. The function says whether the read is a hit.
+    /// The read needs a leader on a cache miss, because the cache is filled from leaders. The
+    /// function returns whether the read is a hit.
     UnlessCached(&'a dyn Fn() -> bool),
 }
 
@@ -34,7 +38,8 @@ impl AnswerMemory {
         Self { leaderless: Pool::new(ANSWER_ITEMS_MAX), other: Pool::new(ANSWER_ITEMS_MAX) }
     }
 
-    /// Reserves room for the answer to a call. `user` is the key of a user, and `None` for the root.
+    /// Reserves memory for the response to a call. `user` is the caller's access key, or `None` for
+    /// the root user.
     pub(super) async fn reserve(
         &self,
         call: &Call,
@@ -52,7 +57,8 @@ impl AnswerMemory {
         if let Some(room) = pool.try_take(&parties, items) {
             return Ok(Some(room));
         }
-        // Only now, so that a hit is usually looked up once.
+        // Check the cache only when the pool is short of memory, so that a hit is usually looked up
+        // only once.
         if is_eventual && matches!(needs_leader, NeedsLeader::UnlessCached(is_hit) if is_hit()) {
             pool = &self.leaderless;
         }
@@ -63,8 +69,9 @@ impl AnswerMemory {
     }
 }
 
-/// How many items of the largest size the answer may hold, and whether the call is an eventual read. An
-/// operation on one item does not count: the number of connections bounds those.
+/// Returns how many maximum-size items the response may hold, and whether the call is an eventually
+/// consistent read. Single-item operations count as zero, because the limit on connections already
+/// bounds their memory.
 fn longest_answer(call: &Call) -> (usize, bool) {
     let request = if let Call::Request(request) = call { Some(request) } else { None };
     match (request, call.operation()) {
@@ -76,7 +83,8 @@ fn longest_answer(call: &Call) -> (usize, bool) {
         }
         (Some(Request::TransactGetItems(all)), _) => (all.gets.len().min(TRANSACTION), false),
         (_, "BatchExecuteStatement" | "ExecuteTransaction") => (TRANSACTION, false),
-        // A cancelled transaction may return more, but few are cancelled with large items.
+        // A canceled transaction may return more than a page, but that is rare: it takes several
+        // large items.
         (_, "ExecuteStatement" | "TransactWriteItems") => (PAGE, false),
         _ => (0, false),
     }

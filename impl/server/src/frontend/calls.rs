@@ -1,7 +1,8 @@
-//! Takes a parsed API call to the protocol thread, and its output back.
+//! Carries a parsed API call to the protocol thread, and its output back to the front-end thread.
 //!
-//! A call usually gets a task there. A read that memory answers and a short write of one item get none: a task's state
-//! takes kilobytes, which have left the processor's cache by the time that a write commits.
+//! A call usually runs in its own task on the protocol thread. Reads that are answered from memory
+//! and short single-item writes run without a task. A task's state takes kilobytes, which would be
+//! evicted from the CPU cache by the time a write commits.
 
 use super::front::{Back, Front, Way};
 use super::output::{Content, Output};
@@ -20,20 +21,20 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// What the front end knows about a call beside its content.
+/// The metadata that the front end sends along with a call.
 pub(super) struct Envelope {
     pub(super) from: Requester,
     pub(super) verdict: Option<Verdict>,
     pub(super) host: Option<HeaderValue>,
     pub(super) invocation: Option<HeaderValue>,
-    /// The text of its session token.
+    /// The text of the request's session token.
     pub(super) session: Option<String>,
 }
 
 pub(super) struct Answered {
     pub(super) output: Result<Output, ApiError>,
     pub(super) verdict: Option<Verdict>,
-    /// The next token of its session.
+    /// The session token to return to the client.
     pub(super) session: Option<String>,
 }
 
@@ -49,22 +50,23 @@ impl From<ApiError> for Answered {
     }
 }
 
-/// A call that has begun.
+/// The future for the result of a call that has been submitted.
 pub(super) type Pending<'a> = Either<
     LocalBoxFuture<'a, Result<Answered, oneshot::error::RecvError>>,
     oneshot::Receiver<Answered>,
 >;
 
-/// The way to a waiting connection.
+/// The channel through which a result reaches the waiting connection.
 struct Reply {
     sender: oneshot::Sender<Answered>,
     client: Arc<Client>,
 }
 
-/// The writes without a task that one front-end thread waits for. The limit on connections bounds them.
+/// The pending writes of one front-end thread that have no task. Their number is bounded by the
+/// limit on connections.
 pub(super) struct Writes {
     pipe: Pipe,
-    /// By their numbers in the pipe.
+    /// The pending writes, indexed by their numbers in the pipe.
     open: RefCell<Vec<Option<Write>>>,
     free: RefCell<Vec<usize>>,
 }
@@ -100,7 +102,8 @@ impl Writes {
 }
 
 impl Front {
-    /// Begins a call. One that has crossed threads goes on if the connection closes.
+    /// Submits a call. Once a call has been passed to another thread, it runs to completion even if
+    /// the connection closes.
     pub(super) fn submit<'a>(
         &'a self,
         call: Call,
@@ -188,7 +191,7 @@ impl Back {
         }
     }
 
-    /// Answers the writes as they end, for ever.
+    /// Answers each write as it completes. Never returns.
     pub(super) async fn finish_writes(self: &Rc<Self>) {
         let mut ended = Vec::new();
         loop {
@@ -213,7 +216,8 @@ impl Back {
     }
 
     fn reply(&self, Reply { sender, client }: Reply, answered: Answered) {
-        // Sent from here, each result would wake the other thread.
+        // Send the result from the front-end thread, as part of a batch. Sending it from here would
+        // wake that thread once per result.
         self.outbox.push(Box::new(move |_| drop((sender.send(answered), client))));
     }
 

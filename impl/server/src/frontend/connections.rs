@@ -1,6 +1,8 @@
-//! The open client connections. One that waits for its client may be closed: when it has been idle for
-//! long, when another client needs its descriptor, or when unsent answers take too much memory. One whose
-//! request is being executed is never closed for being idle or in the way.
+//! Tracks the open client connections, and closes those that must go.
+//!
+//! A connection that is waiting for its client may be closed when it has been idle for a long time,
+//! when another client needs its descriptor, or when unsent responses take too much memory. A
+//! connection whose request is being executed is never closed for the first two reasons.
 
 use crate::limits::{CROWDED_IDLE_MIN, HEADER_TIMEOUT, UNSENT_BYTES_MAX};
 use std::collections::BTreeMap;
@@ -10,16 +12,16 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
-/// How many times within [`HEADER_TIMEOUT`] all connections are checked. A timer for each request would
-/// cost a fortieth of a read.
+/// How many times per [`HEADER_TIMEOUT`] all connections are checked for idleness. The alternative,
+/// a timer for each request, would add a fortieth to the cost of a read.
 const SWEEPS: u32 = 8;
 
-/// All connections, by the order in which they were accepted.
+/// The register of open connections, in the order in which they were accepted.
 #[derive(Default)]
 pub(super) struct Connections {
     open: Mutex<BTreeMap<u64, (Arc<State>, AbortHandle)>>,
     accepted: AtomicU64,
-    /// Bytes of long answers that wait for their clients.
+    /// The total size of the long responses that clients have not read yet.
     unsent: Arc<AtomicUsize>,
 }
 
@@ -31,9 +33,11 @@ struct State {
 #[derive(Clone, Copy)]
 struct Usage {
     is_busy: bool,
-    /// Whether a request was executed on it: with credentials, its client has signed.
+    /// Whether a request has been executed on the connection. If the server has credentials, this
+    /// means that the client has authenticated.
     was_used: bool,
-    /// When it was opened, or last began or ended a request.
+    /// The time of the connection's last activity: when it was opened, or last began or finished a
+    /// request.
     since: Instant,
 }
 
@@ -47,7 +51,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A connection's entry in the register, for as long as it is open.
+/// A connection's handle to its entry in the register. Dropping the handle removes the entry.
 pub(super) struct Activity {
     all: Weak<Connections>,
     number: u64,
@@ -55,19 +59,20 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    /// Says whether the node is executing a request of this connection.
+    /// Records whether the node is executing a request of this connection.
     pub(super) fn set_busy(&self, is_busy: bool) {
         let mut usage = locked(&self.state.usage);
         *usage = Usage { is_busy, was_used: usage.was_used || is_busy, since: Instant::now() };
     }
 
-    /// The client has sent something.
+    /// Records that the client has sent something.
     pub(super) fn touch(&self) {
         locked(&self.state.usage).since = Instant::now();
     }
 
-    /// Counts an answer as unsent until the result is dropped. If all of them are too much, the
-    /// connections whose clients have been silent longest are closed.
+    /// Counts a response as unsent until the returned guard is dropped. If the total exceeds
+    /// `UNSENT_BYTES_MAX`, closes the connections with unsent responses whose clients have been
+    /// silent longest.
     pub(super) fn hold(&self, bytes: usize) -> Unsent {
         let all = self.all.upgrade().unwrap_or_default();
         let counters = [Arc::clone(&all.unsent), Arc::clone(&self.state.unsent)];
@@ -89,7 +94,7 @@ impl Drop for Activity {
     }
 }
 
-/// An answer that its client has not read yet.
+/// A guard that accounts for a response that its client has not read yet.
 pub(super) struct Unsent {
     bytes: usize,
     counters: [Arc<AtomicUsize>; 2],
@@ -115,7 +120,8 @@ impl Connections {
         locked(&self.open).insert(number, (state, task));
     }
 
-    /// Closes the connection that is least likely to be missed, unless all were active just now.
+    /// Closes one idle connection, if there is one. It prefers a connection that has never executed
+    /// a request, and then the one that has been idle longest.
     pub(super) fn make_room(&self) {
         let mut open = locked(&self.open);
         let all = open.iter().map(|(number, (state, _))| (number, *locked(&state.usage)));
@@ -126,7 +132,7 @@ impl Connections {
         }
     }
 
-    /// Closes idle connections, for ever.
+    /// Periodically closes idle connections. Never returns.
     pub(super) async fn sweep(&self) {
         loop {
             sleep(HEADER_TIMEOUT / SWEEPS).await;
@@ -148,7 +154,8 @@ impl Connections {
             .filter(|&(.., bytes)| bytes > 0)
             .collect();
         holders.sort_unstable();
-        // Without those that were closed and have not ended yet.
+        // Recompute the total, because `self.unsent` still includes connections that were aborted
+        // and have not ended yet.
         let mut left: usize = holders.iter().map(|&(.., bytes)| bytes).sum();
         for (_, number, bytes) in holders {
             if left > UNSENT_BYTES_MAX

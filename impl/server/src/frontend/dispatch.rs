@@ -1,4 +1,5 @@
-//! Which layer answers a call: the cache and admission control where they are on, and otherwise the service itself.
+//! Dispatches a call to the layer that answers it: the cache and admission control if they are
+//! enabled, and otherwise the service directly.
 
 use super::output::Content;
 use super::state::{Context, Server};
@@ -14,7 +15,7 @@ impl Server {
         context: Context<'_>,
     ) -> Result<Content, ApiError> {
         let Call::Request(request) = call else {
-            // On the heap, so that the future of a request on items stays small.
+            // Box this future, so that the future of an item request stays small.
             return Box::pin(self.answer_uncommon(call, context)).await.map(Content::Json);
         };
         if matches!(request, Request::DescribeTable(_) | Request::DeleteTable(_)) {
@@ -28,7 +29,7 @@ impl Server {
         self.execute(request, context.caller).await.map(Content::from)
     }
 
-    /// Executes a request whose answer is no description of a table.
+    /// Executes a request whose response is not a table description.
     pub(super) async fn execute(
         &self,
         request: Request,
@@ -41,7 +42,7 @@ impl Server {
             .await
     }
 
-    /// The same if a cache or a session must learn what the request does.
+    /// Executes a request whose effects the cache or a session must track.
     async fn execute_tracked(&self, request: Request, caller: &Caller) -> Result<Answer, ApiError> {
         let (items, service) = (caller.items_of(&request), &*self.service);
         let answer = if let Some(cache) = &self.cache {
@@ -53,7 +54,7 @@ impl Server {
                 .map_or_else(|| service.router.clone(), |it| service.router.tracking(it));
             admission::execute(self.admission.as_ref(), service, &router, request).await
         };
-        // A failed condition shows something of its item too.
+        // A failed condition also reveals something about the item, so it counts for the session.
         let was_evaluated = answer.as_ref().err().is_none_or(|it| {
             matches!(it.kind(), ErrorKind::ConditionalCheckFailed | ErrorKind::TransactionCanceled)
         });

@@ -1,5 +1,6 @@
-//! The part of the server that speaks TLS and HTTP, and its way to the protocol thread. Each front-end thread has one.
-//! Without such threads, the protocol thread runs the same code and calls itself.
+//! The part of the server that handles TLS and HTTP, and its link to the protocol thread. Each
+//! front-end thread has one `Front`. If there are no front-end threads, the protocol thread runs
+//! the same code and calls the server directly.
 
 use super::calls::Writes;
 use super::relay::Outbox;
@@ -58,7 +59,8 @@ impl Front {
         (!self.is_on_protocol_thread()).then(|| self.precheck.borrow_mut())
     }
 
-    /// Has the protocol thread work for a client. Work that has crossed threads goes on if the connection closes.
+    /// Runs `work` for a client on the protocol thread. Once the work has been passed to another
+    /// thread, it runs to completion even if the connection closes.
     pub(super) async fn on_protocol_thread<T: Send + 'static>(
         &self,
         client: &Arc<Client>,
@@ -72,15 +74,16 @@ impl Front {
         outbox.push(Box::new(move |back| {
             back.spawn(async move |back| {
                 let result = work(&back.server, &client).await;
-                // Sent from here, each result would wake the other thread.
+                // Send the result from the front-end thread, as part of a batch. Sending it from
+                // here would wake that thread once per result.
                 back.outbox.push(Box::new(move |_| drop((reply.send(result), client))));
             });
         }));
         result.await.unwrap_or_else(|_| Err(ApiError::outcome_unknown()))
     }
 
-    /// Checks that clients are served, and all of a signature that does not depend on the body. The signature is for
-    /// `region`, or else for this one.
+    /// Checks that this server serves clients, and verifies the parts of the signature that do not
+    /// depend on the body. The signature must be for `region`, which defaults to the local region.
     pub(super) async fn claim(
         &self,
         region: Option<&str>,
@@ -97,7 +100,8 @@ impl Front {
         self.shared.claim_for(region, parts)
     }
 
-    /// Records a request that has not become a call, and returns the error for its client.
+    /// Writes the audit record of a request that was refused before it became a call, and returns
+    /// the error for the client.
     pub(super) async fn refuse(
         &self,
         client: &Arc<Client>,

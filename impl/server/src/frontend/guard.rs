@@ -1,4 +1,5 @@
-//! What stands between a parsed call and its execution: access control, and the checks of security settings.
+//! The checks between parsing a call and executing it: access control, and the validation of
+//! security settings.
 
 use super::output::Output;
 use super::session;
@@ -11,8 +12,10 @@ use ringleader_item::TableName;
 use ringleader_item::options::SecurityChange;
 use serde_json::Value;
 
-/// The table that a call may change, and whether it may get a policy. A client that changes a table has seen it, so it
-/// must no longer be served from an earlier table of that name.
+/// Returns the table that a call may change, and whether the call may attach a policy to it.
+///
+/// The caller uses this to invalidate cached data. A client that changes a table has seen that
+/// table, so it must not be served from an earlier table of the same name afterwards.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most calls change no table")]
 fn changed_table(call: &Call) -> Option<(TableName, bool)> {
     let name = match call {
@@ -30,7 +33,7 @@ fn changed_table(call: &Call) -> Option<(TableName, bool)> {
     Some((name.clone(), false))
 }
 
-/// The body of a request about backups, read as its coordinator will read it.
+/// Parses the body of a backup request in the same way as the backup coordinator will.
 async fn backup_body(call: &Call) -> Result<Value, ApiError> {
     let Call::Feature(request) = call else { return Ok(Value::Null) };
     let body = request.backup_body().unwrap_or(b"null").to_vec();
@@ -59,7 +62,8 @@ impl Server {
             let answer = self.call(call, context).await;
             if let Some((name, may_add_policy)) = changed {
                 self.access.tables.changed(&name, may_add_policy || self.cache.is_some());
-                // Programs often try to create a table that exists.
+                // Keep the cache if the request was refused, because programs often try to create a
+                // table that already exists.
                 let is_refused = answer
                     .as_ref()
                     .is_err_and(|it| it.status() < 500 && it.kind() != ErrorKind::ResourceNotFound);
@@ -85,7 +89,8 @@ impl Server {
         let enables =
             |it: &Value| it.is_object() && it["Enabled"] != false && it != &serde_json::json!({});
         let asks_for_encryption = match call {
-            // The other answer would show whether the table exists.
+            // Give a user the validation error directly. The error that the service would choose
+            // reveals whether the table exists.
             Call::Invalid { error, .. } if context.caller.from.is_user() => {
                 return Err(error.clone());
             }

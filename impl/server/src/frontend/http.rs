@@ -1,4 +1,5 @@
-//! HTTP on the API port: limits and origins for every request, then the route.
+//! HTTP on the API port. Checks the size limits and the origin of every request, and then routes
+//! it.
 
 mod api;
 pub(super) mod body;
@@ -33,10 +34,10 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-/// Names the request, in its answer.
+/// The response header that carries the request's id.
 static REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 
-/// Headers of an answer that a page from another origin may read.
+/// The response headers that a page from another origin may read.
 const EXPOSED: &str = "x-amzn-requestid, x-amz-crc32, x-ringleader-session";
 
 /// Answers the requests of one connection until it ends.
@@ -51,15 +52,17 @@ pub(super) async fn serve(
         async move { Ok::<_, Infallible>(front.answer(request, &client).await) }
     });
     let mut http = http1::Builder::new();
-    // `Connections::sweep` does that.
+    // Disable hyper's timeout, because `Connections::sweep` closes idle connections.
     http.header_read_timeout(None);
-    // Listening for the end of a connection while its request is open takes a new buffer each time.
+    // Allow half-closed connections. Otherwise hyper would watch for the end of the stream during
+    // each request, which allocates a new buffer every time.
     http.half_close(true);
     http.max_buf_size(HEADER_BYTES_MAX);
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
     let ended = tokio::select! {
         biased;
-        // First, because hyper stops without an answer to a request that it has not read.
+        // Poll the connection first, because on shutdown hyper does not answer a request that it
+        // has not read yet.
         ended = &mut connection => ended,
         () = stop => {
             connection.as_mut().graceful_shutdown();
@@ -96,7 +99,7 @@ impl Front {
                     Box::pin(self.answer_kv(request, from, client)).await
                 }
             }
-            // On the heap, so that the future of every request is not as large as the largest.
+            // Box the rare case, so that it does not enlarge the future of every request.
             _ => Box::pin(self.pass_on(request, refusal, from, client)).await,
         };
         let id = HeaderValue::from_bytes(&id).expect("a request id is letters and digits");
@@ -109,7 +112,7 @@ impl Front {
         response
     }
 
-    /// Leaves a whole request to the protocol thread.
+    /// Hands a whole request over to the protocol thread.
     async fn pass_on(
         &self,
         request: Request<Incoming>,
@@ -139,7 +142,7 @@ impl Front {
 }
 
 impl Server {
-    /// Answers whatever is no request of the API.
+    /// Answers any request that is not for the API.
     async fn answer_other(
         &self,
         request: Request<Incoming>,
@@ -155,7 +158,8 @@ impl Server {
             sent =
                 api::in_time(body::read(&mut body, &mut share)).await.flatten().unwrap_or_default();
         }
-        // No other route has a body. One that does not arrive closes the connection after the answer.
+        // Discard the rest, because no other route takes a body. If the body does not arrive in
+        // time, the connection is closed after the response.
         let _ = api::in_time(body::discard(body)).await;
         let (status, content_type, body) = match (&parts.method, parts.uri.path()) {
             (_, path) if let Some(refusal) = refusal => refusal.worded_for(path),
@@ -177,7 +181,8 @@ impl Server {
             }
             _ => match self.answer_admin((&parts, &sent), caller, (ends, activity)).await {
                 Some(response) => return response,
-                // A monitoring system may sign its requests to our own routes for any service.
+                // Check for another service only after our own routes, because a monitoring system
+                // may sign its requests to them for any service.
                 None if let Some(response) = other_service::refusal(&parts) => return response,
                 None => {
                     (StatusCode::NOT_FOUND, "text/xml", "<UnknownOperationException/>\n".into())
@@ -191,16 +196,17 @@ impl Server {
     }
 }
 
-/// Why a request is refused whatever its route.
+/// A reason to refuse a request regardless of its route.
 #[derive(Clone, Copy)]
 enum Refusal {
-    /// Its line and headers are longer than the API allows.
+    /// The request line and headers are longer than the API allows.
     TooLong(StatusCode),
     ForeignOrigin,
 }
 
 impl Refusal {
-    /// The status, the content type and the body, in the form of the API that has this path.
+    /// Returns the status, content type and body of the refusal, in the format of the API that
+    /// serves `path`.
     fn worded_for(self, path: &str) -> (StatusCode, &'static str, Vec<u8>) {
         let (status, code, message) = match self {
             Self::TooLong(status) => {
@@ -235,14 +241,14 @@ fn too_long<B>(request: &Request<B>) -> Option<Refusal> {
     let length = path + request.headers().iter().map(header).sum::<usize>();
     let status = match length {
         ..=HEAD_BYTES_MAX => return None,
-        // The HTTP library answers the same, but only for what does not fit its buffer.
+        // Use the status with which hyper refuses headers that do not fit its buffer.
         HEADER_BYTES_MAX.. => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
         _ => StatusCode::BAD_REQUEST,
     };
     Some(Refusal::TooLong(status))
 }
 
-/// The answer to a browser that asks whether a page of an allowed origin may send a request.
+/// Returns the response to a browser's CORS preflight request from an allowed origin.
 fn preflight(asked: &HeaderMap) -> HttpResponse {
     let mut response = plain(StatusCode::OK, "text/plain", "");
     let headers = response.headers_mut();

@@ -1,8 +1,9 @@
-//! The native protocol: requests in frames, many at once on one connection, answered as they end.
+//! The native protocol. Requests arrive in frames, many can be in progress on one connection, and
+//! each is answered as soon as it completes.
 //!
-//! One task for each connection: it takes all requests that have arrived, hands them to the node, and
-//! writes all answers that are there in one piece. What takes a future of its own (everything but the
-//! reading, storing and removing of items) has one.
+//! Each connection has one task. It takes all requests that have arrived, hands them to the node,
+//! and writes all available responses at once. Simple gets, puts and deletes are handled within
+//! that task, and every other request gets its own task.
 
 mod refusal;
 
@@ -63,21 +64,22 @@ pub(crate) enum Closed {
     Stopping,
 }
 
-/// Whether a client that has just connected speaks this protocol. HTTP begins with a method, and no
-/// method that we answer begins with the same letter.
+/// Returns whether a client that has just connected speaks the native protocol, judging by its
+/// first byte. An HTTP request begins with a method, and no supported method begins with the same
+/// letter as a frame.
 pub(crate) async fn is_spoken(stream: &mut Stream) -> io::Result<bool> {
     Ok(stream.peek().await? == Some(ringleader_wire::frame::MAGIC[0]))
 }
 
 /// A request that is not answered yet.
 struct Open<'a> {
-    /// What its client calls it.
+    /// The id that the client gave the request.
     id: u64,
     operation: &'static str,
     /// The table of a get, a put or a delete.
     table: Option<TableName>,
     begun: Instant,
-    /// Held by a long one for as long as it is in memory.
+    /// The memory permit of a long request, held as long as the request is in memory.
     _units: Option<SemaphorePermit<'a>>,
     /// A write in the pipe, kept in case it must be sent again.
     sent: Option<Sent>,
@@ -87,32 +89,34 @@ struct Open<'a> {
 /// A request, and its tracker if it has a session token.
 type Decoded = (NativeRequest, Option<Rc<Tracker>>);
 
-/// One connection.
+/// The state of one connection.
 struct Conversation<'a> {
     server: &'a Rc<Server>,
     client: Arc<Client>,
     pipe: Pipe,
-    /// By our numbers: two requests of a client may have the same id.
+    /// The unanswered requests, keyed by a number that the server assigns. The client's ids are not
+    /// used as keys, because they may repeat.
     open: BTreeMap<u64, Open<'a>>,
     last: u64,
-    /// What has a future of its own.
+    /// The tasks of the requests that have their own.
     tasks: JoinSet<(u64, NativeAnswer, Option<Unsent>)>,
-    /// Room for a long request that is arriving.
+    /// The memory permit for a long request that is still arriving.
     units: Option<SemaphorePermit<'a>>,
-    /// When that has to have arrived.
+    /// The deadline by which that long request must have arrived.
     must_arrive_by: Instant,
     answers: Vec<u8>,
-    /// Room for writes that have ended.
+    /// A reusable buffer for the outcomes of completed writes.
     ended: Vec<(u64, Outcome)>,
-    /// The client may send requests: it has signed in, or need not.
+    /// Whether the client may send requests, either because it has signed in or because it does not
+    /// have to.
     is_signed_in: bool,
     signed_in_with: Option<SignIn>,
-    /// To show a key with.
+    /// The challenge that the client must sign to prove that it has a key.
     challenge: Option<Challenge>,
 }
 
-/// Answers the requests of one connection until it ends. When the node stops, those that are open are
-/// still answered.
+/// Answers the requests of one connection until it ends. When the node stops, the requests in
+/// progress are still answered.
 pub(super) async fn serve(
     server: &Rc<Server>,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
@@ -134,7 +138,8 @@ pub(super) async fn serve(
             return closed;
         }
         if was_full && conversation.may_ask() {
-            // Whole requests may be left, of which no further byte will remind us.
+            // Loop again without reading. The buffer may still hold complete requests, and no new
+            // bytes may arrive to wake this task.
             yield_now().await;
             continue;
         }
@@ -159,7 +164,8 @@ pub(super) async fn serve(
                 Ok(_) => {}
                 Err(error) => return error.into(),
             },
-            // The listener is gone: the same as a request to stop.
+            // This also completes if the listener has been dropped, which counts as a request to
+            // stop.
             () = stopping.requested(), if !is_stopping => {}
             () = sleep_until(conversation.must_arrive_by), if conversation.units.is_some() => {
                 return Closed::Slow;
@@ -187,7 +193,7 @@ impl<'a> Conversation<'a> {
         }
     }
 
-    /// Whether another request may be begun.
+    /// Returns whether the connection's limits allow another request to start.
     fn may_ask(&self) -> bool {
         self.open.len() < NATIVE_REQUESTS_MAX
             && self.tasks.len() < NATIVE_TASKS_MAX
@@ -212,19 +218,22 @@ impl<'a> Conversation<'a> {
         Ok(())
     }
 
-    /// Whether more may be read: not while too much is open, nor while there is no room for a long
-    /// request of which `arrived` bytes are there.
+    /// Returns whether more bytes may be read, and reserves memory if a long request is arriving.
+    /// `arrived` is the number of buffered bytes. Reading pauses while the connection is at its
+    /// limits, or while no memory is available for the long request.
     async fn make_room(&mut self, arrived: usize) -> bool {
         let may_ask = self.may_ask();
         if arrived <= BODY_UNIT_LENGTH {
-            // What was arriving were many short ones.
+            // Release any permit. The buffered bytes turned out to be many short requests, not a
+            // long one.
             self.units = None;
             return may_ask;
         }
         if self.units.is_none() && may_ask {
             let long_requests = &self.server.long_requests;
             self.units = long_requests.try_acquire().ok();
-            // To wait is safe only for those who hold nothing.
+            // Wait for a permit only if no request is open. An open request may hold a permit
+            // itself, so waiting could deadlock.
             if self.units.is_none() && self.open.is_empty() {
                 self.units = long_requests.acquire().await.ok();
             }
@@ -233,10 +242,11 @@ impl<'a> Conversation<'a> {
         self.units.is_some() && may_ask
     }
 
-    /// Hands on the requests that have arrived, as far as there is room.
+    /// Starts the requests that have arrived, as far as the connection's limits allow.
     async fn take_requests(&mut self, bytes: &mut BytesMut) -> Result<(), FrameError> {
         let (before, mut start) = (self.last, Instant::now());
-        // A request begins when the one before it has been handed on. Requests that get no task share their caller.
+        // A request's start time is the moment when the previous request was handed on. Requests
+        // that get no task share one `Caller`.
         let (mut begun, mut shared) = (start, None);
         while self.may_ask()
             && let Some(Exchange { id, content }) = exchange::take_request(bytes)?
@@ -270,13 +280,14 @@ impl<'a> Conversation<'a> {
             }
         }
         if self.last != before {
-            // Whatever is arriving now has just begun.
+            // Restart the deadline, because any incomplete request in the buffer is a new one.
             self.must_arrive_by = Instant::now() + BODY_TIMEOUT;
         }
         Ok(())
     }
 
-    /// Decodes a request within bounded memory; of strangers only those that sign in.
+    /// Decodes a request with a bounded decoder. Until the client has signed in, only the requests
+    /// for signing in are decoded.
     async fn decode(&self, content: Bytes) -> Result<Decoded, ApiError> {
         self.server.check_serves_clients()?;
         let signs_in = codec::variant(&content)
@@ -308,7 +319,7 @@ impl<'a> Conversation<'a> {
         Ok((request, token.map(|it| self.server.begin_session(&it)).transpose()?))
     }
 
-    /// The caller of a request before its authentication.
+    /// Returns an unauthenticated `Caller` for a request on this connection.
     fn stranger(&self, begun: Instant) -> Caller {
         let from =
             Requester::new(self.client.ends.client.ip(), None, &self.server.service.random, begun);
@@ -325,7 +336,8 @@ impl<'a> Conversation<'a> {
         caller
     }
 
-    /// Answers a request, or leaves it open. `shared` is the caller of the requests before it, if none has taken it.
+    /// Starts a request, and either answers it at once or adds it to the open requests. `shared`
+    /// holds the `Caller` of the preceding requests, unless one of them has taken it.
     async fn begin(&mut self, open: Open<'a>, request: NativeRequest, shared: &mut Option<Caller>) {
         let caller = shared.get_or_insert_with(|| self.caller(open.begun));
         caller.session.clone_from(&open.session);
@@ -378,7 +390,7 @@ impl<'a> Conversation<'a> {
         }
     }
 
-    /// A challenge is good for one attempt.
+    /// Signs the client in by verifying its proof. Each challenge allows only one attempt.
     fn sign_in(
         &mut self,
         access_key: &str,
@@ -434,7 +446,7 @@ impl<'a> Conversation<'a> {
         });
     }
 
-    /// Answers the writes that have ended.
+    /// Answers the writes that have completed.
     fn reply_to_ended(&mut self) {
         let mut ended = std::mem::take(&mut self.ended);
         self.pipe.take_ended(&mut ended);
@@ -447,7 +459,7 @@ impl<'a> Conversation<'a> {
         self.ended = ended;
     }
 
-    /// Lets the router follow a redirect, or send a write again.
+    /// Hands a write to the router, which follows a redirect or sends the write again.
     fn retry(&mut self, number: u64, outcome: Outcome) {
         let Some(sent) = self.open.get_mut(&number).and_then(|open| open.sent.take()) else {
             return;
@@ -462,7 +474,7 @@ impl<'a> Conversation<'a> {
         }
     }
 
-    /// Counts a request, and buffers its answer.
+    /// Records a request in the metrics, and appends its response to the output buffer.
     fn answer<Stored: serde::Serialize>(&mut self, open: Open<'a>, answer: &NativeAnswer<Stored>) {
         let status = match answer {
             NativeAnswer::Failed { status, .. } => {
@@ -509,7 +521,7 @@ fn operation_of(request: &NativeRequest) -> &'static str {
     request.operation().unwrap_or("other")
 }
 
-/// What a write that ended is answered.
+/// Converts the result of a completed write to a native response.
 fn written(answer: Result<request::Answer, ApiError>) -> NativeAnswer {
     match answer.and_then(service::written) {
         Ok(written) => NativeAnswer::Item(written.attributes),
@@ -517,12 +529,13 @@ fn written(answer: Result<request::Answer, ApiError>) -> NativeAnswer {
     }
 }
 
-/// Takes the caller that requests have shared, for one that keeps records in it.
+/// Takes the shared `Caller` for a request that needs its own, because the request records state in
+/// it.
 fn take_caller(shared: &mut Option<Caller>) -> Caller {
     shared.take().expect("the request has a caller")
 }
 
-/// The answer to a get, a put or a delete that has had a task.
+/// Converts the output of a get, put or delete that ran in its own task to a native response.
 #[expect(clippy::wildcard_enum_match_arm, reason = "no other answer belongs to these requests")]
 fn item_answer(output: Result<Output, ApiError>) -> NativeAnswer {
     let item = output.and_then(|output| match output.content {

@@ -1,4 +1,5 @@
-//! The result of a call before it is JSON. The thread that holds the connection encodes it.
+//! The result of a call before it is encoded as JSON. The thread that owns the connection does the
+//! encoding.
 
 use crate::router::size;
 use crate::service::{self, Stored};
@@ -9,13 +10,13 @@ use ringleader_table::request;
 
 pub(super) struct Output {
     pub(super) content: Content,
-    /// Its share of the memory for answers, until it is encoded.
+    /// The memory reserved for this response. It is held until the response is encoded.
     pub(super) _memory: Option<super::pool::Room>,
 }
 
 pub(super) enum Content {
     Json(Vec<u8>),
-    /// It describes no table.
+    /// Any response that contains no table description.
     Answer(Box<Answer>),
     /// The answer to a write of one item that returns nothing.
     Empty,
@@ -30,7 +31,8 @@ impl From<Content> for Output {
 }
 
 impl Output {
-    /// The output of a put, an update or a delete. Their answers have the same JSON.
+    /// Converts the result of a put, an update or a delete to an output. All three have the same
+    /// JSON form.
     pub(super) fn of_write(answer: Result<request::Answer, ApiError>) -> Result<Self, ApiError> {
         let written = service::written(answer?)?;
         let is_empty = written == Written::default();
@@ -50,7 +52,8 @@ impl Content {
             Self::Json(json) => Ok(json),
             Self::Empty => Ok(b"{}".to_vec()),
             Self::Answer(answer) => {
-                // Only the descriptions of tables name the region.
+                // An empty place suffices, because only table descriptions contain the region and
+                // the account.
                 let place = Place { region: String::new(), account: String::new() };
                 Ok(workers::run(size::of_answer(&answer), move || answer.encode(&place)).await)
             }

@@ -14,20 +14,21 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
-/// Turns of the runtime in a pause: one to read from a peer, one to step the replica, one to write.
+/// The length of a pause in turns of the runtime: one to read from a peer, one to step the replica,
+/// and one to write.
 const PAUSE_TURNS: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Pacer {
     /// Time that client tasks have run since the last pause.
     spent: Cell<Duration>,
-    /// The tasks that became ready during the pause, in that order.
+    /// The tasks that became ready during the pause, in the order in which they did.
     paused: RefCell<Vec<Waker>>,
     exhausted: Notify,
 }
 
 impl Pacer {
-    /// Runs a client's task within the shared slice.
+    /// Runs a client's task, and pauses it whenever the shared time slice is used up.
     pub(super) async fn pace<T>(&self, task: impl Future<Output = T>) -> T {
         let mut task = pin!(task);
         poll_fn(|context| {
@@ -44,7 +45,7 @@ impl Pacer {
         .await
     }
 
-    /// Ends each pause, for ever.
+    /// Ends each pause after `PAUSE_TURNS` turns and wakes the paused tasks. Never returns.
     pub(super) async fn run(&self) {
         loop {
             self.exhausted.notified().await;

@@ -1,8 +1,9 @@
-//! A pool of memory that no table and no user can use up for the others.
+//! A memory pool that no single table or user can exhaust at the expense of the others.
 //!
-//! A party may hold at most three times what is left. One party alone therefore gets three quarters of the pool, and
-//! however many of them wait for a missing leader, some room stays free. This is the dynamic threshold of Choudhury and
-//! Hahne (1998).
+//! A *party* is a table or a user. Each party may hold at most three times the memory that remains
+//! free. A single party therefore gets at most three quarters of the pool, and some memory stays
+//! free however many parties are stuck waiting for a missing leader. This is the dynamic threshold
+//! scheme of Choudhury and Hahne (1998).
 
 use ringleader_item::TableName;
 use std::collections::BTreeMap;
@@ -30,11 +31,12 @@ pub(super) struct Pool {
 struct State {
     free: usize,
     held: BTreeMap<Party, usize>,
-    /// Requests of the same parties wait in order, so that a release wakes only the first of them.
+    /// One queue for each set of parties. Requests wait in order within a queue, so that a release
+    /// wakes only the first of them.
     queues: BTreeMap<Vec<Party>, Weak<Queue>>,
 }
 
-/// Units of a pool, which go back when this is dropped.
+/// A reservation of units from a pool. Dropping it returns the units.
 #[derive(Debug)]
 pub(super) struct Room {
     pool: Arc<Pool>,
@@ -52,7 +54,7 @@ impl Pool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes units if that needs no waiting, and overtakes no request of the same parties.
+    /// Reserves units if they are available at once and no request of the same parties is waiting.
     pub(super) fn try_take(self: &Arc<Self>, parties: &[Party], units: usize) -> Option<Room> {
         let has_queue = self.state().queues.get(parties).is_some_and(|it| it.strong_count() > 0);
         if has_queue { None } else { self.take_now(parties, units) }
@@ -75,7 +77,8 @@ impl Pool {
         Some(Room { pool: Arc::clone(self), parties: parties.to_vec(), units })
     }
 
-    /// Waits for units. The parties must be distinct.
+    /// Waits until the units are available, and reserves them. `parties` must not contain
+    /// duplicates.
     pub(super) async fn take(self: &Arc<Self>, parties: &[Party], units: usize) -> Room {
         let queue = {
             let queues = &mut self.state().queues;

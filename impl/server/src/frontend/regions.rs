@@ -1,7 +1,8 @@
-//! Finds the region that a request is meant for, and has that region execute it.
+//! Determines the region that a request is meant for, and forwards the request there.
 //!
-//! The ARNs of a request decide. Terraform's provider has one endpoint for all regions, so for its requests the region
-//! of the signature counts too. A forwarded request is authenticated, authorized and audited where it is executed.
+//! The ARNs in a request determine its region. Terraform's provider uses one endpoint for all
+//! regions, so for its requests the region in the signature counts too. A forwarded request is
+//! authenticated, authorized and audited in the region that executes it.
 
 use super::http::body;
 use super::http::coding::Coding;
@@ -20,31 +21,35 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use tokio::time::Instant;
 
-/// No request that may be forwarded is nearly as long.
+/// The size limit for a forwarded request. Every legitimate request that can be forwarded is much
+/// shorter.
 const FORWARDED_BYTES_MAX: usize = 1 << 20;
 
 fn invalid(message: String) -> ApiError {
     ApiError::new(ErrorKind::Validation, message)
 }
 
-/// The region that a request of Terraform's provider is signed for. Other clients often sign for a default region.
+/// Returns the region in the signature if the request comes from Terraform's provider. The region
+/// is ignored for other clients, because they often sign for a default region.
 pub(super) fn terraform_region(parts: &Parts) -> Option<String> {
     let agent = parts.headers.get(USER_AGENT).filter(|it| it.as_bytes().starts_with(b"APN/"))?;
     agent.to_str().ok()?.contains("terraform-provider-aws").then(|| claimed_region(parts))?
 }
 
-/// What a request says about its region.
+/// The information in a request that determines its region.
 pub(super) struct Address {
     named: Named,
     /// See [`terraform_region`].
     signed_for: Option<String>,
     operation: &'static str,
-    /// Whether it reads or writes items. Those are never sent through the links of replication.
+    /// Whether the request reads or writes items. Such requests are never forwarded over the
+    /// replication links.
     has_items: bool,
 }
 
 impl Address {
-    /// `None` if the request names no region but `own`.
+    /// Extracts the address of a call. Returns `None` if the request names no region other than
+    /// `own`.
     pub(super) fn of(
         call: &Call,
         named: Named,
@@ -60,7 +65,8 @@ impl Address {
         })
     }
 
-    /// The other region that has to execute the request, if any. A cluster without others answers to every name.
+    /// Returns the other region that must execute the request, or `None` to execute it here. A
+    /// cluster without other regions accepts any region name as its own.
     fn destination<'a>(
         &'a self,
         own: &'a str,
@@ -72,7 +78,8 @@ impl Address {
         let signed_for = self.signed_for.as_deref().filter(|it| *it == own || others.contains(*it));
         let implied = signed_for.unwrap_or(own);
         let region = match &self.named.regions[..] {
-            // The provider describes and changes a replica under the ARN of the table that it was copied from.
+            // Go by the signature, because Terraform's provider describes and updates a replica
+            // under the ARN of the table that it was copied from.
             _ if signed_for.is_some()
                 && matches!(self.operation, "DescribeTable" | "UpdateTable") =>
             {
@@ -113,7 +120,8 @@ impl Server {
             .map_or(Ok(()), |it| Err(send_there(it)))
     }
 
-    /// Returns the answer of the region that a request is meant for, or `None` if that is this one.
+    /// Forwards a request to the region that it is meant for, and returns the response. Returns
+    /// `None` if the request is meant for this region.
     pub(super) async fn forward(
         &self,
         address: Address,
@@ -149,7 +157,8 @@ impl Server {
         if self.global.is_evacuated() {
             self.check_serves_clients()?;
         }
-        // Policies would take the request for an encrypted one.
+        // Refuse a request that reached the other region without TLS, because policies here would
+        // treat it as encrypted.
         if self.access.site.is_secure && !request.is_secure {
             return Err(send_there(own));
         }
@@ -172,7 +181,8 @@ impl Server {
         let caller = &Caller::new(&self.access, from);
 
         self.verifier()?;
-        // A signature for another region counts, because the request is executed only if it names this one.
+        // Accept a signature for any region. That is safe because the request is executed only if
+        // it names this region.
         let claim = self.shared.claim_for(claimed_region(&parts).as_deref(), &parts);
         let key = claim.and_then(|it| it.map(|it| it.verify(&sent)).transpose());
         let operation = target.rsplit('.').next().unwrap_or_default();

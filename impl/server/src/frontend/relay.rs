@@ -1,6 +1,7 @@
 //! Carries items from the tasks of one thread to another thread, in batches.
 //!
-//! The threads share only a [`mailbox`], which loom checks. Its senders bound it: a connection has one item on its way.
+//! The threads share only a [`mailbox`], which is checked with loom. The mailbox needs no bound of
+//! its own, because each connection has at most one item in flight.
 
 use crate::limits::CLIENT_SLICE;
 use crate::system::Work;
@@ -12,7 +13,8 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
-/// So many items leave at once, so that the other thread does not idle while this one works through a long queue.
+/// The size at which a batch is sent immediately, so that the other thread is not idle while this
+/// one works through a long queue.
 const BATCH_MAX: usize = 64;
 
 pub(super) fn relay<T>() -> (Outbox<T>, Inbox<T>) {
@@ -42,7 +44,8 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Tasks run in the order in which they became ready, so a batch has the items of all that were ready before it.
+    /// Sends the current batch whenever it is not empty. Tasks run in the order in which they
+    /// became ready, so a batch collects the items of all tasks that were ready before this one.
     async fn send_batches(&self) {
         loop {
             self.filled.notified().await;
@@ -59,7 +62,8 @@ pub(super) struct Inbox<T> {
     arrived: Arc<Notify>,
 }
 
-/// Sends what is pushed and handles what arrives, until the other thread drops its outbox.
+/// Sends the items that are pushed to `outbox` and handles those that arrive in `inbox`, until the
+/// other thread drops its outbox.
 pub(super) async fn exchange<Out, In>(outbox: &Outbox<Out>, inbox: Inbox<In>, handle: impl Fn(In)) {
     let receiving = async {
         let (mut batches, mut is_open) = (Vec::new(), true);

@@ -7,10 +7,10 @@ use hyper::{Response, StatusCode};
 
 pub(super) type HttpResponse = Response<Full<Bytes>>;
 
-/// The CRC-32 of a response's body.
+/// The header that carries the CRC-32 of a response's body.
 pub(super) static CHECKSUM: HeaderName = HeaderName::from_static("x-amz-crc32");
 
-/// A response of one line.
+/// Builds a plain-text response of one line.
 pub(super) fn line((status, text): (StatusCode, &str)) -> HttpResponse {
     plain(status, "text/plain", format!("{text}\n"))
 }
@@ -22,13 +22,15 @@ pub(super) fn plain(
 ) -> HttpResponse {
     let mut response = Response::new(Full::new(content.into()));
     *response.status_mut() = status;
-    // With those that are added later, also by the HTTP library.
+    // Reserve room for the headers that our callers and hyper add later, so that the map does not
+    // have to grow.
     response.headers_mut().reserve(7);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
-/// What an audit record calls a status that is an error, such as `NotFound`.
+/// Returns the name of an error status for an audit record, such as `NotFound`. Returns `None` if
+/// the status is not an error.
 pub(super) fn error_code(status: StatusCode) -> Option<String> {
     (status.as_u16() >= 400).then(|| status.canonical_reason().unwrap_or("Error").replace(' ', ""))
 }

@@ -1,7 +1,8 @@
-//! The route of every call, whatever its transport.
+//! The path that every call takes, whichever transport it arrived on.
 //!
-//! [`Server::begin`] takes a call as far as it gets without waiting, and [`Server::finish`] does the rest. A transport
-//! that waits for many writes in one task sends a [`Begun::Encoded`] write itself, and so saves a task for each.
+//! [`Server::begin`] processes a call as far as is possible without waiting, and [`Server::finish`]
+//! does the rest. A transport that waits for many writes in one task sends a [`Begun::Encoded`]
+//! write itself, which saves one task per write.
 
 use super::output::{Content, Output};
 use super::state::{Context, Server};
@@ -14,21 +15,22 @@ use ringleader_item::{Get, ReturnCapacity};
 use ringleader_table::request::Operation;
 use tokio::time::Instant;
 
-/// How far a call has got without waiting.
+/// The state of a call after everything that needs no waiting has been done.
 pub(super) enum Begun {
-    /// A read of one item that memory has answered.
+    /// A single-item read that was answered from memory.
     Found(Stored),
     Refused(ApiError),
-    /// A write of one item that is ready for its group.
+    /// A single-item write that is encoded and ready to be sent to its group.
     Encoded(Sent),
-    /// A call on one item that is allowed, and needs no audit record. Nothing else has happened.
+    /// A single-item call that is authorized and needs no audit record, but has not been executed.
     Authorized(Call),
-    /// Nothing has happened.
+    /// A call that has been neither authorized nor executed.
     Unchecked(Call),
 }
 
 impl Server {
-    /// Answers a read or encodes a write of one item, if that needs no waiting.
+    /// Answers a single-item read or encodes a single-item write, if that is possible without
+    /// waiting.
     #[expect(clippy::wildcard_enum_match_arm, reason = "only a call on one item passes at once")]
     pub(super) fn begin(&self, call: Call, caller: &Caller, now: Instant) -> Begun {
         if let Err(error) = self.check_open() {
@@ -56,13 +58,14 @@ impl Server {
         self.service.router.begin_item(operation).map_or_else(Begun::Refused, Begun::Encoded)
     }
 
-    /// Takes a call that has begun to its end.
+    /// Completes a call that `begin` has started.
     pub(super) async fn finish(
         &self,
         begun: Begun,
         context: Context<'_>,
     ) -> Result<Output, ApiError> {
-        // The futures of the general paths are large, and most calls need neither.
+        // Box the futures of the two general paths, because they are large and most calls need
+        // neither.
         match begun {
             Begun::Found(stored) => Ok(Content::Stored(stored).into()),
             Begun::Refused(error) => Err(error),
@@ -72,20 +75,23 @@ impl Server {
         }
     }
 
-    /// Whether no feature stands between an authorized write and its group. The pattern names every field, so a new
-    /// feature does not compile until it has been considered here and in [`Self::stored`].
+    /// Returns whether an authorized write may go straight to its group, because no enabled feature
+    /// needs to see it.
+    ///
+    /// The pattern names every field of `Server`. A new feature therefore does not compile until
+    /// its author has considered it here and in [`Self::stored`].
     fn lets_writes_pass(&self) -> bool {
         let Self {
             admission,
             cache,
-            // `begin` has asked these.
+            // `begin` has already checked these.
             access: _,
             global: _,
             serves_clients: _,
             settings: _,
-            // This acts on the log, and not on requests.
+            // Backups work on the log, not on requests.
             backups: _,
-            // These have no say in a request on one item.
+            // These fields do not affect a single-item request.
             answers: _,
             health: _,
             keys: _,
@@ -100,7 +106,8 @@ impl Server {
         admission.is_none() && cache.is_none() && crate::clock::is_checked()
     }
 
-    /// The stored form of an item. `None` if the read asks for more or less than the item, or has to wait.
+    /// Returns an item in its stored form. Returns `None` if the read has a projection, asks for
+    /// the consumed capacity, or would have to wait.
     fn stored(&self, get: &Get, caller: &Caller) -> Option<Stored> {
         if get.projection.is_some() || get.capacity != ReturnCapacity::None {
             return None;

@@ -1,7 +1,9 @@
 //! Session tokens in requests and answers.
 //!
-//! A request with a token gets a [`Tracker`], which the router and the cache keep up to date. Other requests are not
-//! tracked. Their answers all carry one token, which stands for everything and sends a session to the leaders first.
+//! A request with a token gets a [`Tracker`], which the router and the cache keep up to date. Other
+//! requests are not tracked. Their responses all carry the same *untracked* token, which says that
+//! the client may have seen anything. A session that starts with that token reads from the leaders
+//! first.
 
 use super::state::Server;
 use crate::access::Caller;
@@ -11,7 +13,7 @@ use ringleader_api::{ApiError, ErrorKind};
 use ringleader_wire::cluster::ClusterId;
 use std::rc::Rc;
 
-/// The operations for which the router reports all that they have seen.
+/// The operations for which the router reports to the tracker everything that the request has seen.
 const TRACKED: [&str; 13] = [
     "BatchExecuteStatement",
     "BatchGetItem",
@@ -33,7 +35,7 @@ impl Server {
         self.service.node.cluster().identity().cluster.map(ClusterId::folded)
     }
 
-    /// The tracker of a request that has this text for its token.
+    /// Parses a request's session token, and returns a tracker for it.
     pub(super) fn begin_session(&self, text: &str) -> Result<Rc<Tracker>, ApiError> {
         let cluster = self.cluster_hash().ok_or_else(|| {
             let message = "Session tokens need the cluster's id, which this node does not know yet";
@@ -42,13 +44,13 @@ impl Server {
         session::parse(cluster, text).map(|it| Tracker::new(it.in_era(self.service.registry.era())))
     }
 
-    /// The text for the answer to a tracked request.
+    /// Returns the encoded session token for the response to a tracked request.
     pub(super) fn session_token(&self, tracker: &Tracker) -> String {
         let token = tracker.token().in_era(self.service.registry.era());
         session::encode(self.cluster_hash().unwrap_or_default(), &token)
     }
 
-    /// Lets all threads know the token of untracked requests, once the cluster has an id.
+    /// Publishes the token for untracked requests to all threads, once the cluster has an id.
     pub(super) fn publish_untracked_token(&self) {
         if self.shared.untracked_token.get().is_none()
             && let Some(cluster) = self.cluster_hash()
@@ -60,8 +62,9 @@ impl Server {
     }
 }
 
-/// Ends the tracking of a request. A stream's record, a table's description or its absence shows a state that has no
-/// position, so the session must go to the leaders next.
+/// Finishes the tracking of a request. A stream record, a table description or a missing table
+/// reveals state that has no log position. After such a response, the session's next reads must go
+/// to the leaders.
 pub(super) fn conclude(caller: &Caller, error: Option<&ApiError>) {
     let is_missing = error.is_some_and(|it| it.kind() == ErrorKind::ResourceNotFound);
     if let Some(tracker) = &caller.session

@@ -14,11 +14,11 @@ struct Shared {
     closed: Notify,
 }
 
-/// The listener's side. Dropping it tells the connections to stop too.
+/// The listener's handle. Dropping it also tells the connections to stop.
 #[derive(Default)]
 pub(super) struct Shutdown(Rc<Shared>);
 
-/// A connection's side. The connection counts as open until this is dropped.
+/// A connection's handle. The connection counts as open until the handle is dropped.
 pub(super) struct Stopping(Rc<Shared>);
 
 impl Shutdown {
@@ -27,7 +27,7 @@ impl Shutdown {
         Stopping(Rc::clone(&self.0))
     }
 
-    /// Lets all connections finish what they have begun.
+    /// Tells all connections to stop, and waits until they have finished their requests and closed.
     pub(super) async fn finish(self) {
         let shared = Rc::clone(&self.0);
         drop(self);

@@ -1,4 +1,5 @@
-//! What all client connections of a node share, and the way from a JSON request to its answer.
+//! The state that all client connections of a node share, and the functions that parse and execute
+//! a JSON request.
 
 use super::answers::AnswerMemory;
 use super::answers::NeedsLeader;
@@ -31,10 +32,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The operation of a request that cannot be read.
+/// The operation name that metrics use for a request that cannot be parsed.
 pub(super) const NO_OPERATION: &str = "none";
 
-/// What any thread may use.
+/// The server state that any thread may use.
 pub(super) struct Shared {
     pub(super) origins: Origins,
     /// Bounds the bytes of HTTP request bodies in memory.
@@ -43,19 +44,21 @@ pub(super) struct Shared {
     pub(super) site: Site,
     pub(super) wording: Wording,
     pub(super) region: String,
-    /// The last result of [`Server::check_open`]. While it is false, no body is read without asking again.
+    /// The last result of [`Server::check_open`]. While it is `false`, a front-end thread repeats
+    /// that check on the protocol thread before it reads a body.
     pub(super) is_open: AtomicBool,
-    /// The session token of answers to requests that have none.
+    /// The session token that is returned for requests that carry no token.
     pub(super) untracked_token: OnceLock<String>,
 }
 
 impl Shared {
-    /// Checks all of a signature that does not depend on the body, if the server has credentials.
+    /// Verifies the parts of a signature that do not depend on the body. Returns `None` if the
+    /// server has no credentials.
     pub(super) fn claim(&self, parts: &Parts) -> Result<Option<Claim>, ApiError> {
         self.claim_for(None, parts)
     }
 
-    /// Does the same for a signature that may be for another region.
+    /// Verifies a signature like `claim`, but for `region` if one is given.
     pub(super) fn claim_for(
         &self,
         region: Option<&str>,
@@ -66,13 +69,14 @@ impl Shared {
             Some(region) => verifier.claim_for(region, parts, unix_ms / 1_000),
             None => verifier.claim(parts, unix_ms / 1_000),
         };
-        // Clients have usually made a step of the clocks that the cluster still waits out.
+        // After a clock step that the cluster has not accepted yet, clients usually have the new
+        // time. Accept a signature with either time.
         claim(unix_ms())
             .or_else(|error| unfollowed_ms().and_then(|it| claim(it).ok()).ok_or(error))
             .map(Some)
     }
 
-    /// Parses a request, on a worker if it is long.
+    /// Parses a request. A long request is parsed on a worker thread.
     pub(super) async fn parse(
         &self,
         target: Target,
@@ -91,15 +95,15 @@ impl Shared {
     }
 }
 
-/// What only the protocol thread may use.
+/// The server state that only the protocol thread may use.
 pub(super) struct Server {
     pub(super) service: Rc<Service>,
     pub(super) access: Rc<Access>,
-    /// False on a storage node behind routers.
+    /// Whether this server accepts client requests. It is `false` on a storage node behind routers.
     pub(super) serves_clients: bool,
-    /// `None` unless requests are throttled.
+    /// The admission controller, or `None` if admission control is off.
     pub(super) admission: Option<Rc<Admission>>,
-    /// `None` except on a router with `cache_bytes`.
+    /// The cache. Only a router with `cache_bytes` has one.
     pub(super) cache: Option<Rc<Cache>>,
     pub(super) kv: Kv,
     pub(super) backups: Rc<Backups>,
@@ -108,10 +112,10 @@ pub(super) struct Server {
     pub(super) keys: Rc<Keys>,
     pub(super) settings: Rc<ClusterSettings>,
     pub(super) shared: Arc<Shared>,
-    /// Bounds the long requests of the native protocol. It is separate, so that a client that does not
-    /// finish them cannot keep others from using HTTP.
+    /// Limits the number of long native requests in memory. It is separate from the limit for HTTP
+    /// bodies, so that a native client that never finishes its requests cannot block HTTP clients.
     pub(super) long_requests: Semaphore,
-    /// Bounds the long answers that are being put together.
+    /// Limits the memory of the long responses that are being assembled.
     pub(super) answers: AnswerMemory,
     /// Whether the node listens on all addresses of its machine.
     pub(super) listens_everywhere: bool,
@@ -119,7 +123,8 @@ pub(super) struct Server {
     pub(super) metrics: Metrics,
 }
 
-/// An open connection. Its request holds it too, so the bound on connections is one on the requests in progress.
+/// An open connection. A request in progress also holds a reference, so the limit on connections
+/// also limits the requests in progress.
 pub(super) struct Client {
     pub(super) ends: Ends,
     pub(super) activity: Activity,
@@ -134,14 +139,14 @@ pub(super) struct Ends {
 }
 
 impl Ends {
-    /// Whether the client runs on the node's machine.
+    /// Returns whether the client runs on the node's machine.
     pub(super) fn is_local(self) -> bool {
         let client = self.client.ip().to_canonical();
         client.is_loopback() || client == self.node.ip().to_canonical()
     }
 }
 
-/// What the transport knows about a request.
+/// The information about a request that comes from its transport.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) ends: Ends,
@@ -156,7 +161,7 @@ pub(super) struct Context<'a> {
 pub(super) enum Target {
     /// The value of the `X-Amz-Target` header.
     Http(String),
-    /// The operation alone.
+    /// The bare operation name.
     Native(String),
 }
 

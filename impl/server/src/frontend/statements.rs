@@ -28,7 +28,8 @@ impl Server {
 
 impl Backend for Guarded<'_> {
     async fn table(&self, name: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
-        // The errors of a compilation show the table's schema, so some statement on it must have a chance.
+        // Compilation errors reveal the table's schema, so the caller must be allowed at least one
+        // of its statements on this table.
         let mut authorized = Ok(());
         for (action, _, index) in self.actions.iter().filter(|it| it.1 == *name) {
             authorized =
@@ -41,7 +42,8 @@ impl Backend for Guarded<'_> {
             }
         }
         authorized?;
-        // A follower may not know yet of an index that the client has seen.
+        // Ask for at least a fresh description, because a follower may not know yet about an index
+        // that the client has seen.
         let consistency = if consistent { Consistency::Strong } else { Consistency::Fresh };
         self.server.service.table_from_any_group(name, consistency).await
     }
@@ -52,7 +54,8 @@ impl Backend for Guarded<'_> {
 
     async fn select(&self, request: Request, named: &[Named]) -> Result<Answer, ApiError> {
         self.caller.authorize(&need::of_statements(&request, named)).await?;
-        // One request may run dozens of reads, which must not keep the thread together.
+        // Yield between reads, because one request may run dozens of them and must not monopolize
+        // the thread.
         tokio::task::yield_now().await;
         self.server.execute(request, self.caller).await
     }

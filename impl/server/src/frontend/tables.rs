@@ -1,9 +1,10 @@
-//! The tables whose items a call reads or writes, for its share of memory and for the metrics by table.
+//! Finds the tables whose items a call reads or writes. They are needed for the memory limits and
+//! the metrics per table.
 
 use ringleader_api::{Call, Request};
 use ringleader_item::{TableName, TransactPart};
 
-/// Returns each table once.
+/// Returns the tables whose items the call reads or writes, sorted and without duplicates.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other calls reach no items")]
 pub(super) fn tables_of(call: &Call) -> Vec<TableName> {
     let mut tables: Vec<_> = match call {

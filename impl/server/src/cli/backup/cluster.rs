@@ -1,4 +1,4 @@
-//! Requests to the routes of a node for backups.
+//! The client for a node's backup routes.
 
 use super::output::{Output, text};
 use crate::cli::endpoint::{self, Signer, Trust};
@@ -13,10 +13,10 @@ use std::io;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Longer than a node takes to move one file of a `/kv` table.
+/// The timeout of a request. It is longer than a node takes to transfer one file of a `/kv` table.
 const TIMEOUT: Duration = Duration::from_mins(5);
 
-/// How long a cluster may stay unable to serve a request.
+/// How long a request is retried while the cluster answers that it is unavailable.
 const UNAVAILABLE_MAX: Duration = Duration::from_mins(1);
 
 const ROUTES: &str = "/ringleader/backups";
@@ -60,7 +60,7 @@ pub(super) struct Cluster<'a> {
     pub(super) output: &'a Output,
 }
 
-/// What stands for a job that did not begin.
+/// Returns a failed job, as a placeholder for a job that did not start.
 pub(super) fn failed(error: &str) -> Value {
     json!({ "state": "failed", "error": error })
 }
@@ -70,7 +70,7 @@ pub(super) fn list(value: &Value) -> &[Value] {
 }
 
 impl Cluster<'_> {
-    /// Whether the cluster knows other regions.
+    /// Returns whether the cluster is connected to other regions.
     pub(super) fn has_regions(&self) -> bool {
         *self.has_regions.get_or_init(|| {
             let report = status::regions(&self.address.endpoint, &self.address.trust);
@@ -91,7 +91,8 @@ impl Cluster<'_> {
         }
     }
 
-    /// Repeats a request while the node says that it may succeed later. A refusal is returned as a failed job.
+    /// Sends a request, and retries while the node answers that it is temporarily unavailable. A
+    /// refusal is returned as a failed job.
     pub(super) async fn ask(&self, method: Method, route: &str) -> Result<Value, Failure> {
         let begun = Instant::now();
         loop {
@@ -110,7 +111,7 @@ impl Cluster<'_> {
         }
     }
 
-    /// Waits for the end of one of the coordinator's jobs.
+    /// Polls one of the backup coordinator's jobs until it ends, and prints its progress.
     pub(super) async fn follow(&self, table: &str, mut job: Value) -> Result<Value, Failure> {
         while job["state"] == "running" {
             sleep(INTERVAL).await;

@@ -21,7 +21,7 @@ pub(super) struct Arguments {
     /// The table.
     #[arg(value_parser = super::name)]
     table: String,
-    /// It is a `/kv` table.
+    /// Back up a `/kv` table.
     #[arg(long)]
     kv: bool,
     /// The name of the backup.

@@ -1,4 +1,4 @@
-//! Results on standard output, as text or JSON, and progress on standard error.
+//! Prints results to standard output, as text or JSON, and progress to standard error.
 
 use crate::cli::simulated::console;
 use crate::system::process;
@@ -17,14 +17,15 @@ fn print_progress(line: &str) {
     console().map_or_else(|| process::print_progress(line), |it| it.print(line));
 }
 
-/// Names and errors come from files and requests, and must not control the terminal.
+/// Escapes control characters. Names and error messages come from files and requests, and must not
+/// be able to control the terminal.
 pub(super) fn printable(text: &str) -> String {
     let escape =
         |it: char| if it.is_control() { it.escape_default().to_string() } else { it.to_string() };
     text.chars().map(escape).collect()
 }
 
-/// A member of a document, for people.
+/// Formats a JSON value for display. A missing value is shown as `-`.
 pub(super) fn text(value: &Value) -> String {
     let absent = value.is_null().then_some("-");
     value.as_str().or(absent).map_or_else(|| value.to_string(), printable)
@@ -56,7 +57,8 @@ impl Output {
         }
     }
 
-    /// Some members of each object in columns, or the line `empty`.
+    /// Prints a table with a row for each object and a column for each of `members`. If there are
+    /// no objects, prints the line `empty` instead.
     pub(super) fn table(&self, objects: &[Value], members: &[&str], empty: &str) {
         if objects.is_empty() {
             return self.line(empty);
@@ -74,7 +76,7 @@ impl Output {
         }
     }
 
-    /// Prints a line, unless another was printed just before.
+    /// Prints a progress line, unless another was printed within the last `PROGRESS_INTERVAL`.
     pub(super) fn progress(&self, line: &str) {
         if self.last_progress.get().elapsed() >= PROGRESS_INTERVAL {
             self.last_progress.set(Instant::now());

@@ -1,4 +1,5 @@
-//! `ringleader backup restore`: chooses a source for each table, has the cluster load it, and follows the work.
+//! `ringleader backup restore`: chooses a source (a backup or a point-in-time series) for each
+//! table, asks the cluster to load it, and reports progress.
 
 use super::cluster::{Address, Cluster, failed};
 use super::create::DEGRADED;
@@ -18,13 +19,14 @@ use ringleader_item::TableId;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// As many as the coordinator copies at once.
+/// The number of tables that are restored concurrently. It matches the number that the backup
+/// coordinator copies at once.
 const TABLES_AT_ONCE: usize = 3;
 
-/// Why a table is skipped that did not exist at the wanted time.
+/// The reason shown for skipping a table that did not exist at the requested time.
 const CREATED_LATER: &str = "it was created later";
 
-/// What becomes of a replica of a global table.
+/// The end of the note that is shown when a replica of a global table has been restored.
 const SEPARATE: &str = "is now a separate table that does not replicate. If another region still has the table, delete \
                         this one before clients write to it, and remove and add the replica from there";
 
@@ -49,7 +51,7 @@ pub(super) struct Arguments {
     /// Restore each table to its own newest time, although that may split transactions between tables.
     #[arg(long, conflicts_with = "time")]
     newest: bool,
-    /// Give the one restored table this name.
+    /// The new name for the restored table. Only one table may be selected.
     #[arg(long = "as", value_name = "NAME", value_parser = super::name)]
     target: Option<String>,
     /// Also restore deleted tables from their system backups. `--table` and `--backup` imply it.
@@ -78,7 +80,8 @@ struct Restore<'a> {
     cluster: Cluster<'a>,
     archive: Archive,
     all: &'a [Source],
-    /// The sources to which the indexes of the plan refer.
+    /// The sources from which `plan` was made. The plan refers to them by their position in this
+    /// slice.
     planned: &'a [Source],
     plan: Plan<'a, TableId>,
 }
@@ -93,7 +96,8 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
     for source in &included {
         source.damage.iter().for_each(|it| warn(it));
         if source.times.is_none() && source.damage.is_empty() {
-            // Only a manifest names the table, so a series with a name has its files.
+            // The table's name is stored only in a manifest, so a series whose table is known has
+            // not lost its files.
             let cause = match source.table {
                 Some(_) => "has no restorable time",
                 None => "is unfinished or has lost its manifest",
@@ -110,13 +114,15 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
         return refused("--as needs one table: choose it with --table, --backup, --kv or --no-kv");
     }
     let cluster = arguments.address.connect(output)?;
-    // The sources that `--backup` names are compared only with each other.
+    // With `--backup`, the plan compares the selected sources only with each other, not with the
+    // rest of the archive.
     let planned = if sources.backup.is_some() { &included } else { &all };
     let facts: Vec<_> = planned.iter().map(|it| it.facts(sources.includes(it))).collect();
     let plan = Plan::new(&facts, NAMED_MAX);
     let restore = Restore { arguments, cluster, archive, all: &all, planned, plan };
     let mut rows = Vec::new();
-    // The requests for a `/kv` table take long, and block this thread.
+    // Restore `/kv` tables last and one at a time, because their requests are slow and block this
+    // thread.
     for (is_kv, at_once) in [(false, TABLES_AT_ONCE), (true, 1)] {
         let work =
             stream::iter(tables.iter().filter(|it| it.0 == is_kv)).map(|it| restore.table(*it));
@@ -190,14 +196,17 @@ impl Restore<'_> {
         Ok(row)
     }
 
-    /// Adds to a finished job what the operator should know about its table.
+    /// Adds notes for the operator to a finished job, for example that the table was a replica of a
+    /// global table.
     fn annotate(&self, mut job: Value, source: &Source, unix_ms: u64, note: Option<Note>) -> Value {
         if job["state"] != "done" {
             return job;
         }
-        // An earlier run may have restored another state, to which the note does not apply.
+        // Drop the note if the job restored a different time, as the job of an earlier run may have
+        // done.
         let note = note.filter(|_| job["source"]["time"] == time_text(unix_ms));
-        // The table may have become global after this source was written.
+        // Take the replicas from the table's latest source that lists them, because the table may
+        // have become global after `source` was written.
         let related = self.all.iter().filter(|it| it.table_id == source.table_id);
         let replicas = related.filter_map(|it| it.replicas.as_ref()).next_back();
         let global = match replicas {
@@ -217,8 +226,9 @@ impl Restore<'_> {
         job
     }
 
-    /// Refuses the job of an earlier run that restores something else. A newer source alone is no reason, because the
-    /// restored table adds its own to the archive.
+    /// Returns `job`, or a failed job if `job` belongs to an earlier run that restored something
+    /// other than what is requested. The job is not rejected merely because a newer source exists,
+    /// since the restored table itself adds new sources to the archive.
     fn accept(&self, job: Value, source: &Source, unix_ms: u64) -> Value {
         let [table, id, time] = ["table", "id", "time"].map(|it| text(&job["source"][it]));
         let is_same = Some(&table) == source.table.as_ref()
@@ -244,7 +254,8 @@ impl Restore<'_> {
         self.cluster.follow(target, self.accept(job, source, unix_ms)).await
     }
 
-    /// Clients can see a `/kv` table while it is filled, so its backup is verified first.
+    /// Restores a `/kv` table. The backup is verified first, because clients can see the table
+    /// while it is being filled.
     async fn load_kv(&self, source: &Source, unix_ms: u64, target: &str) -> Result<Value, Failure> {
         let (output, label) = (self.cluster.output, label(true, target));
         let progress =

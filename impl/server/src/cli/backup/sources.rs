@@ -1,4 +1,4 @@
-//! The flags that name an archive, and some of its backups and series.
+//! The flags that select an archive, and the backups and series in it.
 
 use super::output::printable;
 use crate::archive::inventory::Source;
@@ -17,7 +17,8 @@ pub(super) struct Sources {
     pub(super) archive: Location,
     #[command(flatten)]
     pub(super) s3: S3,
-    /// The master key of an encrypted archive. That of a `dev` cluster is found beside its archive.
+    /// The master key of an encrypted archive. The key of a `dev` cluster is found automatically,
+    /// beside its archive.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_ENCRYPTION_KEY_FILE")]
     encryption_key_file: Option<PathBuf>,
     /// Only this table. May be repeated.
@@ -32,7 +33,7 @@ pub(super) struct Sources {
     /// Only the backup or series with this id, ARN or name.
     #[arg(long, value_name = "ID")]
     pub(super) backup: Option<String>,
-    /// Only what the cluster with this id, or this beginning of an id, has written.
+    /// Only backups and series written by the cluster with this id or id prefix.
     #[arg(long, value_name = "ID", value_parser = super::name)]
     cluster: Option<String>,
 }
@@ -41,7 +42,8 @@ pub(super) fn unusable(error: &archive::Error) -> Failure {
     Failure::Storage(printable(&error.to_string()))
 }
 
-/// The two kinds of tables have separate names.
+/// Returns the display name of a table. A `/kv` table gets a prefix, because it may have the same
+/// name as an ordinary table.
 pub(super) fn label(is_kv: bool, table: &str) -> String {
     format!("{}{table}", if is_kv { "/kv/" } else { "" })
 }
@@ -71,7 +73,8 @@ pub(super) fn describe(source: &Source) -> Value {
 }
 
 impl Sources {
-    /// Opens this archive or another one, with the master keys.
+    /// Opens the archive at `location` with the master keys that the flags provide. `location` may
+    /// differ from `--archive`.
     pub(super) fn open(&self, location: &Location, s3: &S3) -> Result<Archive, Failure> {
         let file = self.encryption_key_file.clone().or_else(|| dev_key_file(&self.archive));
         let opened = MasterKeys::read(file.as_deref())
@@ -79,7 +82,8 @@ impl Sources {
         opened.map_err(Failure::Configuration)
     }
 
-    /// A source whose table is unknown may belong to any.
+    /// Returns whether the flags select `source`. A source whose table is unknown matches any
+    /// `--table`, because it may belong to any table.
     pub(super) fn includes(&self, source: &Source) -> bool {
         let is_named = |it: &String| {
             it.rsplit('/').next() == Some(&source.id) || source.name.as_ref() == Some(it)
@@ -98,7 +102,8 @@ impl Sources {
             && self.cluster.as_ref().is_none_or(is_writer)
     }
 
-    /// The archive and all that it holds. Whatever the flags name must be there, unless damage may hide it.
+    /// Opens the archive and lists all its sources. Fails if a table, backup or cluster that the
+    /// flags select is missing, unless it could be in a damaged source.
     pub(super) async fn read(&self) -> Result<(Archive, Vec<Source>), Failure> {
         if let Location::Folder(path) = &self.archive
             && matches!(path.try_exists(), Ok(false))

@@ -35,10 +35,10 @@ pub(super) struct CopyArguments {
     /// The archive to copy to: a folder or `s3://BUCKET/PREFIX`.
     #[arg(long, value_name = "LOCATION")]
     to: Location,
-    /// Its S3 service, if that is another.
+    /// The S3 service of the target archive, if it differs from the source's.
     #[arg(long, value_name = "URL")]
     to_s3_endpoint: Option<String>,
-    /// Its region, if that is another.
+    /// The S3 region of the target archive, if it differs from the source's.
     #[arg(long, value_name = "NAME")]
     to_s3_region: Option<String>,
     /// Move the archive: after the copy, stop its cluster from writing to it, and copy the rest. Then change `archive`
@@ -72,7 +72,8 @@ pub(super) async fn copy(arguments: &CopyArguments, output: &Output) -> Result<b
         output.line("the archive has not moved, because what is named above cannot be read; give its key, repair it or delete it");
         return Ok(false);
     }
-    // A cluster that was just beginning a series may write its own marker over this one.
+    // Repeat until the archive stays retired. A cluster that was just starting a series may
+    // overwrite the retirement marker with its own marker.
     loop {
         archive.retire(&target).await.map_err(|it| unusable(&it))?;
         let is_intact = audit(sources, Some(&target), Pass::AfterMove, copied, output).await?;
@@ -86,17 +87,21 @@ pub(super) async fn copy(arguments: &CopyArguments, output: &Output) -> Result<b
     }
 }
 
-/// The two passes of a move differ from an ordinary copy.
+/// The kind of a pass over the archive. An ordinary copy or verification makes one pass, and a move
+/// makes two.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
     Whole,
-    /// It prints a document only if it finds damage, because no other pass follows then.
+    /// The first pass of a move. It prints the JSON document only if it finds damage, because no
+    /// second pass follows in that case.
     BeforeMove,
-    /// It also copies what only the running cluster needs.
+    /// The second pass of a move, after the archive is retired. It also copies the files that only
+    /// the running cluster needs.
     AfterMove,
 }
 
-/// Makes one pass, and returns whether all was read. `copied` counts the copied files over all passes.
+/// Makes one pass over the selected sources, and returns whether all of them could be read.
+/// `copied` counts the files copied over all passes.
 async fn audit(
     sources: &Sources,
     target: Option<&Archive>,

@@ -1,4 +1,5 @@
-//! The directory of a database of `ringleader local`. It is that of `dev --single`, so either command opens it.
+//! The data directory of one `ringleader local` database. It has the same layout as that of
+//! `dev --single`, so either command can open it.
 
 use super::files::{
     OWN_VARIABLES, config_path, configurations, known_cluster, lock, remember_cluster,
@@ -15,7 +16,8 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Smaller than a server's, because many databases share the memory.
+/// The cap on `checkpoint_bytes`. It is lower than a server's setting, because many databases share
+/// the machine's memory.
 const CHECKPOINT_BYTES: usize = 4 << 20;
 
 /// A locked directory, with the configuration of its only node.
@@ -29,7 +31,8 @@ pub(in crate::cli) struct Alone {
 }
 
 impl Alone {
-    /// Creates or takes over a directory, for a node with this API address and this peer address.
+    /// Creates or reopens the directory `data`, locks it, and configures a node with the given API
+    /// and peer addresses.
     pub(in crate::cli) fn prepare(
         data: PathBuf,
         (api, peers): (SocketAddr, SocketAddr),
@@ -59,13 +62,15 @@ impl Alone {
         Ok(Self { config, is_first, data: site.data, is_known, _lock: lock })
     }
 
-    /// Notes that the node has started, so that a store which is missing later is not replaced by an empty one.
+    /// Records that the node has started, so that a later start does not replace a missing store
+    /// with an empty one.
     pub(in crate::cli) fn remember(&self) -> Result<(), Failure> {
         if self.is_known { Ok(()) } else { remember_cluster(&self.data, 1) }
     }
 }
 
-/// The settings in the environment, which apply to this node as they do to one of `dev`.
+/// Reads the settings from the environment. As for a node of `dev`, the variables in
+/// `OWN_VARIABLES` are ignored.
 fn flags_of_environment() -> Result<Flags, clap::Error> {
     let command = Flags::augment_args(clap::Command::new("local")).mut_args(|flag| {
         let is_own = flag.get_env().is_some_and(|name| OWN_VARIABLES.iter().any(|it| name == *it));

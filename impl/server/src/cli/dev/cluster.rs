@@ -24,25 +24,28 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// A node that has to read a long log takes longer than this only if something is wrong.
+/// How long a node may take to start. This is enough even for a node that has to read a long log.
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// A node that is asked to stop makes its store durable first.
+/// How long a node may take to stop. A node makes its store durable before it exits.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How often free ports are chosen, since another process may take one before its node does.
+/// The number of attempts to start a cluster on automatically chosen ports. Another process may
+/// take a chosen port before the node binds it.
 const ATTEMPTS: usize = 4;
 
-/// The nodes of all regions.
+/// The node processes of a `dev` cluster, across all regions.
 #[derive(Default)]
 pub(super) struct Cluster {
     pub(super) data: PathBuf,
     pub(super) nodes: Vec<Node>,
-    /// The position of the first node that served at the start.
+    /// The position in `nodes` of the first node that was serving after startup.
     pub(super) first: usize,
-    /// Each task ends with its node's position in `nodes`. Dropping a task kills the node.
+    /// One task per node, which waits for the process to exit and returns the node's position in
+    /// `nodes`. Dropping a task kills the node.
     running: JoinSet<(usize, io::Result<ExitStatus>)>,
-    /// Closing a node's standard input tells it to stop, and so does our own end, however it comes.
+    /// The nodes' standard inputs. A node stops when its input closes, which also happens if this
+    /// process exits for any reason.
     stdins: Vec<ChildStdin>,
     locks: Vec<fs::File>,
     memory: Option<Memory>,
@@ -50,9 +53,9 @@ pub(super) struct Cluster {
 
 /// A node that has started.
 pub(super) struct Node {
-    /// That of a node that joins differs from the number in its file names.
+    /// The node's id. For a node that has joined, the id differs from the number in its file names.
     pub(super) id: u32,
-    /// What messages call it.
+    /// The name of the node in messages.
     pub(super) name: String,
     pub(super) process: u32,
     pub(super) endpoint: SocketAddr,
@@ -66,7 +69,8 @@ impl Cluster {
     pub(super) async fn start(&mut self, arguments: &Arguments) -> Result<(), Failure> {
         self.memory = arguments.in_memory.then(Memory::new).transpose()?;
         let data = self.memory.as_ref().map_or(arguments.data.as_path(), Memory::path);
-        // Absolute, so that what is written and printed holds in any working directory.
+        // Use an absolute path, so that the paths that are written to files and printed are valid
+        // in any working directory.
         self.data = std::path::absolute(data).map_err(|error| in_data(data, "find", error))?;
         for _ in 1..ATTEMPTS {
             match self.attempt(arguments).await {
@@ -94,7 +98,8 @@ impl Cluster {
             }
             let is_known = known_cluster(&site.data, nodes)?;
             let configs = configurations(site, &sites, arguments, nodes)?;
-            // Once, instead of once by each node that then does not start.
+            // Check these settings here, so that an error is reported once rather than by each node
+            // that fails to start.
             configs[0].verifier()?;
             Backups::locations(&configs[0]).map_err(Failure::Configuration)?;
             replace_settings(&configs)?;
@@ -132,7 +137,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until a node ends, and returns its position and how it ended. `None` if no node is left.
+    /// Waits until a node exits, and returns its position in `nodes` and its exit status. Returns
+    /// `None` if no node is left.
     pub(super) async fn next_death(&mut self) -> Option<(usize, String)> {
         let (at, status) =
             self.running.join_next().await?.expect("waiting for a process does not panic");
@@ -188,14 +194,17 @@ async fn start(
     Err(failed(&format!("does not start: {last} (more in {})", log_file.display())))
 }
 
-/// Waits a while until each node has applied its log or has ended, so that no read after a crash finds older data than
-/// one before it. Returns the position of the first node that runs: one that a recovery has given up ends at once.
+/// Waits, for a limited time, until each node has either applied its log or exited. This keeps a
+/// read after a crash from returning older data than a read before the crash.
+///
+/// Returns the position of the first node that is running. That need not be the first node, because
+/// a node that a recovery has declared lost exits at once.
 async fn await_replay(nodes: &[Node]) -> usize {
     let mut first = None;
     let all_replay = async {
         for (at, node) in nodes.iter().enumerate() {
             while let Ok(status) = endpoint::plain_status(&node.endpoint.to_string()).await {
-                // A node that has joined holds no home group, and names no role.
+                // A node that has joined holds no home group, so its status has no role.
                 if status["role"].is_null()
                     || (status["leader"].is_u64() && status["applied"] == status["last"])
                 {
@@ -210,7 +219,8 @@ async fn await_replay(nodes: &[Node]) -> usize {
     first.unwrap_or_default()
 }
 
-/// Waits a while until the control plane knows every node, so that the first partitions may use all.
+/// Waits, for a limited time, until every node has reported to the control plane, so that the first
+/// partitions can be placed on all nodes.
 async fn await_reports(address: SocketAddr, nodes: u8) {
     let all_report = async {
         loop {
@@ -223,6 +233,7 @@ async fn await_reports(address: SocketAddr, nodes: u8) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    // Requests are served without it.
+    // A timeout is not an error, because the cluster can serve requests before all nodes have
+    // reported.
     let _ = timeout(STOP_TIMEOUT, all_report).await;
 }

@@ -1,4 +1,4 @@
-//! Whether a `dev` cluster is encrypted, and with which key.
+//! Decides whether a `dev` cluster is encrypted, and with which key.
 
 use super::in_data;
 use crate::archive::keys::{DEV_KEY_FILE, dev_key_file};
@@ -21,7 +21,8 @@ pub(super) struct Encryption {
 }
 
 impl Encryption {
-    /// The key file of the cluster in `data`. A new cluster may get one.
+    /// Returns the key file of the cluster in `data`, or `None` if the cluster is not encrypted.
+    /// May generate a key for a new cluster.
     pub(super) fn key_file(
         &self,
         data: &Path,
@@ -47,7 +48,8 @@ fn create(data: &Path, archive: Option<&Location>) -> io::Result<()> {
     let text = match archive.and_then(dev_key_file) {
         _ if env::var("RINGLEADER_ENGINE").is_ok_and(|it| it == "lsm") => return Ok(()),
         Some(of_archive) => files().read_text(&of_archive)?,
-        // Backups elsewhere must outlast this directory, and a generated key would not.
+        // Do not generate a key if the archive is elsewhere. Those backups must outlive this
+        // directory, and a generated key would be lost with it.
         None if archive.is_some() || env::var_os("RINGLEADER_ARCHIVE").is_some() => return Ok(()),
         None => new_secret()?.map(|byte| format!("{byte:02x}")).concat() + "\n",
     };

@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The variables of the environment that no node takes. They would go before its file, and be the same for every node.
+/// The environment variables that are hidden from the nodes. Each node needs its own values for
+/// these settings, and a variable would override every node's configuration file with the same
+/// value.
 pub(super) const OWN_VARIABLES: [&str; 7] = [
     "RINGLEADER_ID",
     "RINGLEADER_DATA_DIR",
@@ -24,22 +26,24 @@ pub(super) const OWN_VARIABLES: [&str; 7] = [
     "RINGLEADER_ZONE",
 ];
 
-/// Nodes are put into these in turn.
+/// The zones to which nodes are assigned in round-robin order.
 const ZONES: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
 
-/// The election timeout and the heartbeat interval of a node that stays alone. It waits out one timeout at each start.
+/// The election timeout and the heartbeat interval, in milliseconds, of a single-node stand-in.
+/// They are short because the node waits for one election timeout at each start.
 const ALONE_MS: (u64, u64) = (100, 50);
 
-/// What a data directory remembers of its cluster. It is written once all nodes have started.
+/// The contents of `cluster.toml`, which describes the cluster in a data directory. The file is
+/// written once all nodes have started.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record {
-    /// How many nodes it has.
+    /// The number of nodes in the cluster.
     nodes: u8,
 }
 
-/// Keeps a second `dev` off a directory: it would write other ports into the files of a cluster that
-/// runs. The lock goes with the process.
+/// Locks the directory against a second `dev`, which would write different ports into the files of
+/// the running cluster. The lock is released when the process exits.
 pub(super) fn lock(data: &Path) -> Result<fs::File, Failure> {
     let path = data.join("dev.lock");
     let file = fs::File::options().create(true).append(true).open(&path);
@@ -53,7 +57,8 @@ pub(super) fn lock(data: &Path) -> Result<fs::File, Failure> {
     }
 }
 
-/// Whether the directory holds a cluster that has started before.
+/// Returns whether the directory holds a cluster that has started before. Fails if that cluster has
+/// a different number of nodes.
 pub(super) fn known_cluster(data: &Path, nodes: u8) -> Result<bool, Failure> {
     let path = data.join("cluster.toml");
     let text = match fs::read_to_string(&path) {
@@ -106,7 +111,8 @@ pub(super) fn configurations(
     for ((id, &api_address), &peer_address) in (0..nodes).zip(api).zip(peers) {
         let (data_dir, addresses) =
             (data.join(format!("node-{id}")), (api_address.into(), peer_address.into()));
-        // The first nodes hold the home groups. Those beyond the length of `replicas` join.
+        // The first `REPLICAS_MAX` nodes are listed in `replicas` and hold the home groups. Any
+        // further nodes join the cluster.
         let joins = usize::from(id) >= REPLICAS_MAX;
         let mut config = Config {
             members: (nodes > NODES).then(|| (0..NODES).collect()),
@@ -149,13 +155,14 @@ pub(super) fn configurations(
     Ok(configs)
 }
 
-/// Makes the flags the settings of a cluster that has run before.
+/// Overwrites the stored cluster settings of a cluster that has run before with the values from the
+/// flags.
 pub(super) fn replace_settings(configs: &[Config]) -> Result<(), Failure> {
     let directories = || configs.iter().map(|it| &it.data_dir).filter(|it| store::exists(it));
     let copies = directories().filter_map(|it| Agreed::read(it).ok());
     let latest = copies.max_by_key(|it| it.generation).unwrap_or_default();
     let agreed = Agreed {
-        // The control plane may be one change ahead of every copy.
+        // Add two, because the control plane may be one generation ahead of every node's copy.
         generation: latest.generation + 2,
         signatures: configs[0].credentials.is_some().then_some(true),
         encryption: directories().any(|it| Agreed::read(it).is_ok_and(|it| it.encryption)),

@@ -1,4 +1,4 @@
-//! Directories for data that is not kept.
+//! Temporary directories for data that is discarded when the process stops.
 
 use super::in_data;
 use crate::exit::Failure;
@@ -8,18 +8,20 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 use tempfile::TempDir;
 
-/// Where Linux has a file system without a disk.
+/// The mount point of Linux's in-memory file system.
 const MEMORY: &str = "/dev/shm";
 
-/// With less room, such as the 64 MB of a container, that file system would soon be full.
+/// The free space that `/dev/shm` must have to be used. A smaller one, such as the 64 MB of a
+/// container, would soon be full.
 const FREE_BYTES_MIN: u64 = 512 << 20;
 
 const PREFIX: &str = "ringleader-";
 
-/// The file that the owner of a directory keeps locked. It is empty until then.
+/// The file that the owning process keeps locked. The file is empty until the owner holds the lock.
 const OWNER: &str = "owner.lock";
 
-/// A directory that goes with its value. It is in memory if the machine has room there.
+/// A temporary directory that is removed when this value is dropped. It is in memory if `/dev/shm`
+/// has enough room.
 pub(in crate::cli) struct Memory {
     directory: TempDir,
     _lock: fs::File,
@@ -31,7 +33,8 @@ impl Memory {
         Self::within(&parent).map_err(|error| in_data(&parent, "make a directory", error))
     }
 
-    /// Removes the directories of killed processes, and returns where a new one goes.
+    /// Removes the directories left by killed processes, and returns the parent directory in which
+    /// to create a new one.
     pub(in crate::cli) fn sweep() -> PathBuf {
         remove_abandoned(MEMORY.as_ref());
         let has_room =

@@ -1,4 +1,5 @@
-//! The clusters of one `dev`: a single one, or one for each region. This chooses their folders.
+//! Chooses the directories of the clusters that one `dev` command runs: either a single cluster, or
+//! one for each region.
 
 use super::{Arguments, ports, secret};
 use crate::config::Config;
@@ -10,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 const REGIONS_MAX: usize = 8;
 
-/// It also marks a directory whose folders are regions.
+/// The file with the secret that the regions share. Its presence also marks a directory whose
+/// subdirectories are regions.
 const SECRET_FILE: &str = "regions.secret";
 
 #[derive(Debug, clap::Args)]
@@ -24,9 +26,9 @@ pub(super) struct Regions {
     replication_delay_ms: Option<u64>,
 }
 
-/// Where one cluster runs.
+/// The directory and the addresses of one cluster.
 pub(super) struct Site {
-    /// `None` without `--regions`.
+    /// The name of the region, or `None` without `--regions`.
     pub(super) region: Option<String>,
     pub(super) data: PathBuf,
     pub(super) api: Vec<SocketAddr>,
@@ -34,12 +36,13 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// What messages call one of its nodes.
+    /// Returns the name of one of this site's nodes, for use in messages.
     pub(super) fn node(&self, id: impl std::fmt::Display) -> String {
         self.region.as_ref().map_or_else(|| format!("node {id}"), |it| format!("{it} node {id}"))
     }
 
-    /// Its part of the archive that `--archive` names.
+    /// Returns this site's location within the archive given by `--archive`. Each region gets its
+    /// own folder or prefix.
     pub(super) fn archive(&self, all: &Location) -> Location {
         match (&self.region, all.clone()) {
             (None, all) => all,
@@ -70,7 +73,7 @@ impl Regions {
         }
     }
 
-    /// Puts a node into its region, and tells it of the others.
+    /// Sets the node's region in `config`, and adds the endpoints of all regions.
     pub(super) fn connect(
         &self,
         config: &mut Config,
@@ -86,7 +89,8 @@ impl Regions {
         }
         config.replication_delay_ms = self.replication_delay_ms.unwrap_or(0);
         config.replication_secret_file = Some(data.join(SECRET_FILE));
-        // A refused start must not mark the directory.
+        // Validate the configuration first, so that a failed start does not mark the directory as
+        // holding regions.
         config.check().map_err(Failure::Configuration)?;
         secret(data, SECRET_FILE).map(drop)
     }

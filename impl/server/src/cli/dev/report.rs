@@ -1,4 +1,4 @@
-//! What `dev` prints: lines for people, or one line of JSON for each event.
+//! The output of `dev`: either human-readable lines, or one line of JSON for each event.
 
 use super::cluster::{Cluster, Node};
 use serde_json::{Value, json};
@@ -59,7 +59,8 @@ fn described(node: &Node) -> Value {
     })
 }
 
-/// Says a line on standard output. The parent process may be gone, and that is no reason to stop.
+/// Prints a line to standard output. Errors are ignored, because the cluster should keep running if
+/// the parent process has exited.
 fn say(line: std::fmt::Arguments<'_>) {
     let mut out = io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
@@ -95,7 +96,7 @@ fn greet(cluster: &Cluster) {
     }
 }
 
-/// A path as one word of a shell's command line.
+/// Quotes a path, if necessary, so that a shell treats it as one word.
 fn in_shell(path: &Path) -> String {
     let path = path.display().to_string();
     let plain = |it: char| it.is_alphanumeric() || "/._-+".contains(it);

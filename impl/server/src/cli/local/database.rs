@@ -1,7 +1,9 @@
-//! One database of `ringleader local`: a node that is a cluster by itself, on a thread of this process.
+//! One database of `ringleader local`: a single-node cluster that runs on its own thread in this
+//! process.
 //!
-//! A node has many timers, and 50 idle nodes would keep a core busy. So a node that has nothing to do pauses its whole
-//! thread, as if its machine were suspended, until the next request comes or an item expires.
+//! A node has many timers, so 50 idle nodes would keep a core busy. To avoid that, an idle node
+//! blocks its whole thread, as if its machine were suspended, until the next request arrives or an
+//! item expires.
 
 use crate::cli::dev::Alone;
 use crate::cli::serve::run_to_end;
@@ -28,13 +30,14 @@ use tokio::time::sleep;
 /// How long a node stays awake after its last request, and after it has woken.
 const AWAKE_MIN: Duration = Duration::from_millis(200);
 
-/// How often a paused node that waits for a time of day looks at the clock, which may have been set.
+/// How often a paused node that is waiting for a wall-clock time checks the clock again, in case
+/// the clock has been changed.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often a starting node looks whether it has applied its log.
+/// How often a starting node checks whether it has applied its log.
 const START_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What all databases have in common.
+/// The settings that all databases share.
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) origins: Vec<String>,
@@ -43,7 +46,7 @@ pub(super) struct Settings {
     pub(super) connections: usize,
 }
 
-/// Dropping it asks the node to stop.
+/// A handle to a running database. Dropping the handle asks the node to stop.
 pub(super) struct Database {
     demand: Arc<Demand>,
     phase: watch::Receiver<Phase>,
@@ -55,7 +58,8 @@ enum Phase {
     Failed(Failure),
 }
 
-/// What the requests want of a node.
+/// The state shared between requests and a node's thread, which decides whether the node runs,
+/// pauses or stops.
 struct Demand {
     state: Mutex<DemandState>,
     changed: Condvar,
@@ -67,20 +71,23 @@ struct DemandState {
     is_stopping: bool,
 }
 
-/// Keeps a database awake, and from being stopped to make room, while a request holds it.
+/// A request's hold on a database. While a lease exists, the database stays awake and is not
+/// stopped to make room for another.
 pub(super) struct Lease {
     demand: Arc<Demand>,
     phase: watch::Receiver<Phase>,
 }
 
 impl Database {
-    /// Starts the node of a directory. The first lease tells whether that has worked.
+    /// Starts a node on the directory `data`, on a new thread. A failure to start is reported
+    /// through the first lease.
     pub(super) fn start(name: &str, data: PathBuf, settings: Settings) -> Result<Self, Failure> {
         let state = DemandState { requests: 0, last_end: Instant::now(), is_stopping: false };
         let demand = Arc::new(Demand { state: state.into(), changed: Condvar::new() });
         let ((report, phase), its_demand) = (watch::channel(Phase::Starting), Arc::clone(&demand));
         let span = tracing::warn_span!("database", name);
-        // The thread drops `report` after the node has closed its files, also if it panics.
+        // The thread drops `report` only after the node has closed its files, even on a panic.
+        // `stop` relies on this.
         let work = move || {
             let _named = span.enter();
             if let Err(failure) = run_to_end(serve(data, settings, &its_demand, &report)) {
@@ -103,7 +110,7 @@ impl Database {
         self.demand.state().requests == 0
     }
 
-    /// Whether the node has failed, or was asked to stop.
+    /// Returns whether the node has failed or has been asked to stop.
     pub(super) fn is_over(&self) -> bool {
         self.demand.state().is_stopping || self.phase.has_changed().is_err()
     }
@@ -155,7 +162,8 @@ impl Demand {
         self.changed.notify_one();
     }
 
-    /// Blocks this thread while no request wants the node, and at most until a time in milliseconds since 1970.
+    /// Blocks this thread until a request needs the node, or at the latest until `until_ms`, a Unix
+    /// time in milliseconds.
     fn pause(&self, until_ms: Option<u64>) {
         let mut state = self.state();
         while state.requests == 0 && !state.is_stopping && state.last_end.elapsed() >= AWAKE_MIN {
@@ -228,25 +236,29 @@ async fn listen() -> Result<(Listener, SocketAddr), Failure> {
     bound.map_err(|error| Failure::NoAnswer(format!("no port for the database: {error}")))
 }
 
-/// Opens one store at a time, because each reads a whole segment of its log into memory.
+/// Opens a database's store. Only one store is opened at a time, because opening reads a whole log
+/// segment into memory.
 fn open(config: &Config, start: Start) -> Result<Store, Failure> {
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     Store::open(config, start, None)
 }
 
-/// Whether no read can find older data than one before the last stop.
+/// Returns whether the node has a leader and has applied its whole log. From then on, a read cannot
+/// return older data than a read before the last stop.
 fn has_applied_its_log(node: &Node<NodeState>) -> bool {
     node.report(GroupId(0))
         .is_some_and(|it| it.leader.is_some() && it.status.applied == it.status.last)
 }
 
-/// When the node has work that no request brings, in milliseconds since 1970.
+/// Returns when the node next has background work to do, as a Unix time in milliseconds, or `None`
+/// if it has none.
 fn next_work_ms(node: &Node<NodeState>, backups: &Backups, ttl_delay_ms: u64) -> Option<u64> {
     let now_ms = unix_ms();
     let of_group = |group| {
         let look = |state: &NodeState| state.tables().next_work(now_ms, ttl_delay_ms);
-        // After an error, the answer has to come from the disk first.
+        // An error means that the answer must first be loaded from disk, so treat the work as due
+        // now.
         node.reader(group).read_eventual(look)?.unwrap_or(Some(now_ms))
     };
     let of_backups = backups.has_work().then_some(now_ms);

@@ -1,5 +1,5 @@
-//! The databases of `ringleader local`. Each starts with its first request, and the one that has been idle for longest
-//! stops when too many run.
+//! The databases of `ringleader local`. A database starts on its first request. When too many are
+//! running, the one that has been idle longest is stopped.
 
 use super::database::{Database, Lease, Settings};
 use crate::cli::dev::Memory;
@@ -11,31 +11,36 @@ use std::fs;
 use std::path::PathBuf;
 use tokio::sync::Mutex;
 
-/// Databases that run at one time, if all have a request in progress.
+/// The hard limit on running databases, which applies when all of them have a request in progress.
 const BUSY_MAX: usize = 128;
 
-/// Databases that `-inMemory` keeps.
+/// The maximum number of databases that `-inMemory` keeps.
 const IN_MEMORY_MAX: usize = 1_024;
 
-/// What a file system takes for a name, less the ending.
+/// The maximum length of a database's name: the file system's limit for a file name, minus room for
+/// the extension.
 const NAME_BYTES_MAX: usize = 240;
 
 /// `DynamoDB` Local's name for the database of `-sharedDb`.
 const SHARED: &str = "shared-local-instance";
 
-/// What a name cannot hold as it is. That includes the `_` between its access key and its region.
+/// The characters that are percent-encoded in a database's name. They include `_`, which separates
+/// the access key from the region.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 
 pub(super) struct Databases {
-    /// With its lock. `None` keeps the databases in memory.
+    /// The directory that holds the databases, and its lock. `None` means that the databases are
+    /// kept in memory.
     directory: Option<(PathBuf, fs::File)>,
-    /// The directories of those in memory, which outlast their nodes.
+    /// The directories of the in-memory databases, by name. A directory is kept when its node is
+    /// stopped.
     memories: RefCell<BTreeMap<String, Memory>>,
     pub(super) is_shared: bool,
-    /// Databases that run at one time, unless more have a request in progress.
+    /// The maximum number of databases that run at once. It is exceeded only if more databases than
+    /// this have a request in progress.
     running_max: usize,
     settings: Settings,
-    /// With their names, in the order of their last use.
+    /// The running databases and their names, least recently used first.
     running: Mutex<Vec<(String, Database)>>,
 }
 
@@ -60,17 +65,19 @@ impl Databases {
         })
     }
 
-    /// Whether a web page with this `Origin` header may use the databases.
+    /// Returns whether a web page with this `Origin` header may use the databases.
     pub(super) fn allows(&self, origin: &str) -> bool {
         crate::config::web::allows_origin(&self.settings.origins, origin)
     }
 
-    /// Returns the database of an access key and a region, and starts it if it does not run.
+    /// Returns a lease on the database for an access key and a region, and starts the database if
+    /// it is not running.
     pub(super) async fn open(&self, scope: Option<(String, String)>) -> Result<Lease, Failure> {
         let name = name_of(scope.filter(|_| !self.is_shared))?;
         let mut running = self.running.lock().await;
         let mut found = running.iter().position(|it| it.0 == name);
-        // One whose node has failed starts again.
+        // Remove a database whose node has failed or is stopping, so that it is started again
+        // below.
         if let Some(at) = found.take_if(|at| running[*at].1.is_over()) {
             remove(&mut running, at).await;
         }
@@ -131,7 +138,8 @@ impl Databases {
     }
 }
 
-/// Creates and locks the directory of the databases. A database may start only much later, when nobody watches.
+/// Creates and locks the directory of the databases, and checks that it is writable. This happens
+/// at startup, because the first database may start much later, when an error would go unnoticed.
 fn claim(directory: PathBuf) -> Result<(PathBuf, fs::File), Failure> {
     let refused =
         |cause: String| Failure::Configuration(format!("-dbPath {}: {cause}", directory.display()));
@@ -145,13 +153,15 @@ fn claim(directory: PathBuf) -> Result<(PathBuf, fs::File), Failure> {
     Ok((directory, lock))
 }
 
-/// Stops a database. It stays in the list until then, because the request that waits here may be cancelled.
+/// Stops a database and then removes it from `running`. The entry stays until the node has stopped,
+/// because the request that waits here may be canceled.
 async fn remove(running: &mut Vec<(String, Database)>, at: usize) {
     running[at].1.stop().await;
     running.remove(at);
 }
 
-/// The name of a database. Requests without a signature use the shared one.
+/// Returns the name of the database for an access key and a region. Unsigned requests use the
+/// shared database.
 fn name_of(scope: Option<(String, String)>) -> Result<String, Failure> {
     let Some((key, region)) = scope else { return Ok(SHARED.to_owned()) };
     let name =

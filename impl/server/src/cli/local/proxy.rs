@@ -1,4 +1,4 @@
-//! Passes each request to the database of its access key and region.
+//! Forwards each request to the database for its access key and region.
 
 use super::database::Lease;
 use super::databases::Databases;
@@ -32,8 +32,8 @@ const IDLE_MAX: Duration = Duration::from_mins(5);
 /// The pause after a failure to accept a connection, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// A connection to a database is used again only within this time. A database that wakes from a longer pause may close it
-/// as idle, just when a request is on its way.
+/// The longest idle time after which a connection to a database is still reused. A database that
+/// wakes from a longer pause may close the connection as idle just as a request is sent on it.
 const UPSTREAM_IDLE_MAX: Duration = Duration::from_secs(10);
 
 /// A connection to a database, with its address and the time of its last answer.
@@ -42,11 +42,12 @@ type Upstream = (SocketAddr, Instant, SendRequest<Incoming>);
 /// The connection of one client.
 struct Client {
     databases: Rc<Databases>,
-    /// To the database of its last request.
+    /// The connection to the database that served this client's last request.
     upstream: RefCell<Option<Upstream>>,
 }
 
-/// Serves so many connections at one time. A further one has the oldest closed, once that is idle.
+/// Accepts and serves up to `connections` connections at a time. When another client connects, the
+/// oldest connection is closed as soon as it is idle.
 pub(super) async fn serve(
     listener: TcpListener,
     connections: usize,
@@ -62,7 +63,8 @@ pub(super) async fn serve(
             if slots.available_permits() == 0 {
                 crowded.notify_one();
             }
-            // The oldest connection may be busy, so the next one is asked after a while.
+            // The oldest connection may be busy. After a timeout, loop to ask the next oldest to
+            // close.
             if let Ok(slot) = timeout(ACCEPT_PAUSE, Arc::clone(&slots).acquire_owned()).await {
                 break slot.expect("it is never closed");
             }
@@ -111,7 +113,8 @@ impl Client {
                 .expect("the status and the header are valid")
         };
         let text = |name: &str| request.headers().get(name).and_then(|it| it.to_str().ok());
-        // A node would name its own port, which only this process uses.
+        // Answer `DescribeEndpoints` here. The node would return its own port, which is internal to
+        // this process.
         if let (Some("DynamoDB_20120810.DescribeEndpoints"), Some(host)) =
             (text("x-amz-target"), text("host"))
         {
@@ -120,7 +123,8 @@ impl Client {
         }
         Ok(match self.pass_on(request).await {
             Ok((response, lease)) => response.map(|body| {
-                // The database must run until the whole body has passed.
+                // Move the lease into the body, so that the database keeps running until the whole
+                // body has been sent.
                 Either::Left(body.map_frame(move |frame| (frame, &lease).0))
             }),
             Err(error) => own(error.status(), error.encode()),
@@ -131,8 +135,9 @@ impl Client {
         &self,
         request: Request<Incoming>,
     ) -> Result<(Response<Incoming>, Lease), ApiError> {
-        // Health checks for DynamoDB Local expect status 400. A node would also take every client for one on its own machine,
-        // so its routes for operators stay closed.
+        // Answer everything but the API with status 400, which health checks for DynamoDB Local
+        // expect. This also keeps the operator routes closed: behind this proxy, a node would take
+        // every client for a local one.
         if request.uri().path() != "/"
             || ![Method::POST, Method::OPTIONS].contains(request.method())
         {

@@ -1,6 +1,8 @@
-//! The joined state of one group: every vote, leader, entry and commit that any of its replicas has recorded.
+//! The merged state of one group: every vote, leader, entry and commit that any of its replicas has
+//! recorded.
 //!
-//! Raft's invariants relate all that ever happened, so the order in which the replicas add to it does not matter.
+//! Raft's invariants are statements about the whole history, so the order in which the replicas'
+//! events are added does not matter.
 
 use super::report::{Check, Place, Report, entry};
 use ringleader_core::group::{Entry, Log, Payload};
@@ -13,22 +15,25 @@ use std::collections::BTreeMap;
 pub(super) struct Joined {
     votes: BTreeMap<(Term, PeerId), ReplicaId>,
     leaders: BTreeMap<Term, Leader>,
-    /// For each entry the term of the one before it, its payload, and the first node that had it.
+    /// For each log entry: the term of the preceding entry, the payload, and the first node on
+    /// which the entry was seen.
     entries: BTreeMap<LogEnd, (Term, Payload<Digest>, NodeId)>,
     /// The term of each committed entry, and the first node that committed it.
     committed: BTreeMap<LogIndex, (Term, NodeId)>,
-    /// The last entry that any replica regarded as committed while it was in each term.
+    /// For each term, the last entry that any replica regarded as committed while it was in that
+    /// term.
     commit_in: BTreeMap<Term, LogEnd>,
 }
 
 struct Leader {
     place: Place,
-    /// Its log when it was elected, without the payloads.
+    /// The leader's log at the time of its election, without the payloads.
     log: Log<Digest>,
 }
 
 impl Joined {
-    /// A replica has told another how it votes.
+    /// Records a vote that a replica has sent, and checks that the replica votes only once in the
+    /// term.
     pub(super) fn vote(&mut self, voter: PeerId, term: Term, vote: ReplicaId, report: &mut Report) {
         let first = *self.votes.entry((term, voter)).or_insert(vote);
         report.check(Check::Election, first == vote, || {
@@ -36,7 +41,9 @@ impl Joined {
         });
     }
 
-    /// A replica has begun to lead. A term is led once, even by one node: a leader that restarts has lost its term.
+    /// Records that a replica has become leader, and checks that this happens only once per term.
+    /// That holds even for the same node, because a leader that restarts cannot lead its old term
+    /// again.
     pub(super) fn lead(&mut self, term: Term, log: &Log<Digest>, report: &mut Report) {
         let (place, mut log) = (report.place, log.clone());
         log.release(log.last());
@@ -46,8 +53,8 @@ impl Joined {
         });
     }
 
-    /// A log holds these entries after `previous`. By induction, logs match if no entry has two predecessors or two
-    /// payloads.
+    /// Records that a log holds `entries` after `previous`, and checks that no entry has two
+    /// different predecessors or payloads. Log matching follows from that by induction.
     pub(super) fn append(
         &mut self,
         mut previous: LogEnd,
@@ -67,7 +74,8 @@ impl Joined {
         }
     }
 
-    /// A replica has come to regard these entries of its log as committed, in `term` if that is known.
+    /// Records that a replica regards the entries from `first` to `last` as committed, and checks
+    /// that the other replicas agree. `term` is the replica's term at the time, if known.
     pub(super) fn commit(
         &mut self,
         term: Option<Term>,
@@ -110,7 +118,7 @@ impl Joined {
     }
 }
 
-/// Whether a log holds an entry, or has trimmed its index.
+/// Returns whether a log holds an entry, or has been trimmed past its index.
 pub(super) fn holds(log: &Log<Digest>, id: LogEnd) -> bool {
     id.index < log.start().index || log.term_at(id.index) == Some(id.term)
 }

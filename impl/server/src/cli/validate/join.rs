@@ -1,7 +1,9 @@
-//! Joins recordings: each process of a node with the one before it, and each received message with its sending.
+//! Links the recordings together: each process of a node to the node's previous process, and each
+//! received message to the event that sent it.
 //!
-//! Some things may be either a bug or a part of the run that was not recorded, such as a message that no recorded
-//! replica has sent. They are reported as a gap, and make the verdict void.
+//! Some findings can mean either a bug or that part of the run was not recorded, such as a message
+//! that no recorded replica has sent. Such a finding is reported as a *gap*, and makes the verdict
+//! void.
 
 use super::group::Joined;
 use super::replica::Replica;
@@ -13,10 +15,11 @@ use ringleader_wire::full_recording::{Digest, Event, Header, Turn};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// No real log has a higher index.
+/// A sanity limit for log indexes. No real log has a higher index.
 const INDEX_MAX: u64 = 1 << 48;
 
-/// No real log holds more entries. Those of a recovered log are checked one by one.
+/// A sanity limit for the number of entries in a log. It is needed because the entries of a
+/// recovered log are checked one by one.
 const UNTRIMMED_MAX: u64 = 1 << 28;
 
 #[derive(Default)]
@@ -25,18 +28,22 @@ pub(super) struct Join {
     groups: BTreeMap<GroupId, Joined>,
     /// The process that is being read.
     process: Option<Header>,
-    /// Its replicas. One is `None` after a write that did not fit its log.
+    /// The replicas of the current process. A replica becomes `None` after a write that does not
+    /// fit its log.
     replicas: BTreeMap<GroupId, Option<Replica>>,
-    /// During its first turn, the replicas of the process before it that it has yet to recover.
+    /// The replicas of the node's previous process that the current process has not recovered yet.
+    /// The map is emptied at the end of the first turn.
     earlier: BTreeMap<GroupId, Option<Replica>>,
     /// The fingerprints of all messages that were sent.
     sent: HashSet<u64>,
-    /// The received messages that are not among them so far, each with its sender's slot.
+    /// The received messages for which no send has been seen so far, by fingerprint. Each has the
+    /// place where it was received and its sender's slot.
     unsent: HashMap<u64, (Place, ReplicaId)>,
 }
 
 impl Join {
-    /// Begins a process. Those of one node must follow each other, in their order.
+    /// Starts reading the recording of a process. The processes of one node must be passed
+    /// consecutively and in order.
     pub(super) fn begin(&mut self, header: Header) {
         let Header { node, process, store, .. } = header;
         let before = self.process.replace(header).filter(|it| it.node == node);

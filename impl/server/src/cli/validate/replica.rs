@@ -1,5 +1,5 @@
-//! One replica in one process: its disk as the models define it, which is the fold of its durable writes, and the
-//! checks of its events against that disk.
+//! One replica in one process. This module rebuilds the replica's disk as the models define it, by
+//! applying its durable writes in order, and checks the replica's events against that disk.
 
 use super::group::{Joined, holds};
 use super::report::{Check, Report, entry};
@@ -15,18 +15,19 @@ type Disk = Durable<Digest>;
 
 pub(super) struct Replica {
     pub(super) seat: PeerId,
-    /// The fold of the writes that were reported as durable.
+    /// The disk that results from the writes that were reported as durable.
     disk: Disk,
-    /// The other writes, oldest first.
+    /// The writes that have not been reported as durable yet, oldest first.
     pending: VecDeque<(IoNumber, Write<Digest>)>,
-    /// The fold of all writes.
+    /// The disk that results from all writes, including the pending ones.
     written: Disk,
-    /// Its state after the last turn.
+    /// The replica's state after the last turn.
     state: Option<State>,
     commit: LogIndex,
-    /// The latest acknowledgement that it has sent.
+    /// The term and index of the latest acknowledgement that the replica has sent.
     promised: (Term, LogIndex),
-    /// The latest acknowledgement, and the term of the latest vote, that each peer has sent it.
+    /// The latest acknowledgement received from each peer and, in `votes`, the term of the latest
+    /// vote.
     acknowledgements: BTreeMap<ReplicaId, (Term, LogIndex)>,
     votes: BTreeMap<ReplicaId, Term>,
     pub(super) is_removed: bool,
@@ -42,7 +43,8 @@ impl Replica {
         let (log, commit) = (&disk.log, disk.log.released());
         let previous = LogEnd { term: log.term_at(commit).unwrap_or_default(), index: commit };
         joined.append(previous, &log.entries_after(commit, u64::MAX), report);
-        // It may have applied an entry in a term that it has lost with the crash.
+        // The term of the commit is unknown: the replica may have applied an entry during a term
+        // that the crash erased from its disk.
         joined.commit(None, log, (LogIndex::ZERO, commit), report);
         Self {
             seat,
@@ -58,7 +60,8 @@ impl Replica {
         }
     }
 
-    /// Checks what the next process has recovered: the durable writes, and any prefix of the others.
+    /// Checks the disk that the next process has recovered. It must consist of the durable writes
+    /// and some prefix of the pending writes.
     pub(super) fn restart(mut self, recovered: &Disk, report: &mut Report) {
         let reported = describe(&self.disk);
         let mut is_prefix = is_same(&self.disk, recovered);
@@ -79,7 +82,8 @@ impl Replica {
         });
     }
 
-    /// Takes in a write. Returns false if the write does not fit the log, which is then unknown.
+    /// Records a write. Returns `false` if the write does not fit the log, in which case the log's
+    /// contents are unknown from then on.
     pub(super) fn log(
         &mut self,
         (io, write): (IoNumber, Write<Digest>),
@@ -174,7 +178,9 @@ impl Replica {
                 format!("it applies entry {applied} at commit index {commit}, while its disk holds {disk}")
             });
         }
-        // A turn may span a change of the configuration, but not two: the first must be committed before the second.
+        // Accept a quorum of the configuration before or after the turn. A turn may span one
+        // configuration change but not two, because the first must be committed before the second
+        // starts.
         let configurations = [state.voters, before.map_or(state.voters, |it| it.voters)];
         let has_led = before.is_some_and(|it| it.is_leader && it.term == term);
         if state.is_leader && !has_led {
@@ -201,7 +207,10 @@ impl Replica {
         }
     }
 
-    /// A peer's vote counts as durable, because its own recording is checked for that. So does its acknowledgement.
+    /// Returns whether a quorum of `voters` has durably voted for this replica in `term`.
+    ///
+    /// A vote or an acknowledgement received from a peer counts as durable, because the peer's own
+    /// recording is checked for that.
     fn is_elected(&self, term: Term, voters: ReplicaSet) -> bool {
         let own = self.seat.slot;
         is_quorum(Quorum::Election, voters, |voter| {
@@ -213,7 +222,8 @@ impl Replica {
         })
     }
 
-    /// A leader counts the copies only of an entry of its own term.
+    /// Returns whether this leader may commit the entry `id`: a quorum of `voters` must hold it
+    /// durably. As in Raft, copies count only for an entry of the leader's own term.
     fn may_commit(&self, id: LogEnd, voters: ReplicaSet) -> bool {
         let covers = |&(term, matched): &(Term, LogIndex)| term == id.term && matched >= id.index;
         holds(&self.written.log, id)
@@ -227,13 +237,14 @@ impl Replica {
     }
 }
 
-/// Whether the voters that agree form this quorum. Only its size comes from the code that is being checked.
+/// Returns whether the voters that agree form this quorum. Only the quorum's size is taken from the
+/// code under test.
 fn is_quorum(quorum: Quorum, voters: ReplicaSet, agrees: impl Fn(ReplicaId) -> bool) -> bool {
     let agreeing = voters.iter().filter(|voter| agrees(*voter)).count();
     quorum.is_met_by_count(agreeing, voters.iter().count())
 }
 
-/// Whether a write can be folded into a disk.
+/// Returns whether a write is valid for the current contents of a disk.
 fn follows(disk: &Disk, write: &Write<Digest>) -> bool {
     let log = &disk.log;
     match write {
@@ -247,10 +258,12 @@ fn follows(disk: &Disk, write: &Write<Digest>) -> bool {
     }
 }
 
-/// Compares what both logs hold. A recovered log lacks the payloads of applied entries.
+/// Returns whether two disks agree. Entries and payloads are compared only where both logs have
+/// them, because a recovered log lacks the payloads of applied entries.
 fn is_same(expected: &Disk, found: &Disk) -> bool {
     let summary = |it: &Disk| {
-        // A copy of a log spells out the initial configuration, at index 0.
+        // Ignore a configuration at index 0. A copied log stores the initial configuration there
+        // explicitly.
         let members = it.log.members().filter(|(at, _)| *at > LogIndex::ZERO);
         (it.term, it.vote, it.log.end(), members)
     };

@@ -1,4 +1,5 @@
-//! The checks of a validation, how often each was made, and the first violation of each.
+//! The report of a validation: which checks exist, how often each was evaluated, and the first
+//! violation of each.
 
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::LogEnd;
@@ -6,7 +7,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::fmt::{self, Display};
 
-/// The models' assumptions about their driver, and then Raft's invariants.
+/// The checks. The first ones are the models' assumptions about the code that drives them, and the
+/// rest are Raft's invariants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Check {
     Promise,
@@ -33,7 +35,7 @@ impl Check {
         Self::CommitsAgree,
     ];
 
-    /// The name of the property, and its statement.
+    /// Returns the name and the statement of the property that is checked.
     pub(super) fn property(self) -> (&'static str, &'static str) {
         match self {
             Self::Promise => {
@@ -55,12 +57,12 @@ impl Check {
     }
 }
 
-/// Where in the recordings an event is.
+/// The position of an event in the recordings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub(super) node: NodeId,
     pub(super) process: u64,
-    /// Counts the events of the process, from 1.
+    /// The number of the event within its process, starting at 1.
     pub(super) event: u64,
     pub(super) group: GroupId,
 }
@@ -83,7 +85,7 @@ pub(super) enum Verdict {
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) checked: u64,
-    /// The first one that was found. Later ones often only follow from it.
+    /// The first violation that was found. Later ones are often just its consequences.
     pub(super) violation: Option<String>,
 }
 
@@ -105,7 +107,7 @@ pub(super) struct Report {
     pub(super) processes: u64,
     pub(super) groups: usize,
     pub(super) events: u64,
-    /// The first replica that halted on an invariant of its own.
+    /// A description of the first replica that halted because one of its own invariants was broken.
     pub(super) halt: Option<String>,
     /// The first sign that a part of the run was not recorded.
     pub(super) gap: Option<String>,
@@ -125,7 +127,7 @@ impl Report {
         &self.tallies[check as usize]
     }
 
-    /// The verdict, and one line about it.
+    /// Returns the verdict and a one-line explanation.
     pub(super) fn conclusion(&self) -> (Verdict, String) {
         let violated = Check::ALL.into_iter().find_map(|check| {
             Some(format!("{} at {}", check.property().0, self.tally(check).violation.as_ref()?))
@@ -180,7 +182,7 @@ impl Display for Report {
     }
 }
 
-/// An entry, as messages name it.
+/// Describes a log entry for use in a message.
 pub(super) fn entry(end: LogEnd) -> String {
     format!("entry {} of term {}", end.index.0, end.term.0)
 }

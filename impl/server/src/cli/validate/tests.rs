@@ -1,4 +1,5 @@
-//! A small run, written by hand, and one change of it for each check.
+//! Tests of the validator. They build a small correct run, and modify it to violate each check in
+//! turn.
 
 use super::join::Join;
 use super::report::{Check, Report, Verdict};
@@ -11,7 +12,7 @@ use ringleader_wire::full_recording::{
     Digest, Event, Header, ReadError, Reader, Turn, encode_start, encode_turn,
 };
 
-/// The header and the events of each process. An event is a turn of its own.
+/// The header and the events of each process. Each event forms its own turn.
 type Run = Vec<(Header, Vec<Event>)>;
 
 fn end(term: u64, index: u64) -> LogEnd {
@@ -50,9 +51,10 @@ fn acknowledgement() -> Message<Digest> {
     Message::Appended { term: Term(1), matched: LogIndex(1) }
 }
 
-/// The state of a leader of three voters that has applied what it has committed.
+/// Returns the event in which a replica is the leader of three voters and has applied everything
+/// that it has committed.
 fn leads(slot: u8, term: u64, end: LogEnd, commit: u64) -> Event {
-    // Only a replica makes a state, so this one is decoded from its fields.
+    // `State` has no constructor outside a replica, so decode one from its fields.
     let fields = (term, Some(slot), true, ReplicaSet::first(3), end, commit, commit);
     Event::Reached(codec::decode(&codec::encode(&fields, 100).unwrap(), 100).unwrap())
 }
@@ -61,7 +63,8 @@ fn header(node: u64, process: u64) -> Header {
     Header::new(NodeId(node), process, Some(node))
 }
 
-/// Node 0 leads term 1 and commits an entry with node 1. It restarts, and elects node 1 for term 2.
+/// Returns a correct run. Node 0 leads term 1 and commits an entry together with node 1. Node 0
+/// then restarts and elects node 1 for term 2.
 fn run() -> Run {
     let [zero, one] = [0, 1].map(ReplicaId);
     let leader = vec![
@@ -126,7 +129,7 @@ fn assert_verdict(verdict: Verdict, words: &str, change: impl FnOnce(&mut Run)) 
     assert!(found == verdict && summary.contains(words), "{found:?}: {summary}");
 }
 
-/// A third node, which begins in term 1 with these events.
+/// Returns the recording of a third node, which starts in term 1 and has these events.
 fn third(events: &[Event]) -> (Header, Vec<Event>) {
     (header(2, 1), [&[started(2, (1, None), &[])], events].concat())
 }

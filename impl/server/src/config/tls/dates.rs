@@ -1,15 +1,18 @@
-//! The dates of a chain of certificates. A chain is valid only while each of its certificates is.
+//! Checks the validity period of a certificate chain. A chain is valid only while each of its
+//! certificates is.
 
 use crate::auth::expiry::Validity;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-/// A certificate expires soon in the last tenth of its life, or in these last seconds if they are fewer. Tools that renew
-/// certificates act earlier than that.
+/// The longest advance warning before a certificate expires. The warning starts in the last tenth
+/// of the certificate's lifetime, but no earlier than this. Renewal tools act before either point.
 const WARNING_SECONDS: u64 = 14 * 86_400;
 
-/// The first certificate and its issuers, each with its place in the file. A root is left out, because the other end uses
-/// its own copy. Of several certificates for one issuer, the one that lasts longest counts.
+/// Returns the first certificate and its chain of issuers, each with its position in the file.
+///
+/// A root certificate is left out, because the other end uses its own copy. If the file has several
+/// certificates for one issuer, the one that expires last is used.
 fn path<'a>(chain: &'a [CertificateDer<'_>]) -> Vec<(usize, Validity<'a>)> {
     let all = || chain.iter().enumerate().filter_map(|(at, it)| Some((at, Validity::of(it)?)));
     let issuer_of = |(_, signed): &(usize, Validity<'a>)| {
@@ -27,12 +30,12 @@ fn date(seconds: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
-/// When the chain expires, in seconds since 1970.
+/// Returns when the chain expires, in seconds since 1970.
 pub(super) fn expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
     path(chain).iter().map(|it| it.1.not_after).min()
 }
 
-/// Says which certificate has expired or is not valid yet, if one has.
+/// Describes the first certificate that has expired or is not valid yet, if there is one.
 pub(super) fn out_of_date(chain: &[CertificateDer<'_>], now: u64) -> Option<String> {
     path(chain).into_iter().find_map(|(at, Validity { not_before, not_after, .. })| {
         if now > not_after {
@@ -43,7 +46,7 @@ pub(super) fn out_of_date(chain: &[CertificateDer<'_>], now: u64) -> Option<Stri
     })
 }
 
-/// Says which certificate expires soon, if one does.
+/// Describes the first certificate that expires soon, if there is one.
 pub(super) fn expiring(chain: &[CertificateDer<'_>], now: u64) -> Option<String> {
     path(chain).into_iter().find_map(|(at, Validity { not_before, not_after, .. })| {
         let warning = WARNING_SECONDS.min(not_after.saturating_sub(not_before) / 10);

@@ -15,14 +15,14 @@ const P_521: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
 pub(super) const SUPPORTED: &str =
     "use RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519";
 
-/// A certificate with those that come after it, and its key.
+/// A certificate chain, and the private key of its first certificate.
 type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 fn contains(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|it| it == part)
 }
 
-/// Whether a key or a certificate is for the curve P-521.
+/// Returns whether a key or a certificate uses the curve P-521.
 pub(super) fn has_p_521(der: &[u8]) -> bool {
     contains(der, &P_521)
 }
@@ -40,7 +40,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// The certificates of a file, of which there is at least one.
+/// Reads the certificates in a file. Fails if there are none.
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     let found = CertificateDer::pem_slice_iter(&read(path)?).collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| unusable(path, error))?;

@@ -1,5 +1,6 @@
-//! `/ringleader/backups` and the routes below it, which `ringleader backup` uses. All are administrative, and none
-//! names a location: they work on the cluster's own archive.
+//! `/ringleader/backups` and the routes below it, which `ringleader backup` uses. All are
+//! administrative. They always work on the cluster's own archive, so a request cannot name a
+//! location.
 
 use super::query::Query;
 use crate::backup::{Refusal, Revival};
@@ -32,7 +33,7 @@ impl Route {
         })
     }
 
-    /// The names of the parameters that it reads.
+    /// Returns the names of the query parameters that the route reads.
     pub(super) fn parameters(self) -> &'static [&'static str] {
         match self {
             Self::Report => &[],
@@ -54,7 +55,8 @@ impl Query {
         parsed.map_err(|_| Refusal::invalid(format!("the parameter {name} is invalid")))
     }
 
-    /// The names of tables and of backups follow the same rule.
+    /// Returns a parameter that holds the name of a table or of a backup. Both kinds of name have
+    /// the same syntax.
     fn name(&self, name: &str) -> Result<TableName, Refusal> {
         TableName::new(self.text(name)?).map_err(Refusal::invalid)
     }

@@ -4,7 +4,8 @@ use crate::admission::Admission;
 use crate::admission::report::Report;
 use std::rc::Rc;
 
-/// Keys are data, so only a client that may use the administrative routes sees them.
+/// Returns the capacity report as JSON. Keys are user data, so `shows_keys` is set only for a
+/// client that may use the administrative routes.
 pub(super) async fn document(admission: Option<&Rc<Admission>>, shows_keys: bool) -> String {
     let report = match admission {
         Some(admission) => admission.report(None, shows_keys).await,

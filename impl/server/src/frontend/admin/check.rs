@@ -1,4 +1,5 @@
-//! `POST /ringleader/check` begins a check, with `?table=NAME` of one table. `GET` returns its progress.
+//! `POST /ringleader/check` starts a check, which `?table=NAME` limits to one table. `GET` returns
+//! the check's progress.
 
 use super::query::Query;
 use crate::check;

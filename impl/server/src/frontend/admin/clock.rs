@@ -1,4 +1,5 @@
-//! `/ringleader/clock`: `GET` shows the nodes' clocks, and `POST` has the cluster accept the time of this machine.
+//! `/ringleader/clock`: `GET` shows the nodes' clocks, and `POST` makes the cluster accept this
+//! machine's time.
 
 use crate::clock;
 use crate::service::Service;

@@ -1,4 +1,5 @@
-//! `POST /ringleader/drain?node=3`: begins to move all replicas off a node. `&cancel` makes it active again.
+//! `POST /ringleader/drain?node=3`: starts to move all replicas off a node. With `&cancel`, makes
+//! the node active again.
 
 use super::partitions::no_control_plane;
 use super::query::Query;
@@ -37,7 +38,7 @@ pub(super) async fn answer(
     }
 }
 
-/// The node that a query names, and whether it cancels the drain.
+/// Parses a query into the node's id and whether the drain is to be canceled.
 fn drain_in(query: &Query) -> Option<(NodeId, bool)> {
     let (node, cancel) = match query.pairs()[..] {
         [("node", Some(node))] => (node, false),

@@ -1,5 +1,6 @@
-//! `GET /ringleader/flight`: the flight recording of this node's replica, for `ringleader debug flight` to replay.
-//! `?group=1` names another group than group 0. The recording holds what clients wrote.
+//! `GET /ringleader/flight`: the flight recording of this node's replica, which
+//! `ringleader debug flight` can replay. `?group=1` selects a group other than group 0. The
+//! recording contains the data that clients wrote.
 
 use super::query::Query;
 use crate::frontend::response::{HttpResponse, line, plain};

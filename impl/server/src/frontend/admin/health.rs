@@ -1,10 +1,10 @@
 //! The probes for load balancers and rollouts.
 //!
-//! | path | 200 says | otherwise |
+//! | path | status 200 means | otherwise |
 //! |---|---|---|
-//! | `GET /livez` | the thread that serves requests runs, and no replica has stopped | 503: look why it stopped |
-//! | `GET /readyz` | the node holds what it should, and requests have a leader to go to | 503: send clients elsewhere |
-//! | `GET /ringleader/safe-to-stop` | the cluster serves all its data without the node | 503: wait |
+//! | `GET /livez` | the thread that serves requests is running, and no replica has halted | 503: investigate why the replica halted |
+//! | `GET /readyz` | the node holds the data that it should, and has a leader to send requests to | 503: send clients elsewhere |
+//! | `GET /ringleader/safe-to-stop` | the cluster can serve all its data without the node | 503: wait |
 
 use crate::frontend::response::{HttpResponse, line, plain};
 use crate::health::Monitor;
@@ -13,12 +13,12 @@ use hyper::StatusCode;
 use ringleader_core::host::NodeId;
 use serde_json::{Value, json};
 
-/// Whether a replica outside the home groups has stopped: of a partition, or of the control plane.
+/// Returns whether a replica of a partition or of the control group has halted.
 pub(super) fn has_halted_partition(service: &Service) -> bool {
     service.node.with_host(|host| host.halted().any(|group| !group.is_home())) == Some(true)
 }
 
-/// The liveness of the node: none of its replicas has stopped.
+/// Answers the liveness probe. The node is live if none of its replicas has halted.
 pub(super) fn of_life(service: &Service) -> (StatusCode, &'static str) {
     if service.node.with_host(|host| host.halted().next().is_some()) == Some(true) {
         (StatusCode::SERVICE_UNAVAILABLE, "the replica has stopped: an invariant is broken")
@@ -34,7 +34,7 @@ pub(super) async fn of_readiness(monitor: &Monitor) -> HttpResponse {
     }
 }
 
-/// Answers for the node that the query names, or else for this one.
+/// Answers whether a node is safe to stop. The query may name the node, which defaults to this one.
 pub(super) async fn safe_to_stop(
     service: &Service,
     monitor: &Monitor,

@@ -1,8 +1,9 @@
-//! `POST /ringleader/members?add=3`: changes the members of a group. `&group=1` names another group than
-//! group 0.
+//! `POST /ringleader/members?add=3`: changes the members of a group. `&group=1` selects a group
+//! other than group 0.
 //!
-//! The leader of a home group makes the change itself, until the control plane has had to heal or drain the
-//! group. From then on the control plane makes it, and any node takes the request.
+//! At first, the leader of a home group makes the change itself. Once the control plane has had to
+//! heal or drain the group, it manages the group's members. From then on the control plane makes
+//! the change, and any node accepts the request.
 
 use super::query::Query;
 use crate::control::messages::{Request, Response};
@@ -21,24 +22,25 @@ use tokio::time::{sleep, timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// After this the response says that the change has begun: a learner may take hours to catch up.
+/// How long a request waits for the change to finish before it answers `begun`. A learner may take
+/// hours to catch up.
 const WAIT: Duration = Duration::from_secs(20);
 
-/// How a change stands.
+/// The response, which describes the state of a change.
 #[derive(Debug, Serialize)]
 struct Document {
     version: u32,
     /// `done`, `begun`, `refused`, `not leader`, `unknown`, or `not understood`.
     outcome: &'static str,
-    /// Why, if it was refused.
+    /// The reason for a refusal.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
-    /// Who leads, as far as this node knows.
+    /// The group's leader, as far as this node knows.
     leader: Option<u64>,
     /// The members, if the leader refused the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     members: Option<Vec<u64>>,
-    /// Whether a refusal will pass by itself.
+    /// Whether a refusal is temporary, so that a retry may succeed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     retry: bool,
 }
@@ -49,7 +51,7 @@ impl Document {
     }
 }
 
-/// What a query asks for.
+/// The membership change that a query requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Asked {
     group: GroupId,
@@ -57,7 +59,7 @@ struct Asked {
     is_add: bool,
 }
 
-/// Begins what the query of the request says, and waits a while.
+/// Starts the change that the query requests, and waits up to `WAIT` for it to finish.
 pub(super) async fn answer(
     service: &Service,
     query: &Query,
@@ -92,8 +94,9 @@ async fn change(service: &Service, asked: Asked) -> (StatusCode, Document) {
         change_here(service, asked).await
     };
     if answer.0 == StatusCode::OK && asked.group == GroupId(0) && registry.revision() > 0 {
-        // The operator may switch the node off next, so the control group must have followed. One that is
-        // down must not keep the operator from changing the others.
+        // Wait until the control group has made the same change, because the operator may switch
+        // the node off next. The wait is limited, so that a control group that is down does not
+        // keep the operator from changing the other groups.
         let follows = |control: &GroupRecord| {
             control.task == Task::Idle && nodes(control).contains(&asked.node) == asked.is_add
         };
@@ -138,7 +141,8 @@ async fn change_by_control_plane(registry: &Registry, asked: Asked) -> (StatusCo
             Some(Response::Refused(control::Refusal::NoChange)) => {
                 return (StatusCode::OK, Document::new("done", None));
             }
-            // Asking again shows whether the change has succeeded.
+            // Wait until the group is idle and ask again. The next answer shows whether the change
+            // has succeeded.
             Some(Response::Done | Response::Refused(control::Refusal::Busy)) => {
                 until(registry, group, |it| it.task == Task::Idle).await;
             }

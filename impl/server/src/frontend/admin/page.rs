@@ -1,13 +1,14 @@
-//! `GET /ringleader/`: a read-only page that draws `/ringleader/health` and `/ringleader/cluster`.
+//! `GET /ringleader/`: a read-only web page that visualizes `/ringleader/health` and
+//! `/ringleader/cluster`.
 
 use crate::frontend::response::{HttpResponse, plain};
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue, LOCATION};
 
-/// The page loads only its own files, and no other page may frame it.
+/// The content security policy: the page loads only its own files, and no other page may frame it.
 const POLICY: &str = "default-src 'self'; img-src data:; frame-ancestors 'none'";
 
-/// The file of the page at this path, if there is one.
+/// Returns the response for one of the page's files, or `None` if `path` is not one of them.
 pub(super) fn file(path: &str) -> Option<HttpResponse> {
     let (content_type, content) = match path {
         "/ringleader" => {

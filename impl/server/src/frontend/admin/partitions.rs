@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::time::Duration;
 
-/// How long a request waits for the control plane: longer than an election.
+/// How long a request waits for the control plane. This is longer than an election.
 const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Serialize)]
@@ -48,7 +48,8 @@ struct Partition {
     id: u64,
     table: String,
     index: Option<String>,
-    /// The first and the last token, as 32 hexadecimal digits: JSON has no numbers of that size.
+    /// The partition's first token and, in `end`, its last, as 32 hexadecimal digits. Tokens are
+    /// too large for JSON numbers.
     start: String,
     end: String,
     epoch: u64,
@@ -76,7 +77,8 @@ struct Replica {
     kind: &'static str,
 }
 
-/// The list of partitions. With `in_detail` it has their load and the nodes too.
+/// Returns the list of partitions. With `in_detail`, the document also includes their load and the
+/// list of nodes.
 pub(super) async fn answer(registry: &Registry, in_detail: bool) -> (StatusCode, String) {
     match document(registry, in_detail).await {
         Some(document) => (StatusCode::OK, json_text(&document)),
@@ -84,7 +86,7 @@ pub(super) async fn answer(registry: &Registry, in_detail: bool) -> (StatusCode,
     }
 }
 
-/// The body of an answer that the control plane would have had to give.
+/// Returns the response body for a request that failed because the control plane does not answer.
 pub(super) fn no_control_plane() -> String {
     let reason = "the control plane does not answer: it needs a majority of its nodes and feature \
                   level 3";

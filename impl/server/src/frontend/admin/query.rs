@@ -1,14 +1,17 @@
-//! The query of an administrative request. It is read once, for the route and for the audit record.
+//! The query of an administrative request. It is parsed once, and used for both the route and the
+//! audit record.
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// A query with more than an audit record keeps is refused.
+/// The maximum number of parameters and, below, the maximum length of each. A query is refused if
+/// an audit record could not hold all of it.
 const PARAMETERS_MAX: usize = 128;
 const PARAMETER_BYTES_MAX: usize = 300;
 
-/// It holds a key, so it is long and never recorded.
+/// The name of the cursor parameter. A cursor contains a key, so it is exempt from the length limit
+/// and is never written to the audit log.
 const CURSOR: &str = "cursor";
 
 /// The decoded parameters in their order. A flag has no value.
@@ -16,7 +19,8 @@ const CURSOR: &str = "cursor";
 pub(super) struct Query(Vec<(String, Option<String>)>);
 
 impl Query {
-    /// Leaves out the signature of a presigned URL.
+    /// Parses a query string. The `X-Amz-` parameters, which hold the signature of a presigned URL,
+    /// are left out.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let mut all = Vec::new();
@@ -34,7 +38,8 @@ impl Query {
         Ok(Self(all))
     }
 
-    /// Keeps only the parameters that a route reads by name, each of which may occur once.
+    /// Keeps only the parameters in `names` that have a value. Fails if one of them occurs more
+    /// than once.
     pub(super) fn only(mut self, names: &[&str]) -> Result<Self, String> {
         self.0.retain(|it| names.contains(&it.0.as_str()) && it.1.is_some());
         let is_repeated = |name: &&&str| self.0.iter().filter(|it| it.0 == **name).count() > 1;
@@ -52,7 +57,8 @@ impl Query {
         self.0.iter().find(|it| it.0 == name)?.1.as_deref()
     }
 
-    /// The first `count` parameters as an audit record has them. A repeated one is the list of its values.
+    /// Returns the first `count` parameters in the form for an audit record. A repeated parameter
+    /// becomes a list of its values.
     pub(super) fn recorded(&self, count: usize) -> impl Iterator<Item = (&str, Value)> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         for (name, value) in self.pairs().into_iter().filter(|it| it.0 != CURSOR).take(count) {

@@ -1,5 +1,6 @@
-//! `POST /ringleader/recover?lost=1&lost=2` returns the plan of a recovery, and with `&confirm` begins it.
-//! `&create_empty` allows groups without a survivor. `GET /ringleader/recover` returns the progress.
+//! `POST /ringleader/recover?lost=1&lost=2` returns the plan of a recovery. With `&confirm` it also
+//! starts the recovery, and `&create_empty` allows groups that have no surviving replica.
+//! `GET /ringleader/recover` returns the progress.
 
 use super::query::Query;
 use crate::control::Registry;
@@ -47,7 +48,7 @@ async fn carry_out(registry: &Registry, order: Order, is_confirmed: bool) -> Res
     Ok(json!({ "outcome": outcome, "plan": plan }))
 }
 
-/// The order in a query, and whether it is confirmed.
+/// Parses a query into a recovery order and whether that order is confirmed.
 fn order_in(query: &Query) -> Option<(Order, bool)> {
     let (mut order, mut is_confirmed) = (Order::default(), false);
     for parameter in query.pairs() {

@@ -1,5 +1,5 @@
-//! `GET /ringleader/regions` reports the other regions. `POST` with `?action=cut`, `evacuate` or `restore` switches
-//! this one.
+//! `GET /ringleader/regions` reports the replication to the other regions. `POST` with
+//! `?action=cut`, `evacuate` or `restore` applies that action to this region.
 
 use super::query::Query;
 use crate::frontend::response::{HttpResponse, plain};

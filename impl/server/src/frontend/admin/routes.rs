@@ -1,4 +1,5 @@
-//! Who may use each route for operators. A route that is not listed here is not served.
+//! The list of operator routes, and the authorization of requests to them. A route that is not
+//! listed here is not served.
 
 use super::ACCESS;
 use super::backups;
@@ -15,7 +16,8 @@ use hyper::{Method, StatusCode};
 use ringleader_api::{ApiError, ErrorKind};
 use serde_json::json;
 
-/// The method, the path, and the action unless any client may use it.
+/// The method and path of each route, and the policy action that it requires. A route without an
+/// action is open to any client.
 const ROUTES: &[(&str, &str, Option<&str>)] = &[
     ("GET", "/livez", None),
     ("GET", "/readyz", None),
@@ -47,14 +49,14 @@ const ROUTES: &[(&str, &str, Option<&str>)] = &[
     ("POST", "/ringleader/settings", Some("ChangeSettings")),
 ];
 
-/// The parameters of a query that the audit record of a denial keeps.
+/// The maximum number of query parameters in the audit record of a denied request.
 const DENIED_PARAMETERS_MAX: usize = 16;
 
-/// A policy of 20 KiB fits, however it is escaped.
+/// The size limit for an access command. A policy of 20 KiB fits, however it is escaped.
 const COMMAND_BYTES_MAX: usize = 256 << 10;
 
 impl Server {
-    /// Answers a request for one of these routes; `None` for any other.
+    /// Answers a request for an operator route. Returns `None` for any other request.
     pub(in crate::frontend) async fn answer_admin(
         &self,
         (request, body): (&Parts, &[u8]),
@@ -155,7 +157,8 @@ impl Server {
         ends: Ends,
         (event, action): (&'static str, &'static str),
     ) -> Result<(), ApiError> {
-        // The cluster page asks for this report every few seconds. Without the right, it only lacks the keys.
+        // Do not audit failed authentications for the capacity report. The cluster page polls it
+        // every few seconds, and an unauthorized client merely gets the report without the keys.
         let is_report = action == "ReadHotKeys";
         let key = self.authenticate((request, body), ends, action).inspect_err(|error| {
             if !is_report {
@@ -170,7 +173,8 @@ impl Server {
         caller.authorize(&[Need::on_cluster(action)]).await
     }
 
-    /// The key that has signed an administrative request, if one must.
+    /// Authenticates an administrative request. Returns the access key that signed it, or `None` if
+    /// no signature is required.
     fn authenticate(
         &self,
         (request, body): (&Parts, &[u8]),
@@ -181,7 +185,9 @@ impl Server {
         if !ends.is_local() {
             return denied("this route serves only clients on the node's own machine");
         }
-        // A node that has lost all peers may never learn the settings. A recovery goes on only if no peer answers.
+        // Allow a recovery even if the node does not know yet whether signatures are required. A
+        // node that has lost all its peers may never learn that, and the recovery proceeds only if
+        // no peer answers.
         let is_way_out =
             |error: &ApiError| action == "RecoverCluster" && error.message() == NOT_REACHED;
         let key = match self.verifier() {

@@ -8,7 +8,7 @@ use ringleader_replica::Role;
 use ringleader_wire::cluster::FeatureLevel;
 use serde::Serialize;
 
-/// `GET /ringleader/status`.
+/// The response to `GET /ringleader/status`.
 #[derive(Debug, Default, Serialize)]
 struct StatusDocument {
     version: u32,
@@ -19,26 +19,26 @@ struct StatusDocument {
     commit: u64,
     applied: u64,
     last: u64,
-    /// The last entry that is not in the log any more.
+    /// The index of the last entry that has been trimmed from the log.
     log_start: u64,
-    /// Who takes part in the group.
+    /// The ids of the group's members.
     members: Vec<u64>,
-    /// Those of them that hold no tables.
+    /// The ids of the members that hold a log but no tables.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     log_replicas: Vec<u64>,
-    /// The replica that is catching up to become a member. Only a leader knows it.
+    /// The replica that is catching up to become a member. Only a leader reports it.
     #[serde(skip_serializing_if = "Option::is_none")]
     learner: Option<u64>,
     #[serde(flatten)]
     node: Option<NodeDocument>,
     #[serde(skip_serializing_if = "Option::is_none")]
     faults: Option<FaultReport>,
-    /// The same of the node's other groups, from the second on.
+    /// The status of each of the node's other home groups, starting with group 1.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     groups: Vec<Self>,
 }
 
-/// What is the same for all groups of the node.
+/// The part of the status that describes the node rather than one group.
 #[derive(Debug, Serialize)]
 struct NodeDocument {
     cluster: Option<String>,
@@ -47,7 +47,7 @@ struct NodeDocument {
     region: String,
     /// Whether requests must be signed.
     signatures: bool,
-    /// Where other nodes reach this one.
+    /// The address at which other nodes reach this node.
     peer_address: Option<String>,
 }
 
@@ -62,7 +62,7 @@ pub(super) fn of(service: &Service, signatures: bool) -> String {
         supported_feature_level: FeatureLevel::SUPPORTED,
         region: service.place.region.clone(),
         signatures,
-        // The control plane's record may be from before a move.
+        // Prefer the node's own address, because the control plane's record may predate a move.
         peer_address: service.node.address(service.node.id()).or_else(|| {
             let own = service.registry.nodes().into_iter().find(|it| it.id == service.node.id());
             own.map(|it| it.info.peer_address)

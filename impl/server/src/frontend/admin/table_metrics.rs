@@ -13,7 +13,8 @@ const METRICS: [(&str, &str, &str); 4] = [
     ("ringleader_table_writes_total", "counter", "Writes that the partition's leader has applied."),
 ];
 
-/// The metrics in Prometheus's text format. Names of tables and indexes need no escaping.
+/// Returns the metrics in the Prometheus text format. The names of tables and indexes need no
+/// escaping.
 pub(super) fn text(node: &Node<NodeState>) -> String {
     let mut rows = Vec::new();
     node.with_host(|host| {

@@ -1,8 +1,13 @@
-//! `POST /`: one request of the `DynamoDB` API.
+//! `POST /`: handles one request of the `DynamoDB` API.
 //!
-//! Nothing costly is done for a client that has not signed. The steps are: check the key, the scope and the
-//! date; read the body, bounded in bytes and in time; check the signature; inflate; parse; find the region;
-//! authorize; execute.
+//! No expensive work is done before the client is authenticated. The steps are:
+//!
+//! 1. Check the access key, the scope and the date of the signature.
+//! 2. Read the body, within a size limit and a time limit.
+//! 3. Verify the signature.
+//! 4. Decompress and parse the body.
+//! 5. Determine the region.
+//! 6. Authorize and execute the call.
 
 use super::body::{self, Share};
 use super::coding::{self, COMPRESSED_LENGTH_MIN, Coding};
@@ -32,15 +37,16 @@ use std::task::Poll;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-/// Names the operation.
+/// The header that names the operation.
 pub(super) static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
-/// Is the same in all attempts of one call of an SDK.
+/// The header whose value an SDK keeps the same across all attempts of one call.
 static INVOCATION: HeaderName = HeaderName::from_static("amz-sdk-invocation-id");
 
 static SESSION: HeaderName = HeaderName::from_static(session::HEADER);
 
-/// The content type of the answer to a `POST` with these headers, if it is a request of the API.
+/// Returns the content type for the response to a `POST` with these headers, or `None` if the
+/// request is not for the API.
 pub(super) fn content_type(headers: &HeaderMap) -> Option<&'static str> {
     if other_service::of_target(headers).is_some() {
         return None;
@@ -48,7 +54,7 @@ pub(super) fn content_type(headers: &HeaderMap) -> Option<&'static str> {
     let sent = text(headers, &CONTENT_TYPE).unwrap_or_default();
     let sent = sent.split(';').next().unwrap_or_default().trim();
     let is = |name: &str| sent.eq_ignore_ascii_case(name);
-    // What curl, urllib and fetch send by default.
+    // These are the content types that curl, urllib and fetch send by default.
     let is_default = || ["", "application/x-www-form-urlencoded", "text/plain"].into_iter().any(is);
     if is(header::CONTENT_TYPE) || is_default() && headers.contains_key(&TARGET) {
         return Some(header::CONTENT_TYPE);
@@ -63,7 +69,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 /// An authenticated request.
 enum Received {
     Call(Call),
-    /// It is meant for another region. These are its operation and its answer.
+    /// The request was meant for another region. The fields are its operation and its response.
     Answered(&'static str, Result<Vec<u8>, ApiError>),
 }
 
@@ -79,7 +85,8 @@ impl Front {
         let mut share = self.shared.bodies.share();
         let accepted = Coding::accepted(&parts.headers);
         let has_session = parts.headers.contains_key(&SESSION);
-        // In a block, so that this future has no room for the call.
+        // Confine the parsed call to this block, so that it takes no space in this future across
+        // later awaits.
         let (tables, (operation, pending)) = {
             let parsed = self.receive(&parts, body, &mut share, &from, client).await;
             (
@@ -88,7 +95,8 @@ impl Front {
             )
         };
         let mut answered = pending.await.unwrap_or_else(|_| ApiError::outcome_unknown().into());
-        // A session that gets no token keeps its own.
+        // Send the untracked token only if the request had none. A session that receives no token
+        // keeps its current one.
         let untracked = self.shared.untracked_token.get().filter(|_| !has_session);
         let session = answered.session.take().map(Cow::from).or(untracked.map(Cow::from));
         let answered = self.encode(answered).await;
@@ -115,7 +123,8 @@ impl Front {
         response
     }
 
-    /// Begins to execute a call, or to record why there is none. Returns the name of the operation too.
+    /// Starts to execute a call or, if the request was refused, to record the refusal. Returns the
+    /// name of the operation and the pending result.
     fn begin<'a>(
         &'a self,
         parsed: Result<Received, ApiError>,
@@ -164,8 +173,8 @@ impl Front {
         }
         let output = output?;
         if self.is_on_protocol_thread() && matches!(output.content, Content::Stored(_)) {
-            // First the other requests that have arrived are read. Their answers then go out back
-            // to back, and wake a client that waits for them once instead of each time.
+            // Yield, so that the other requests that have arrived are read first. Their responses
+            // then go out back to back, and a client that waits for several is woken only once.
             yield_now().await;
         }
         output.content.into_json().await
@@ -212,7 +221,8 @@ impl Front {
         Ok(Box::pin(self.route(call, address, (parts.clone(), sent), client)).await)
     }
 
-    /// Forwards a request that names another region, unless it is meant for this one all the same.
+    /// Forwards a request that names another region. Returns the call unchanged if it turns out to
+    /// be meant for this region.
     async fn route(
         &self,
         call: Call,
@@ -229,7 +239,8 @@ impl Front {
         }
     }
 
-    /// A client without a signature may learn that an operation does not exist, as from AWS.
+    /// Returns the error for a refused request. As on AWS, an unsigned request for an unknown
+    /// operation gets `UnknownOperation` rather than an authentication error.
     async fn refusal(&self, target: &str, error: ApiError) -> ApiError {
         if error.kind() != ErrorKind::MissingAuthenticationToken {
             return error;
@@ -240,7 +251,8 @@ impl Front {
     }
 }
 
-/// Waits for a body. Most come with their headers, and need no timer.
+/// Awaits a body for at most `BODY_TIMEOUT`. Most bodies arrive together with their headers, so the
+/// timer is created only if the first poll is pending.
 pub(super) async fn in_time<T>(reading: impl Future<Output = T>) -> Result<T, ApiError> {
     let mut reading = pin!(reading);
     match poll_fn(|context| Poll::Ready(reading.as_mut().poll(context))).await {
@@ -262,7 +274,8 @@ async fn respond(
         activity.touch();
         activity.hold(body.len())
     });
-    // A checksum alone is too fast to be worth another thread.
+    // Stay on this thread unless the body is compressed. Computing only a checksum is too fast to
+    // be worth a worker thread.
     let work = if coding == Coding::Identity { 0 } else { body.len() };
     let body = workers::run(work, move || coding::deflate(body, coding)).await;
     let checksum = header::body_checksum(&body);
@@ -279,7 +292,7 @@ async fn respond(
     response
 }
 
-/// A body that, if it is long, counts towards the bound on unsent answers.
+/// Wraps a response body so that, if it is long, it counts toward the limit on unsent responses.
 pub(super) fn accounted(body: Vec<u8>, activity: &Activity) -> Bytes {
     activity.touch();
     if body.len() > BODY_UNIT_LENGTH {

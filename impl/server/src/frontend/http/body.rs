@@ -1,8 +1,8 @@
-//! Reads request bodies within a bound on memory.
+//! Reads request bodies within a memory limit.
 //!
-//! A body takes memory from a shared pool as its bytes arrive, so a request that only announces a long body
-//! takes none. When the pool is empty, a few bodies at a time finish from a reserve, so that half-read
-//! bodies never wait for each other for good.
+//! A body takes memory from a shared pool as its bytes arrive, so a request that only announces a
+//! long body takes none. When the pool is empty, a few bodies at a time may finish from a reserve.
+//! This keeps half-read bodies from deadlocking while each waits for the others' memory.
 
 use super::coding::{self, BodyError, Coding};
 use crate::limits::{
@@ -28,13 +28,14 @@ impl BodyMemory {
         Self { units: Semaphore::new(BODY_UNITS_MAX), reserves: Semaphore::new(BODY_RESERVES) }
     }
 
-    /// The share of a body that has no bytes yet.
+    /// Returns an empty share for a new body.
     pub(in crate::frontend) fn share(&self) -> Share<'_> {
         Share { of: self, units: None, reserve: None }
     }
 }
 
-/// What one body holds, for as long as its bytes or the request made of them exist.
+/// The memory that one body has reserved. It is held as long as the body, or the request parsed
+/// from it, exists.
 pub(in crate::frontend) struct Share<'a> {
     of: &'a BodyMemory,
     units: Option<SemaphorePermit<'a>>,
@@ -42,7 +43,8 @@ pub(in crate::frontend) struct Share<'a> {
 }
 
 impl Share<'_> {
-    /// Makes the share as large as a body of this length needs. Its first unit is free.
+    /// Grows or shrinks the share to fit a body of `length` bytes. The first unit of each body is
+    /// not counted.
     async fn resize(&mut self, length: usize) -> Result<(), ApiError> {
         let needed = length.saturating_sub(1) / BODY_UNIT_LENGTH;
         let held = self.units.as_ref().map_or(0, SemaphorePermit::num_permits);
@@ -77,7 +79,8 @@ fn too_long() -> ApiError {
     ApiError::new(ErrorKind::RequestTooLarge, message)
 }
 
-/// Reads a body as it was sent. Most come in one piece, which is not copied.
+/// Reads a body without decompressing it. Most bodies arrive in one piece, which is then not
+/// copied.
 pub(super) async fn read(body: &mut Incoming, share: &mut Share<'_>) -> Result<Bytes, ApiError> {
     if body.size_hint().lower() > BODY_LENGTH_MAX as u64 {
         return Err(too_long());
@@ -99,7 +102,7 @@ pub(super) async fn read(body: &mut Incoming, share: &mut Share<'_>) -> Result<B
     Ok(pieces.freeze())
 }
 
-/// What a body holds once it is decompressed.
+/// Decompresses a body, and resizes its share of memory to fit the result.
 pub(in crate::frontend) async fn inflate(
     sent: Bytes,
     coding: Coding,
@@ -108,7 +111,8 @@ pub(in crate::frontend) async fn inflate(
     if coding == Coding::Identity {
         return Ok(sent);
     }
-    // Only inflating tells how long the content is.
+    // The decompressed length is unknown in advance. Try a short body inline first, and fall back
+    // to a worker if the result is too long.
     let mut inflated = Err(BodyError::TooLong);
     if sent.len() <= INLINE_BYTES_MAX {
         inflated = coding::inflate(&sent, coding, INLINE_BYTES_MAX);
@@ -128,7 +132,8 @@ pub(in crate::frontend) async fn inflate(
     Ok(content.into())
 }
 
-/// Reads what will not be used, so that a client that sends before it listens hears the answer.
+/// Reads and discards a body. A client that sends its whole request before it reads would otherwise
+/// never see the response.
 pub(super) async fn discard(mut body: Incoming) {
     let mut left = BODY_DISCARDED_MAX;
     while left > 0 {

@@ -7,7 +7,8 @@ use hyper::HeaderMap;
 use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
 use std::io::Read;
 
-/// Shorter answers are sent as they are, as AWS does.
+/// The minimum length of a response that is compressed. Shorter responses are sent uncompressed, as
+/// on AWS.
 pub(crate) const COMPRESSED_LENGTH_MIN: usize = 4_096;
 
 /// A content coding.
@@ -22,9 +23,9 @@ pub(crate) enum Coding {
 /// Why a body cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BodyError {
-    /// It inflates to more than the limit.
+    /// The decompressed body exceeds the limit.
     TooLong,
-    /// It is not what its headers say.
+    /// The body is not valid in the coding that its headers declare.
     Damaged,
 }
 
@@ -46,16 +47,17 @@ impl Coding {
         }
     }
 
-    /// The coding of a request's body, if it is a known one.
+    /// Returns the coding of a request's body, or `None` if that coding is not supported.
     pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
         let Some(value) = headers.get(CONTENT_ENCODING) else { return Some(Self::Identity) };
         Self::named(value.to_str().ok()?)
     }
 
-    /// The coding that a client prefers for its answer. Of equal weights the first wins, and `*` stands for each
-    /// coding that is not named. As on AWS, `identity` has no weight.
+    /// Returns the coding that the client prefers for the response. Among codings of equal weight
+    /// the first wins, and `*` stands for every coding that is not listed. As on AWS, the weight of
+    /// `identity` is ignored.
     pub(crate) fn accepted(headers: &HeaderMap) -> Self {
-        // What most SDKs send needs no parsing.
+        // Skip parsing for `identity`, which most SDKs send.
         if headers.get_all(ACCEPT_ENCODING).iter().all(|it| it == "identity") {
             return Self::Identity;
         }
@@ -78,7 +80,8 @@ impl Coding {
     }
 }
 
-/// The name and the weight of one choice in `Accept-Encoding`. Only the first weight counts, and none is above 1.
+/// Parses one entry of `Accept-Encoding` into its name and weight. Only the first `q=` counts, and
+/// the weight is capped at 1.
 fn weighted(choice: &str) -> (&str, f32) {
     let mut parts = choice.split(';').map(str::trim);
     let name = parts.next().unwrap_or_default();
@@ -86,7 +89,8 @@ fn weighted(choice: &str) -> (&str, f32) {
     (name, weight.and_then(|it| it.parse::<f32>().ok()).unwrap_or(1.0).min(1.0))
 }
 
-/// Inflates a body to at most so many bytes: a small one may hold a huge content.
+/// Decompresses a body to at most `limit` bytes. The limit is needed because a small body may
+/// expand enormously.
 pub(crate) fn inflate(body: &[u8], coding: Coding, limit: usize) -> Result<Vec<u8>, BodyError> {
     let (mut rest, mut content) = (body, Vec::new());
     let mut read = |from: &mut dyn Read| from.take(limit as u64 + 1).read_to_end(&mut content);

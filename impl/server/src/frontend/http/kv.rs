@@ -21,7 +21,7 @@ use std::sync::Arc;
 static CONTEXT: HeaderName = HeaderName::from_static("x-ringleader-context");
 static GUARANTEE: HeaderName = HeaderName::from_static("x-ringleader-guarantee");
 
-/// What Signature Version 4 escapes in a path.
+/// The characters that Signature Version 4 escapes in a path.
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 
@@ -44,7 +44,7 @@ fn refused(error: &ApiError) -> Reply {
     Reply::error(403, "access-denied", error.to_string())
 }
 
-/// A call has the action of `DynamoDB` that does the same.
+/// Authorizes a `/kv` call as the equivalent `DynamoDB` action.
 async fn authorize(call: &Call, caller: &Caller) -> Result<(), Reply> {
     let rest = call.path.strip_prefix("/kv/").filter(|it| !it.is_empty()).unwrap_or("*");
     let (table, key) = rest.split_once('/').map_or((rest, None), |it| {
@@ -75,7 +75,8 @@ impl Server {
             Err(reply) => reply,
         };
         caller.finish_with(error_code(status_of(&reply)).as_deref()).await;
-        // Only an answer about a key has a context, so the table exists.
+        // Count only responses with a context. Only a response about a key has one, which proves
+        // that the table exists.
         if reply.context.is_some() {
             self.metrics.count_kv(&path, is_read);
         }
@@ -83,7 +84,7 @@ impl Server {
     }
 }
 
-/// Why a request does not become a call.
+/// The reason why a request is rejected before it becomes a call.
 enum Rejected {
     Unauthenticated(ApiError),
     Invalid(Reply),
@@ -124,7 +125,7 @@ impl Front {
                     }
                     Rejected::Invalid(reply) => reply,
                 };
-                // A body that does not arrive closes the connection after the answer.
+                // If the body does not arrive in time, the connection is closed after the response.
                 let _ = in_time(body::discard(body)).await;
                 reply
             }
@@ -197,7 +198,9 @@ impl Front {
         })
     }
 
-    /// AWS's libraries escape a path a second time before they sign it. Other signers do not.
+    /// Verifies the signature against the doubly escaped path, and returns the signer's access key.
+    /// AWS's libraries escape a path a second time before they sign it, whereas other signers do
+    /// not.
     fn signer_of_escaped_path(&self, parts: &Parts, body: &Bytes) -> Option<String> {
         let path = utf8_percent_encode(parts.uri.path(), ESCAPED);
         let Ok(uri) = format!("{path}?{}", parts.uri.query().unwrap_or_default()).parse() else {

@@ -1,8 +1,9 @@
-//! Which web pages may use the node (CORS).
+//! Decides which web pages may use the node (CORS).
 //!
-//! Without credentials a request needs nothing but a connection, and a browser lends its connections to every
-//! page that it shows. So only pages from this machine are served, and those that `allowed_origins` names.
-//! With credentials the signature decides, and any page may call the API.
+//! On a node without credentials, anyone who can connect can make requests, and a browser will
+//! connect on behalf of any page that it shows. Such a node therefore serves only pages from this
+//! machine and from the origins in `allowed_origins`. On a node with credentials, the signature
+//! decides, and any page may call the API.
 
 use crate::config::Config;
 use crate::config::tls::host_of;
@@ -10,7 +11,7 @@ use crate::config::web::is_loopback;
 use std::net::IpAddr;
 
 pub(crate) struct Origins {
-    /// `allowed_origins`.
+    /// The setting `allowed_origins`.
     listed: Vec<String>,
     /// The host of `api_address`.
     own_host: String,
@@ -21,13 +22,16 @@ impl Origins {
         Self { listed: config.allowed_origins.clone(), own_host: config.api_address.host() }
     }
 
-    /// Whether a page with this `Origin` header may use the node without a signature.
+    /// Returns whether a page with this `Origin` header may use the node without a signature.
     pub(super) fn allows(&self, origin: &str) -> bool {
         crate::config::web::allows_origin(&self.listed, origin)
     }
 
-    /// Whether no stranger can have pointed the name in this `Host` header at the node. A page that does so
-    /// (DNS rebinding) counts as the node's own, and its `GET` requests carry no `Origin`.
+    /// Returns whether the name in this `Host` header is one that no attacker can have pointed at
+    /// the node.
+    ///
+    /// This guards against DNS rebinding. A browser treats a page whose name resolves to the node
+    /// as same-origin, and sends its `GET` requests without an `Origin` header.
     pub(crate) fn is_own_host(&self, host: &str) -> bool {
         let host = host_of(host);
         host.parse::<IpAddr>().is_ok()

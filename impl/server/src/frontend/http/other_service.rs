@@ -1,7 +1,8 @@
-//! Requests that are meant for another AWS service.
+//! Handles requests that are meant for another AWS service.
 //!
-//! A tool with one endpoint for all services sends them here, as Terraform does for auto scaling. An SDK shows an
-//! error only if it is in the wire protocol of the service that it called.
+//! A tool that uses one endpoint for all services sends such requests here, as Terraform does for
+//! auto scaling. An SDK displays an error only if the error is in the wire protocol of the service
+//! that it called, so the refusal imitates that protocol.
 
 use super::api::TARGET;
 use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
@@ -15,33 +16,35 @@ const CODE: &str = "UnknownOperationException";
 const NAMESPACE: &str = "com.amazon.coral.service";
 const PROTOCOL: &str = "smithy-protocol";
 
-/// Only such a name is repeated in an answer, so it needs no escaping.
+/// Returns whether the text is a plain service name. Only such names are echoed in a response, so
+/// they need no escaping.
 fn is_name(text: &&str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     (1..=100).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
-/// The other service that `X-Amz-Target` names, if it names one.
+/// Returns the service that `X-Amz-Target` names, if that is not `DynamoDB`.
 pub(super) fn of_target(headers: &HeaderMap) -> Option<&str> {
     let (service, _) = headers.get(&TARGET)?.to_str().ok()?.rsplit_once('.')?;
     let is_ours = service.get(..8).is_some_and(|it| it.eq_ignore_ascii_case("DynamoDB"));
     Some(service).filter(|it| !is_ours && is_name(it))
 }
 
-/// The other service that a request is signed for, if it is.
+/// Returns the service for which a request is signed, if that is not `DynamoDB`.
 fn of_signature(headers: &HeaderMap) -> Option<&str> {
     let (scope, _) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once("/aws4_request")?;
     scope.rsplit('/').next().filter(|it| *it != "dynamodb" && is_name(it))
 }
 
-/// Whether a request is a short `DescribeKey` of KMS.
+/// Returns whether a request is a KMS `DescribeKey` with a body of less than 256 bytes.
 pub(super) fn is_about_key(Parts { headers, .. }: &Parts) -> bool {
     let length = headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse::<u8>().ok());
     length.is_some() && headers.get(&TARGET).is_some_and(|it| it == "TrentService.DescribeKey")
 }
 
-/// The answer to a `DescribeKey` for AWS's default key, without which Terraform cannot read a replica. No table has
-/// that key. The request is not authenticated, so the answer does not name the account.
+/// Answers a `DescribeKey` for AWS's default key, and returns `None` for any other key. Terraform
+/// needs this answer to read a replica, although no table uses that key. The request is not
+/// authenticated, so the response does not reveal the account.
 pub(super) fn default_key(body: &[u8], region: &str) -> Option<HttpResponse> {
     const ALIAS: &str = "alias/aws/dynamodb";
     serde_json::from_slice::<Value>(body).ok().filter(|it| it["KeyId"] == ALIAS)?;
@@ -54,7 +57,7 @@ pub(super) fn default_key(body: &[u8], region: &str) -> Option<HttpResponse> {
     ))
 }
 
-/// The answer to a request, if it is meant for another service.
+/// Returns an error response if the request is meant for another service.
 pub(super) fn refusal(Parts { headers, .. }: &Parts) -> Option<HttpResponse> {
     let service = of_signature(headers).or_else(|| of_target(headers))?;
     let message = format!("This endpoint serves only DynamoDB and DynamoDB Streams, not {service}");
@@ -82,7 +85,7 @@ pub(super) fn refusal(Parts { headers, .. }: &Parts) -> Option<HttpResponse> {
     Some(response)
 }
 
-/// A CBOR map of texts that are shorter than 256 bytes (RFC 8949).
+/// Encodes a CBOR map (RFC 8949) with two entries. Each text must be shorter than 256 bytes.
 fn cbor(members: &[(&str, &str); 2]) -> Vec<u8> {
     const MAP_OF_TWO: u8 = 0xa2;
     const TEXT_WITH_LENGTH_BYTE: u8 = 0x78;

@@ -1,4 +1,5 @@
-//! A message from another region. Its signature is checked before its body is read.
+//! Handles a replication message from another region. The message's signature is checked before its
+//! body is read.
 
 use super::api::in_time;
 use super::body;

@@ -1,4 +1,4 @@
-//! The last answer on a connection whose next frame cannot be taken.
+//! Sends the final error on a connection whose next frame cannot be accepted.
 
 use super::{Closed, Conversation};
 use crate::limits::BODY_TIMEOUT;
@@ -11,14 +11,15 @@ use std::time::Duration;
 use tokio::io::{self, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// How long the id of a refused request may take to follow its header.
+/// How long to wait for the id of a refused request after its frame header has arrived.
 const ID_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The most of a refused request that is read and discarded.
+/// The maximum number of bytes of a refused request that are read and discarded.
 const DISCARDED_BYTES_MAX: u64 = 256 << 20;
 
 impl Closed {
-    /// What the client is told. A corrupted frame gets no answer, because its sender may speak another protocol.
+    /// Returns the error to send to the client, if any. A corrupted frame gets no response, because
+    /// its sender may speak another protocol.
     #[expect(clippy::wildcard_enum_match_arm, reason = "after any other end, nobody listens")]
     fn error(&self) -> Option<ApiError> {
         let kind = match self {
@@ -34,7 +35,8 @@ impl Closed {
 }
 
 impl Conversation<'_> {
-    /// Answers the frame at the front of `bytes` with the reason for which the connection ends.
+    /// Answers the frame at the front of `bytes` with an error that explains why the connection is
+    /// being closed.
     pub(super) async fn refuse(
         mut self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,
@@ -42,12 +44,14 @@ impl Conversation<'_> {
         closed: Closed,
     ) -> Closed {
         let Some(error) = closed.error() else { return closed };
-        // No checksum has confirmed the id, so no request that may have an effect must be open when that id is refused.
+        // Finish the open requests first. The refused frame's id has not been verified by a
+        // checksum, so the client could take the refusal for the answer to an open request that may
+        // have an effect.
         if let Err(closed) = self.finish_open(&mut stream).await {
             return closed;
         }
         self.client.activity.set_busy(false);
-        // Such a frame has been taken from the bytes already.
+        // An `Unnamed` frame has already been removed from `bytes`, so there is no id to read.
         let has_id = !matches!(closed, Closed::Frame(FrameError::Unnamed { .. }));
         let id = if has_id { read_id(&mut stream, &mut bytes).await } else { None };
         self.units = None;
@@ -82,7 +86,8 @@ impl Conversation<'_> {
     }
 }
 
-/// The id that follows the header at the front of `bytes`, if it arrives soon.
+/// Returns the request id that follows the frame header at the front of `bytes`, if it arrives
+/// within `ID_TIMEOUT`.
 async fn read_id(stream: &mut (impl AsyncRead + Unpin), bytes: &mut BytesMut) -> Option<u64> {
     let reading = async {
         loop {
