@@ -1,10 +1,13 @@
 //! The rules that make a backup of many partitions consistent.
 //!
-//! While a table is archived, each of its groups keeps a *journal*: every write, with the old and the new item and
-//! a time from the group's [`Clock`]. A coordinator works in *rounds*. It has every group *seal* a time, waits for
-//! the transactions that held locks then, and archives the journals. Between rounds it copies the items, which go
-//! on changing. The [`Timeline`] says which times can be restored from all this, and [`Choice`] finds the value
-//! that one item had at such a time.
+//! While a table is archived, each of its groups keeps a *journal*, which records every write with
+//! the old item, the new item and a timestamp from the group's [`Clock`].
+//!
+//! A coordinator works in *rounds*. In each round, it has every group *seal* a time, so that new
+//! writes get later timestamps. It then waits for the transactions that held locks at the seal, and
+//! archives the journals. Between rounds it copies the items, while writes continue. The
+//! [`Timeline`] says which times can be restored from the copy and the journals, and [`Choice`]
+//! finds the value that one item had at such a time.
 //!
 //! * `BACKUP-1` a restore holds every transaction whole or not at all;
 //! * `BACKUP-2` with each write, a restore holds all earlier writes of that item;
@@ -18,12 +21,14 @@ pub mod restore;
 #[doc(hidden)]
 pub mod retention;
 
-/// Dates the writes of one group, in milliseconds since 1970. Both halves of a split inherit it.
+/// The clock that timestamps the writes of one group, in milliseconds since 1970. Both halves of a
+/// split inherit it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Clock(pub u64);
 
 impl Clock {
-    /// The time of a write that takes one log entry.
+    /// Returns the timestamp of a write that takes a single log entry: the proposed time, or the
+    /// clock if that is later. Advances the clock to that timestamp.
     pub fn stamp(&mut self, proposed_ms: u64) -> u64 {
         self.0 = self.0.max(proposed_ms);
         self.0
@@ -35,13 +40,15 @@ impl Clock {
         self.0
     }
 
-    /// Finishes a part of a committed transaction, and returns the time of its write.
+    /// Advances the clock when this group applies its part of a committed transaction. Returns the
+    /// timestamp of that write, which is the commit time.
     pub fn finish(&mut self, commit_ms: u64) -> u64 {
         self.0 = self.0.max(commit_ms);
         commit_ms
     }
 
-    /// From now on, only transactions that have already prepared can write at or before this time.
+    /// Seals the time `until_ms`. From now on, only transactions that have already prepared can
+    /// write at or before that time.
     pub fn seal(&mut self, until_ms: u64) {
         self.0 = self.0.max(until_ms.saturating_add(1));
     }
@@ -53,23 +60,25 @@ pub fn commit_time(proposed_ms: u64, earliest_ms: u64) -> u64 {
     proposed_ms.max(earliest_ms)
 }
 
-/// Whether a journal has every write up to a sealed time, given the holders of locks at the seal and now.
+/// Returns whether a journal has every write up to a sealed time. That is the case once none of the
+/// transactions that held locks at the seal still holds one.
 pub fn is_settled<T: PartialEq>(at_seal: &[T], now: &[T]) -> bool {
     !now.iter().any(|holder| at_seal.contains(holder))
 }
 
-/// A copy of all items. It needs the journals of its first round and of all later ones.
+/// A base copy of all items. A restore from it needs the journals of its first round and of all
+/// later rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Base {
     /// The round in which the copy began.
     pub first_round: u64,
-    /// The earliest time that can be restored from it.
+    /// The earliest time that can be restored from this copy.
     pub from_ms: u64,
 }
 
-/// What the rounds of one unbroken series have achieved.
+/// The progress of one *series*, which is an unbroken sequence of rounds for one table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -78,15 +87,15 @@ pub struct Timeline {
     pub round: u64,
     /// The archive has every write up to this time.
     pub sealed_ms: u64,
-    /// The latest clock of any group in the last complete round.
+    /// The highest clock reading of any group in the last complete round.
     pub clock_ms: u64,
     /// Whether every group keeps a journal.
     pub is_journaled: bool,
-    /// The copy from which the times of the last round are restored.
+    /// The copy that is used to restore the times covered by the last round.
     pub base: Option<Base>,
-    /// The copy that will replace it.
+    /// The copy in progress, which will replace `base`.
     pub next_base: Option<Base>,
-    /// Whether all items of that copy have been read.
+    /// Whether all items of `next_base` have been read.
     is_copied: bool,
 }
 
@@ -102,11 +111,13 @@ impl Timeline {
         self.round += 1;
     }
 
-    /// Ends a round in which every group has sealed `target_ms`, has settled, and has had its journal archived.
-    /// Returns whether a new copy begins, which it does if it is wanted or there is none.
+    /// Ends a round in which every group has sealed `target_ms`, has settled, and has had its
+    /// journal archived. Returns whether a new copy begins. A copy begins only if `wants_copy` is
+    /// set or there is no copy yet.
     pub fn end_round(&mut self, target_ms: u64, clock_ms: u64, wants_copy: bool) -> bool {
         assert!(target_ms >= self.sealed_ms, "BACKUP-3: the sealed time falls");
-        // This round has archived every write that the copy can have seen.
+        // A finished copy can now become the base, because this round has archived every write that
+        // the copy may have seen.
         let is_usable = |it: &mut Base| self.base.is_none() || it.from_ms <= self.sealed_ms;
         if self.is_copied
             && let Some(base) = self.next_base.take_if(is_usable)
@@ -114,7 +125,8 @@ impl Timeline {
             (self.base, self.is_copied) = (Some(base), false);
         }
         (self.round, self.sealed_ms, self.clock_ms) = (self.round + 1, target_ms, clock_ms);
-        // A transaction that has a part in no journal has finished by the end of the second round.
+        // A copy may begin only after the second round. By then, every transaction that wrote to
+        // some group before that group had a journal has finished.
         let may_copy = self.is_journaled && self.next_base.is_none();
         let begins = may_copy && (wants_copy || self.base.is_none());
         if begins {
@@ -124,30 +136,32 @@ impl Timeline {
         begins
     }
 
-    /// Notes, between two rounds, that all items of the copy have been read.
+    /// Records that all items of the copy in progress have been read. Call this between two rounds.
     pub fn end_copy(&mut self) {
         self.is_copied = self.next_base.is_some();
     }
 
-    /// Whether the rounds so far reach a time. The first timeline that does names the base for that time.
+    /// Returns whether the rounds so far cover `time_ms`. To restore a time, use the base of the
+    /// first timeline that covers it.
     #[must_use]
     pub fn reaches(&self, time_ms: u64) -> bool {
         self.base.is_some() && time_ms <= self.sealed_ms
     }
 }
 
-/// How well a record tells an item's value at some time. The greatest choice decides, and an item without a record
-/// is as the copy has it.
+/// The rank of a journal record as the source of an item's value at the restore time. The record
+/// with the greatest `Choice` wins. An item without any record keeps its value from the base copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Choice {
-    /// The old item of a later write, which the copy may have seen. The first such write counts.
+    /// The old item of a write after the restore time. It undoes that write in case the copy has
+    /// seen it. The earliest such write wins.
     Old(core::cmp::Reverse<u64>),
-    /// The new item of a write up to that time. The last such write counts.
+    /// The new item of a write at or before the restore time. The latest such write wins.
     New(u64),
 }
 
 impl Choice {
-    /// What the record with this sequence number and time offers for `wanted_ms`.
+    /// Ranks the record with this sequence number and timestamp for a restore to `wanted_ms`.
     #[must_use]
     pub fn of(sequence: u64, record_ms: u64, wanted_ms: u64) -> Self {
         if record_ms <= wanted_ms {

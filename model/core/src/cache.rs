@@ -1,20 +1,26 @@
 //! The rules of a router's write-through cache.
 //!
-//! A read that misses begins a *fill*: a read at the leader, whose result is stored. A write goes to the table, and
-//! then replaces or removes its item's entry. Fills and writes overlap, and their answers arrive in any order.
+//! A read that misses starts a *fill*: a read at the leader, whose result is stored in the cache. A
+//! write goes to the table, and then replaces or removes its item's entry. Fills and writes
+//! overlap, and their answers arrive in any order.
 //!
-//! The cache therefore counts the writes that have ended, in a fixed number of *stripes* that keys share by their
-//! hashes. A fill or a write notes its stripe's count when it begins, in a [`Claim`]. It stores its value only if the
-//! count is unchanged at its end. A query's result depends on a whole item collection, so its entry keeps the claim
-//! and is valid only while the collection's count is unchanged. Keys that share a stripe cause needless misses, and
-//! never a stale hit.
+//! To detect overlaps, the cache counts finished writes in a fixed number of counters, called
+//! *stripes*. Each key is hashed to a stripe. When a fill or a write begins, it notes its stripe's
+//! count in a [`Claim`]. It stores its value only if the count is still the same when it ends.
 //!
-//! * `CACHE-1` a read sees every write that this router acknowledged before the read began, or a later one.
-//! * `CACHE-2` a write of unknown outcome invalidates: if it has taken effect by its end, the same holds for it.
+//! A query's result depends on a whole item collection, so its entry keeps the claim and is valid
+//! only while the collection's count is unchanged. Keys that share a stripe can cause needless
+//! misses, but never a stale hit.
+//!
+//! * `CACHE-1` a read sees every write that this router acknowledged before the read began, or a
+//!   later one.
+//! * `CACHE-2` a write with an unknown outcome invalidates its entry. If that write has taken
+//!   effect by the time it ends, later reads see it too.
 //! * `CACHE-3` a read returns a value that was current less than the TTL before the read began.
-//! * `CACHE-4` a read that misses joins the fill in progress, unless that would break one of these.
+//! * `CACHE-4` a read that misses joins the fill in progress, unless that would break one of these
+//!   properties.
 //!
-//! Writes that pass another router are bound only by `CACHE-3`.
+//! For writes that go through another router, only `CACHE-3` holds.
 //!
 //! Source: Nishtala et al., "Scaling Memcache at Facebook" (NSDI 2013), section 3.2.1, on leases.
 
@@ -22,7 +28,7 @@ use crate::ids::Tick;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// Holds the entries. It may evict any of them at any time.
+/// The storage for the cache's entries. An implementation may evict any entry at any time.
 pub trait Entries {
     /// Names an item or a query.
     type Key;
@@ -31,13 +37,14 @@ pub trait Entries {
 
     /// The entry of a key.
     fn get(&self, key: &Self::Key) -> Option<&Entry<Self::Value>>;
-    /// Replaces the entry of a key. If it has no room for the new one, it must still remove the old one.
+    /// Replaces the entry of a key. If there is no room for the new entry, the old one must still
+    /// be removed.
     fn insert(&mut self, key: Self::Key, entry: Entry<Self::Value>);
     /// Removes the entry of a key.
     fn remove(&mut self, key: &Self::Key);
 }
 
-/// A value, and what decides how long it is valid.
+/// A cached value, with the data that decides how long it is valid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Entry<V> {
@@ -51,16 +58,17 @@ pub struct Entry<V> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Scope {
-    /// Only those that name its key.
+    /// Only writes to the entry's own key.
     Key,
-    /// All that count in its stripe.
+    /// Any write that is counted in the entry's stripe.
     Stripe,
 }
 
-/// The beginning of a fill or a write.
+/// The time and the stripe's write count at the start of a fill or a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Claim {
-    /// The age of a value counts from here, because the table may have answered at any later moment.
+    /// When the fill or write began. A value's age is counted from this time, because the table may
+    /// have answered at any moment after it.
     began: Tick,
     stripe: usize,
     writes: u64,
@@ -75,17 +83,18 @@ pub struct Cache<E> {
 }
 
 impl<E: Entries> Cache<E> {
-    /// A cache on empty `entries`.
+    /// Creates a cache that stores its values in `entries`, which must be empty.
     ///
     /// # Panics
-    /// Without a stripe.
+    ///
+    /// Panics if `stripes` is zero.
     #[must_use]
     pub fn new(entries: E, stripes: usize, ttl: Tick) -> Self {
         assert!(stripes > 0, "a cache has a stripe");
         Self { entries, writes: vec![0; stripes], ttl }
     }
 
-    /// What holds the entries.
+    /// Returns the storage that holds the entries.
     #[must_use]
     pub fn entries(&self) -> &E {
         &self.entries
@@ -96,7 +105,7 @@ impl<E: Entries> Cache<E> {
         self.entries.remove(key);
     }
 
-    /// The value that a read which began at `now` may return.
+    /// Returns the cached value for a read that began at `now`, if there is a valid one.
     #[must_use]
     pub fn get(&self, now: Tick, key: &E::Key) -> Option<&E::Value> {
         let entry = self.entries.get(key)?;
@@ -117,15 +126,17 @@ impl<E: Entries> Cache<E> {
         self.is_young(now, fill) && self.is_undisturbed(fill)
     }
 
-    /// Ends a fill with what the leader has answered.
+    /// Ends a fill with the leader's answer, which is stored unless a write in the same stripe has
+    /// ended in the meantime.
     pub fn end_fill(&mut self, key: E::Key, claim: Claim, scope: Scope, value: E::Value) {
         if self.is_undisturbed(claim) {
             self.entries.insert(key, Entry { value, claim, scope });
         }
     }
 
-    /// Ends a write that may have had an effect, before its client is answered. `value` is what it has stored, if
-    /// that is known. `collection` is the hash of the item's collection.
+    /// Ends a write that may have taken effect. Call this before answering the client. `value` is
+    /// the value that the write stored, if that is known. `collection` is the hash of the item's
+    /// collection.
     pub fn end_write(
         &mut self,
         key: E::Key,
@@ -133,7 +144,8 @@ impl<E: Entries> Cache<E> {
         collection: u64,
         value: Option<E::Value>,
     ) {
-        // Of two writes that overlap, the one that ends last may have been applied first.
+        // If two writes overlap, the one that ends last may have been applied first, so its value
+        // must not be cached.
         match value.filter(|_| self.is_undisturbed(claim)) {
             Some(value) => self.entries.insert(key, Entry { value, claim, scope: Scope::Key }),
             None => self.entries.remove(&key),

@@ -1,20 +1,32 @@
-//! The time of day that a cluster goes by. This module is no part of the stable interface.
+//! The cluster's time of day, which is protected against wrong machine clocks. This module is not
+//! part of the stable interface.
 //!
-//! The machines' clocks may all be set wrongly at once. So a [`Clock`] carries the time forward on a monotonic
-//! clock, and compares it with what the machines show.
+//! All machines' clocks may be set wrongly at once. So a [`Clock`] advances the time with a
+//! monotonic clock, and compares the result with the machines' clocks.
 //!
-//! * `CLOCK-1` a step of the machines' clocks dates nothing until it has lasted for [`STEP_HOLD_MS`].
-//! * `CLOCK-2` after a large step, or a long time for which all machines were off, nothing expires by the new time
-//!   until that has lasted for a hundredth of the gap: at least ten minutes, and at most a day.
-//! * `CLOCK-3` a clock that the machines agree with for long enough follows them, for dates and for expiry.
-//! * `CLOCK-4` after a large step back, nothing is dated by the new time until that has lasted as long as in `CLOCK-2`.
-//!   Data with too early a date would expire as soon as the clocks are corrected. Expiry follows such a step at once.
-//! * `CLOCK-5` the nodes follow a step together, also if some restart meanwhile. A node that followed alone would be
-//!   outvoted, and would begin its wait again.
-//! * `CLOCK-6` a clock that goes on from its stored time after an outage follows the machines as soon as they show a later
-//!   time. That clock lags by the length of the outage, so a wait would only date more writes too early.
+//! A *step* is a sudden change of the machines' clocks, which the cluster accepts only after it has
+//! lasted for a while. A *gap* is a large jump forward that the cluster has accepted. A gap is
+//! followed by a *hold-down period* (`doubt` in the code), in which new writes get the new time but
+//! data still expires by the old time.
 //!
-//! All times are milliseconds. `now` is the monotonic clock, and an *offset* added to it gives a time since 1970.
+//! * `CLOCK-1` a step of the machines' clocks affects no timestamp until it has lasted for
+//!   [`STEP_HOLD_MS`].
+//! * `CLOCK-2` after a large step, or after all machines were off for a long time, nothing expires
+//!   by the new time until the hold-down period is over. That period is a hundredth of the gap, but
+//!   at least ten minutes and at most a day.
+//! * `CLOCK-3` if the machines agree on a time for long enough, the clock follows them, both for
+//!   timestamps and for expiry.
+//! * `CLOCK-4` after a large step back, nothing is timestamped with the new time until the step has
+//!   lasted as long as in `CLOCK-2`. Data with too early a timestamp would expire as soon as the
+//!   clocks are corrected. Expiry follows such a step at once.
+//! * `CLOCK-5` the nodes accept a step together, even if some restart in the meantime. A node that
+//!   accepted it alone would be outvoted, and would have to start waiting again.
+//! * `CLOCK-6` a clock that resumes from its stored time after an outage follows the machines as
+//!   soon as they show a later time. Such a clock lags by the length of the outage, so waiting
+//!   would only give more writes too early a timestamp.
+//!
+//! All times are in milliseconds. `now` is a reading of the monotonic clock, and adding an *offset*
+//! to it gives a time since 1970. `shown` is the offset that corresponds to the machines' clocks.
 
 #[doc(hidden)]
 pub mod votes;
@@ -26,15 +38,17 @@ pub const SKEW_MAX_MS: u64 = 5_000;
 #[doc(hidden)]
 pub const AHEAD_MAX_MS: u64 = 60_000;
 
-/// The least time that a step must last before dates follow it.
+/// The minimum time that a step must last before timestamps follow it.
 pub const STEP_HOLD_MS: i64 = 120_000;
 
-/// The least time for which a gap is doubted. Smaller gaps than this are not doubted at all.
+/// The shortest hold-down period after a gap. A gap that is no larger than this has no hold-down
+/// period at all.
 pub const DOUBT_MIN_MS: i64 = 600_000;
 
 const DOUBT_MAX_MS: i64 = 86_400_000;
 
-/// The nodes' records of when a step began may differ by this much, so that slow answers do not keep postponing it.
+/// The tolerance between the nodes' records of when a step began. Without it, slow answers would
+/// keep postponing the step.
 const STEP_SPREAD_MAX_MS: u64 = 1_000;
 
 /// Whether two times or offsets agree.
@@ -43,7 +57,7 @@ pub fn agree(one: i64, other: i64) -> bool {
     one.abs_diff(other) <= SKEW_MAX_MS
 }
 
-/// An offset other than the present one, and a moment of the monotonic clock.
+/// An alternative to the clock's current offset, together with a reading of the monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Other {
     offset: i64,
@@ -54,36 +68,39 @@ struct Other {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Clock {
     offset: i64,
-    /// The offset from before a gap, and until when the gap is doubted.
+    /// During a hold-down period: the offset from before the gap, and when the period ends.
     doubt: Option<Other>,
-    /// The offset that the machines show instead, and since when.
+    /// While a step is pending: the offset that the machines show, and when they began to show it.
     step: Option<Other>,
-    /// Whether the offset is that from before an outage of unknown length, and the machines have shown only earlier times since.
+    /// Whether the clock may lag because it resumed from a stored time after an outage of unknown
+    /// length, and the machines have shown only earlier times since.
     may_lag: bool,
 }
 
-/// A clock at one moment, in a form that another process can take up.
+/// A snapshot of a clock, in a form from which another process can resume it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Reading {
-    /// The time.
+    /// The time in milliseconds since 1970.
     pub unix_ms: i64,
-    /// While a gap is doubted: the time that it would be without the gap, and how long the doubt still lasts.
+    /// During a hold-down period: what the time would be without the gap, and how much of the
+    /// period is left.
     pub doubt: Option<(i64, i64)>,
     /// While a step is pending: the time that the machines show, and how long the step has lasted.
     #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
     pub step: Option<(i64, i64)>,
-    /// Whether the time leaves out an outage of unknown length.
+    /// Whether the time may lag because it does not include an outage of unknown length.
     #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "core::ops::Not::not"))]
     pub may_lag: bool,
 }
 
-/// Returns for how long a gap is doubted, if the gap is large enough for that.
+/// Returns the length of the hold-down period for a gap, or `None` if the gap is too small to have
+/// one.
 fn doubt_ms(gap: i64) -> Option<i64> {
     (gap > DOUBT_MIN_MS).then_some((gap / 100).clamp(DOUBT_MIN_MS, DOUBT_MAX_MS))
 }
 
-/// Returns how long a step of this size must last before dates follow it.
+/// Returns how long a step of this size must last before timestamps follow it.
 #[must_use]
 pub fn hold_ms(step_ms: i64) -> i64 {
     doubt_ms(step_ms.saturating_neg()).unwrap_or(STEP_HOLD_MS)
@@ -94,13 +111,14 @@ fn doubt_of(trusted: i64, offset: i64, now: i64) -> Option<Other> {
 }
 
 impl Clock {
-    /// The clock of a cluster that knows no earlier time.
+    /// Creates the clock of a cluster that has no stored time.
     #[must_use]
     pub const fn new(offset: i64) -> Self {
         Self { offset, doubt: None, step: None, may_lag: false }
     }
 
-    /// Takes up a reading that was made when this monotonic clock showed `at`.
+    /// Resumes a clock from a reading that was taken when this process's monotonic clock showed
+    /// `at`.
     #[must_use]
     pub fn resume(reading: Reading, at: i64) -> Self {
         let doubt = reading.doubt.map(|(unix_ms, left)| Other {
@@ -114,7 +132,8 @@ impl Clock {
         Self { offset: reading.unix_ms.saturating_sub(at), doubt, step, may_lag: reading.may_lag }
     }
 
-    /// Takes up a reading of unknown age, because all machines were off. They show the offset `shown` now.
+    /// Resumes a clock from a reading of unknown age, after all machines were off. `shown` is the
+    /// offset that the machines show now.
     #[must_use]
     pub fn after_outage(reading: Reading, shown: i64, now: i64) -> Self {
         let mut clock = Self { step: None, may_lag: true, ..Self::resume(reading, now) };
@@ -132,13 +151,14 @@ impl Clock {
         Reading { unix_ms: self.offset.saturating_add(now), doubt, step, may_lag: self.may_lag }
     }
 
-    /// The offset by which writes are dated.
+    /// Returns the offset that is used to timestamp writes.
     #[must_use]
     pub const fn offset(&self) -> i64 {
         self.offset
     }
 
-    /// The time that has certainly come when the clock shows `unix_ms`. Data expires by it.
+    /// Returns the time by which data expires when the clock shows `unix_ms`. This is the earliest
+    /// time that may be the true one, given any hold-down period or pending step.
     #[must_use]
     pub fn expiry_ms(&self, unix_ms: u64) -> u64 {
         let earliest = [self.doubt, self.step].into_iter().flatten().map(|it| it.offset).min();
@@ -146,19 +166,20 @@ impl Clock {
         unix_ms.saturating_sub(gap.try_into().unwrap_or(0))
     }
 
-    /// The size of a step that the clock does not follow yet.
+    /// Returns the size of the pending step, which the clock has not accepted yet.
     #[must_use]
     pub fn pending_step_ms(&self) -> Option<i64> {
         self.step.map(|it| it.offset.saturating_sub(self.offset))
     }
 
-    /// The size of a gap that the clock follows but still doubts, and the moment at which the doubt ends.
+    /// During a hold-down period, returns the size of the gap and the monotonic time at which the
+    /// period ends.
     #[must_use]
     pub fn doubted_gap(&self) -> Option<(i64, i64)> {
         self.doubt.map(|it| (self.offset.saturating_sub(it.offset), it.at))
     }
 
-    /// Takes in the offset that most machines show now.
+    /// Updates the clock with the offset that most machines show now.
     pub fn observe(&mut self, shown: i64, now: i64) {
         let takes_gap_back = self.doubt.is_some_and(|it| {
             let overshoots = it.offset.saturating_sub(shown) > DOUBT_MIN_MS;
@@ -179,8 +200,10 @@ impl Clock {
         self.doubt.take_if(|it| now >= it.at && self.step.is_none());
     }
 
-    /// Takes in the clocks of peers, before [`Self::observe`]. A node follows most of them, because its own
-    /// monotonic clock may have stood still, and it shares their doubt and their wait for a step.
+    /// Aligns this clock with the clocks of its peers. Call this before [`Self::observe`].
+    ///
+    /// The node adopts the time that most nodes use, because its own monotonic clock may have stood
+    /// still. It also adopts their hold-down period and the start of their wait for a step.
     pub fn align(&mut self, peers: &[Self], shown: i64, now: i64) {
         let all = || peers.iter().chain([&*self]);
         let rank = |clock: &&Self| {
@@ -191,11 +214,13 @@ impl Clock {
         if !agree(best.offset, self.offset) {
             *self = best;
         }
-        // The margin keeps a doubt that has just ended here from coming back.
+        // Adopt a peer's hold-down period only if enough of it is left. Otherwise a period that has
+        // just ended here would be restarted.
         let lasts = |it: &Other| it.at - now > 2 * SKEW_MAX_MS.cast_signed();
         let agreeing = peers.iter().filter(|it| agree(it.offset, self.offset));
         self.doubt = self.doubt.or(agreeing.clone().filter_map(|it| it.doubt).find(lasts));
-        // The peers may have taken the gap back while this node was away, so only a majority ends a doubt.
+        // A hold-down period may end only if a majority agrees on the time, because the peers may
+        // have reverted the gap while this node was away.
         let has_majority = 2 * (agreeing.count() + 1) > peers.len() + 1;
         if !has_majority {
             self.prolong_doubt(now);
@@ -203,14 +228,15 @@ impl Clock {
         self.share_step(peers, shown, now);
     }
 
-    /// Keeps a doubt from ending at this moment.
+    /// Extends the hold-down period, if necessary, so that it does not end at `now`.
     fn prolong_doubt(&mut self, now: i64) {
         if let Some(doubt) = &mut self.doubt {
             doubt.at = doubt.at.max(now + 1);
         }
     }
 
-    /// Begins the wait for a step at the moment since which a majority has seen that step.
+    /// Sets the start of a pending step to the moment since which a majority of the nodes has seen
+    /// that step.
     fn share_step(&mut self, peers: &[Self], shown: i64, now: i64) {
         let moments = || peers.iter().chain([&*self]).map(|it| it.shown_since(shown, now));
         let is_of_majority =
@@ -223,8 +249,8 @@ impl Clock {
         }
     }
 
-    /// Returns the moment since which this clock has seen the machines show an offset. A clock that goes by that offset
-    /// counts as having seen it for the longest wait.
+    /// Returns the moment since which this clock has seen the machines show the offset `shown`. A
+    /// clock that already uses that offset counts as having seen it for the longest possible wait.
     fn shown_since(&self, shown: i64, now: i64) -> i64 {
         if agree(self.offset, shown) {
             return now - DOUBT_MAX_MS;

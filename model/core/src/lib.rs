@@ -1,7 +1,8 @@
 //! The protocols as pure state machines: no I/O, clock, randomness or threads. The crate is `no_std`
 //! and has no required dependency, so the compiler enforces that.
 //!
-//! A Raft group of one elects itself, with a driver whose disk syncs at once:
+//! In this example, a Raft group with a single replica elects itself. The loop is a minimal driver
+//! whose disk syncs immediately:
 //!
 //! ```
 //! use ringleader_core::group::{Config, Durable, Group, Timer};
@@ -28,7 +29,8 @@
 //! its inputs, and the server feeds it real ones. Raft and the quorum register implement
 //! [`machine::Machine`]. The other modules hold rules and smaller state machines with methods of their own.
 //!
-//! Read the modules in this order. Those without a link serve the database, and only the source documents them.
+//! Read the modules in this order. The modules without a link are internal to the database, and are
+//! documented only in the source.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -4,10 +4,12 @@
 
 use alloc::vec::Vec;
 
-/// The rate of each partition, given what each wants.
+/// Divides the rate `total` among partitions whose demands are `wants`, and returns each
+/// partition's rate.
 ///
-/// If the table has enough, a hot partition gets what it wants and the others share the rest equally.
-/// Otherwise the division is max-min fair: a cold partition keeps what it uses.
+/// If `total` covers all demands, a hot partition gets its demand and the others share the rest
+/// equally. Otherwise the division is max-min fair: a cold partition still gets its full demand,
+/// and the hot ones are capped at the same rate.
 ///
 /// ```
 /// let wants = [300, 10, 10, 10, 10, 10, 10, 10, 10, 10];
@@ -20,7 +22,7 @@ pub fn allocate(total: u64, wants: &[u64]) -> Vec<u64> {
     let has_enough = sum(&mut wants.iter().copied()) <= u128::from(total);
     let rate = |want: u64, level: u64| if has_enough { want.max(level) } else { want.min(level) };
     let fits = |level| sum(&mut wants.iter().map(|want| rate(*want, level))) <= u128::from(total);
-    // The highest level that fits; level 0 always does.
+    // Binary search for the highest level at which the rates fit in `total`. Level 0 always fits.
     let (mut low, mut high) = (0, total);
     while low < high {
         let middle = low + (high - low).div_ceil(2);

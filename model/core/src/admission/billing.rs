@@ -9,22 +9,25 @@ use crate::ids::Tick;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Decreases of provisioned throughput that are allowed at any time of a UTC day.
+/// The number of decreases of provisioned throughput that are allowed per UTC day without any wait.
 pub const FREE_DECREASES: u64 = 4;
 
-/// Switches to on-demand mode that a table is allowed in any 24 hours.
+/// The number of times that a table may switch to on-demand mode in any 24 hours.
 pub const SWITCHES_PER_DAY: usize = 4;
 
-/// When a switch to on-demand mode stops counting towards [`SWITCHES_PER_DAY`]. Given the oldest of the last so
-/// many switches, that is when the table may switch next. Times are milliseconds since 1970. A switch to
-/// provisioned mode is always allowed.
+/// Returns when a switch to on-demand mode made at `last` stops counting toward
+/// [`SWITCHES_PER_DAY`]. Times are in milliseconds since 1970.
+///
+/// If `last` is the oldest of the switches that fill the limit, the result is when the table may
+/// switch again. A switch to provisioned mode is always allowed.
 #[must_use]
 pub fn next_switch_to_on_demand(last: Option<u64>) -> u64 {
     last.map_or(0, |last| last.saturating_add(DAY_MS))
 }
 
-/// When provisioned throughput may next be decreased, given the last decrease and the number of decreases
-/// on its UTC day. After the free ones, one is allowed per hour.
+/// Returns when provisioned throughput may next be decreased, given the time of the last decrease
+/// and the number of decreases on that UTC day. Once the free decreases are used up, one more is
+/// allowed per hour.
 #[must_use]
 pub fn next_decrease(last: Option<u64>, decreases: u64) -> u64 {
     let Some(last) = last.filter(|_| decreases >= FREE_DECREASES) else { return 0 };
@@ -38,8 +41,9 @@ pub fn partitions_for((reads, writes): (u64, u64), (read_limit, write_limit): (u
     u32::try_from(count).unwrap_or(u32::MAX).max(1)
 }
 
-/// The rate of an on-demand table, and the cause to name when it is used up. `warm` is twice the previous
-/// peak, `maximum` the owner's limit, and `quota` the limit of every table.
+/// Returns the rate of an on-demand table, and the cause to report when that rate is exhausted. The
+/// rate is the lowest of `warm` (twice the previous peak), `maximum` (the owner's limit) and
+/// `quota` (the limit for every table).
 #[must_use]
 pub fn on_demand_rate(warm: u64, maximum: Option<u64>, quota: u64) -> (u64, Cause) {
     let limits = [(quota, Cause::Quota), (warm, Cause::Table)];
@@ -47,12 +51,13 @@ pub fn on_demand_rate(warm: u64, maximum: Option<u64>, quota: u64) -> (u64, Caus
     limits.into_iter().fold(own, |lowest, limit| if limit.0 < lowest.0 { limit } else { lowest })
 }
 
-/// Finds the peaks of an on-demand table, which may use twice its previous peak at once.
+/// Measures the peak throughput of an on-demand table. Such a table may use up to twice its
+/// previous peak without any ramp-up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeakMeter {
     period: u64,
     period_start: Tick,
-    /// The time and the budget's total at the last sample.
+    /// The time of the last sample, and the budget's total of granted tokens at that time.
     sampled: (Tick, u64),
     peak: u64,
 }
@@ -64,8 +69,9 @@ impl PeakMeter {
         Self { period, period_start: now, sampled: (now, granted), peak: 0 }
     }
 
-    /// Takes the budget's total about once a second. At the end of a period, returns the new warm
-    /// throughput if it is above `warm`: twice the period's peak, and at most twice `warm`.
+    /// Records the budget's total of granted tokens, sampling it about once a second. At the end of
+    /// a period, returns the new warm throughput if that is above `warm`. The new value is twice
+    /// the period's peak, but at most twice `warm`.
     pub fn observe(&mut self, now: Tick, granted: u64, warm: u64) -> Option<u64> {
         let elapsed = now.0.saturating_sub(self.sampled.0.0);
         if elapsed >= SECOND {

@@ -1,7 +1,8 @@
 //! A token bucket that can be overdrawn.
 //!
-//! A request that costs more than one second of the rate would never find enough tokens. It is admitted
-//! when one second's worth is there, and the bucket refuses others until the debt is repaid.
+//! A request that costs more than one second of the rate might never find enough tokens. Such a
+//! request is admitted once the bucket holds one second's worth. The bucket then goes into debt,
+//! and refuses other requests until the debt is repaid.
 //!
 //! Invariant `ADMIT-1`: over any time `T`, at most `rate * T + depth` tokens are taken, plus the debt at
 //! the end. A clock that goes back grants nothing.
@@ -37,13 +38,14 @@ impl Bucket {
         self.rate
     }
 
-    /// The most tokens it holds.
+    /// Returns the maximum number of tokens that the bucket can hold.
     #[must_use]
     pub fn depth(&self) -> u64 {
         self.depth
     }
 
-    /// Whole tokens at the last refill; zero while in debt.
+    /// Returns the number of whole tokens as of the last refill, or zero while the bucket is in
+    /// debt.
     #[must_use]
     pub fn available(&self) -> u64 {
         u64::try_from(self.level / SCALE).unwrap_or(0)
@@ -55,7 +57,7 @@ impl Bucket {
         self.refilled = self.refilled.max(now);
     }
 
-    /// Adds the tokens of so many microseconds.
+    /// Adds the tokens gained in `elapsed` microseconds.
     pub(super) fn accrue(&mut self, elapsed: u64) {
         self.set_level(self.level + i128::from(self.rate) * i128::from(elapsed));
     }
@@ -67,7 +69,8 @@ impl Bucket {
         self.set_level(self.level);
     }
 
-    /// Microseconds until a request of this cost is admitted; zero if it is now.
+    /// Returns the microseconds until a request of this cost can be admitted, or zero if it can be
+    /// admitted now.
     #[must_use]
     pub fn wait_for(&self, cost: u64) -> u64 {
         let threshold = cost.min(self.rate.max(1));

@@ -17,7 +17,7 @@ use crate::ids::Tick;
 use crate::keyspace::range::{KeyRange, Token};
 use alloc::vec::Vec;
 
-/// What a budget may grant, and to which partitions.
+/// The limits of a budget, and the partitions that share it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Plan {
@@ -25,19 +25,21 @@ pub struct Plan {
     pub mode: Mode,
     /// The table's rate.
     pub rate: u64,
-    /// The part of the rate that no node may cut.
+    /// The reserved part of the rate, which no storage node may throttle.
     pub reserved: u64,
-    /// The cause to name when the table's rate is used up.
+    /// The cause to report when the table's rate is exhausted.
     pub cause: Cause,
     /// The throughput limit of one partition.
     pub partition_limit: u64,
-    /// Seconds of unused capacity that are kept, from [`Mode::Burst`] on.
+    /// The number of seconds of unused capacity that are saved for bursts, in [`Mode::Burst`] and
+    /// later modes.
     pub burst_seconds: u64,
     /// Microseconds over which demand is measured.
     pub period: u64,
-    /// Consecutive periods near its limit after which a partition is hot.
+    /// The number of consecutive periods that a partition must spend near its limit to count as
+    /// hot.
     pub hot_periods: u32,
-    /// The partitions, in order. Together they cover all tokens.
+    /// The key ranges of the partitions, in order. Together they cover the whole key space.
     pub ranges: Vec<KeyRange>,
 }
 
@@ -85,13 +87,16 @@ impl Plan {
         self.rate / self.ranges.len() as u64
     }
 
-    /// A boosted partition can hold one second of its rate, but a boost does not enlarge its pool.
+    /// Returns the depth of the bucket of a partition whose share is `rate`. The bucket holds at
+    /// least one second of that rate, but an adaptive boost does not enlarge the partition's burst
+    /// pool.
     fn share_depth(&self, rate: u64) -> u64 {
         self.depth_at(self.equal_share()).max(rate)
     }
 }
 
-/// Divides a range into `count` ranges of equal width; into fewer if it has fewer tokens.
+/// Divides a key range into `count` ranges of equal width, or into fewer if the range is too
+/// narrow.
 #[must_use]
 pub fn divide(range: KeyRange, count: u32) -> Vec<KeyRange> {
     let step = (range.last().0 - range.first().0) / u128::from(count.max(1));
@@ -110,12 +115,12 @@ pub fn divide(range: KeyRange, count: u32) -> Vec<KeyRange> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Partition {
     range: KeyRange,
-    /// Its share of the table's rate. Unused under [`Mode::Global`].
+    /// The partition's share of the table's rate. Unused under [`Mode::Global`].
     share: Bucket,
     limit: Bucket,
     /// Tokens granted or throttled in this period.
     demand: u64,
-    /// Consecutive periods near its limit.
+    /// The number of consecutive periods that the partition has spent near its limit.
     hot_periods: u32,
 }
 
@@ -125,7 +130,8 @@ pub struct Budget {
     plan: Plan,
     /// The table's rate. Used only under [`Mode::Global`].
     table: Bucket,
-    /// Tells reserved tokens from burst. It refuses nothing.
+    /// The bucket that decides which granted tokens count as reserved and which as burst. It never
+    /// refuses a request.
     reservation: Bucket,
     partitions: Vec<Partition>,
     period_start: Tick,
@@ -135,7 +141,8 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// A budget whose capacity has been unused for `idle` microseconds.
+    /// Creates a budget whose buckets are filled as if they had been unused for `idle`
+    /// microseconds.
     ///
     /// # Panics
     /// If the plan's ranges do not cover all tokens in order.
@@ -212,7 +219,8 @@ impl Budget {
             for heir in &mut partitions[first..=last] {
                 let inherited = old.share.level().div_euclid(heirs.into());
                 heir.share.set_level(heir.share.level() + inherited);
-                // The limit is that of a partition, so each half of a split has its own.
+                // The throughput limit applies per partition, so each half of a split inherits the
+                // whole level.
                 heir.limit.set_level(heir.limit.level() + old.limit.level());
                 heir.demand = heir.demand.saturating_add(old.demand / heirs);
                 if heir.range == old.range {
@@ -261,7 +269,8 @@ impl Budget {
         }
     }
 
-    /// Once a period: finds the hot partitions and moves capacity to where the demand was.
+    /// Ends the measurement period if it is over: finds the hot partitions, and moves capacity to
+    /// the partitions that had the demand.
     fn end_period(&mut self, now: Tick) {
         let (plan, elapsed) = (&self.plan, now.0.saturating_sub(self.period_start.0));
         if elapsed < plan.period.max(1) {
@@ -280,7 +289,7 @@ impl Budget {
                 0
             };
             total = total.saturating_add(demand);
-            // An eighth more than the demand absorbs its variation.
+            // Add an eighth to the demand as headroom for fluctuations.
             wants.push(demand.saturating_add(demand / 8).min(plan.partition_limit));
         }
         self.is_saturated = total >= plan.rate;
@@ -293,7 +302,7 @@ impl Budget {
     }
 }
 
-/// The rate of so many tokens in so many microseconds.
+/// Returns the rate per second of `tokens` tokens in `elapsed` microseconds.
 pub(super) fn per_second(tokens: u64, elapsed: u64) -> u64 {
     let rate = u128::from(tokens) * u128::from(SECOND) / u128::from(elapsed.max(1));
     u64::try_from(rate).unwrap_or(u64::MAX)
@@ -303,7 +312,7 @@ fn position(partitions: &[Partition], token: Token) -> usize {
     partitions.partition_point(|partition| partition.range.last() < token)
 }
 
-/// Whether the ranges cover all tokens, in order and without overlap.
+/// Returns whether the ranges cover the whole key space, in order and without overlap.
 #[must_use]
 pub fn covers(ranges: &[KeyRange]) -> bool {
     ranges.first().is_some_and(|it| it.first() == KeyRange::EVERYTHING.first())

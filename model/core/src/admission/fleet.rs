@@ -1,8 +1,10 @@
-//! Which admission server holds a budget: the first live server clockwise on a hash ring.
+//! The assignment of budgets to admission servers. A budget belongs to the first live server
+//! clockwise from it on a hash ring.
 //!
-//! Servers exchange heartbeats. A server takes over from one that has been silent for `timeout`. A server
-//! that starts, or that was paused for as long, serves nothing until every live peer has acknowledged it,
-//! so its substitute has stopped by then.
+//! Servers exchange heartbeats, and a server takes over the budgets of a peer that has been silent
+//! for `timeout`. A server that has just started, or was paused for `timeout`, serves nothing until
+//! every live peer has acknowledged it. By then, the peer that took over its budgets has stopped
+//! serving them.
 //!
 //! Invariant `ADMIT-10`: at most one server serves a budget at a time, provided that heartbeats between
 //! running servers arrive within the timeout. During a network partition each side has a server.
@@ -19,12 +21,13 @@ use alloc::vec::Vec;
 /// Positions of each server on the ring.
 const POSITIONS: u64 = 16;
 
-/// What one server tells another, several times per timeout.
+/// The heartbeat that servers send each other several times per timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Heartbeat {
-    /// Changes whenever the sender restarts or resumes.
+    /// The sender's incarnation, which changes whenever the sender restarts or resumes after a
+    /// pause.
     pub incarnation: u64,
     /// The receiver's incarnation, if the sender regards it as alive.
     pub acknowledges: Option<u64>,
@@ -32,7 +35,7 @@ pub struct Heartbeat {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Peer {
-    /// When it counts as failed unless it is heard again.
+    /// The time at which the peer counts as failed, unless another heartbeat arrives first.
     expires: Tick,
     incarnation: Option<u64>,
     has_acknowledged: bool,
@@ -49,13 +52,15 @@ pub struct ServerSet {
     timeout: u64,
     ring: TokenRing<NodeId>,
     peers: BTreeMap<NodeId, Peer>,
-    /// When the peers may regard this server as failed, unless it sends heartbeats before.
+    /// The time at which the peers may regard this server as failed, unless it sends heartbeats
+    /// first.
     expires: Tick,
     ready_since: Option<Tick>,
 }
 
 impl ServerSet {
-    /// The view of a server that has just started. `incarnation` must differ from its earlier ones.
+    /// Creates the view of a server that has just started. `incarnation` must differ from all
+    /// earlier incarnations of that server.
     #[must_use]
     pub fn new(now: Tick, id: NodeId, peers: &[NodeId], incarnation: u64, timeout: u64) -> Self {
         let mut fleet = Self {
@@ -72,14 +77,15 @@ impl ServerSet {
         fleet
     }
 
-    /// Follows the cluster's membership.
+    /// Updates the set of peers to match the cluster's membership.
     pub fn set_peers(&mut self, now: Tick, peers: &[NodeId]) {
         let gone: Vec<NodeId> =
             self.peers.keys().copied().filter(|known| !peers.contains(known)).collect();
         for peer in gone {
             self.peers.remove(&peer);
             self.ring.remove(peer);
-            // What it served until now may fall to this server.
+            // This server may inherit budgets that the removed peer served until now, so restart
+            // its time of service.
             self.ready_since = self.ready_since.map(|_| now);
         }
         for peer in peers {
@@ -100,7 +106,7 @@ impl ServerSet {
         self.peers.iter().map(|(id, peer)| (*id, heartbeat(peer))).collect()
     }
 
-    /// Takes a heartbeat.
+    /// Handles a heartbeat from a peer.
     pub fn receive(&mut self, now: Tick, from: NodeId, heartbeat: Heartbeat) {
         self.check_paused(now);
         self.add(now, from);
@@ -120,7 +126,8 @@ impl ServerSet {
         first.or_else(|| self.order(position).into_iter().find(is_alive)).unwrap_or(self.id)
     }
 
-    /// Since when this server has served a position without interruption, if it serves it.
+    /// Returns the time since which this server has served `position` without interruption, or
+    /// `None` if it does not serve that position now.
     #[must_use]
     pub fn serving_since(&self, now: Tick, position: Token) -> Option<Tick> {
         let ready = self.ready_since.filter(|_| now < self.expires)?;
@@ -150,7 +157,8 @@ impl ServerSet {
         }
     }
 
-    /// A server that was paused starts again, because another may have taken over meanwhile.
+    /// Starts a new incarnation if this server was paused for a whole timeout, because a peer may
+    /// have taken over in the meantime.
     fn check_paused(&mut self, now: Tick) {
         if now < self.expires {
             return;

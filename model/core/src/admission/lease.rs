@@ -1,7 +1,8 @@
 //! The tokens that a router holds for one partition of a table.
 //!
-//! The router admits requests from its lease without a message. It asks the admission server when it runs
-//! out, and ahead of time while it is busy. A request pays an estimate first and its real cost afterwards.
+//! The router admits requests from its lease without sending a message. It asks the admission
+//! server for more tokens when it runs out, and also in advance while it is busy. A request is
+//! charged an estimate first, and the charge is corrected once the real cost is known.
 //!
 //! Invariants:
 //! * `ADMIT-6` a router holds at most its lease limit, or the cost of one request if that is more. A
@@ -11,20 +12,23 @@
 use super::{Ask, Cause, Grant, Refusal, SECOND};
 use crate::ids::Tick;
 
-/// The time over which a router measures its use, and for which it asks ahead.
+/// The window over which a router measures its usage. When it asks in advance, it asks for one
+/// window's worth of tokens.
 const WINDOW: u64 = SECOND / 10;
-/// After a refusal a router waits at least this long, so that a flood causes few messages.
+/// The shortest backoff after a refusal. It keeps a flood of requests from causing a flood of
+/// messages.
 const BACKOFF_MIN: u64 = SECOND / 50;
-/// It waits at most this long, so that it notices when the capacity is raised.
+/// The longest backoff after a refusal. It ensures that a router soon notices when the capacity is
+/// raised.
 const BACKOFF_MAX: u64 = SECOND / 4;
 
 /// What a router does with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Decision {
-    /// Execute it. Its tokens are spent.
+    /// Execute the request. Its tokens have been deducted.
     Admit,
-    /// Refuse it.
+    /// Refuse the request for this reason.
     Throttle(Cause),
     /// Send this to the admission server, and decide again after the answer.
     Ask(Ask),
@@ -36,11 +40,12 @@ pub enum Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Pending {
     ask: Ask,
-    /// The cost of the request that waits for it.
+    /// The cost of the request that waits for the answer.
     cost: u64,
 }
 
-/// Until when requests of at least this cost are throttled without asking.
+/// A backoff after a refusal. Until it ends, requests that cost at least `cost` are throttled
+/// without asking the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Backoff {
     until: Tick,
@@ -58,7 +63,8 @@ pub struct Lease {
     serial: u64,
     pending: Option<Pending>,
     backoff: Option<Backoff>,
-    /// The number of the current window, and the tokens used in it and in the one before.
+    /// The number of the current window. `used` holds the tokens used in that window and in the one
+    /// before.
     window: u64,
     used: [u64; 2],
 }
@@ -77,7 +83,7 @@ impl Lease {
         }
     }
 
-    /// The tokens it holds.
+    /// Returns the number of tokens that the lease holds.
     #[must_use]
     pub fn held(&self) -> u64 {
         self.held
@@ -89,7 +95,7 @@ impl Lease {
         self.pending.as_ref().map(|pending| &pending.ask)
     }
 
-    /// Decides about a request whose estimated cost is `cost`.
+    /// Decides whether to admit a request whose estimated cost is `cost`.
     pub fn admit(&mut self, now: Tick, cost: u64) -> Decision {
         self.advance(now);
         if self.held >= cost {
@@ -108,19 +114,21 @@ impl Lease {
         Decision::Ask(self.ask(cost, extra))
     }
 
-    /// An `Ask` that no request waits for: a busy router refills early, and any router reports its debt.
+    /// Returns an `Ask` to send in the background, if one is due. A busy router uses it to refill
+    /// before it runs out, and any router uses it to report its debt.
     pub fn ask_ahead(&mut self, now: Tick) -> Option<Ask> {
         self.advance(now);
         if self.pending.is_some() || self.backoff.is_some() && self.debt == 0 {
             return None;
         }
-        // Use in the current window alone may be a single request.
+        // Refill early only if the previous window was used too, because the current window alone
+        // may hold just a single request.
         let target = if self.used[1] > 0 { self.recent_use().min(self.limit) } else { 0 };
         let extra = if self.held < target / 2 { target - self.held } else { 0 };
         (extra > 0 || self.debt > 0).then(|| self.ask(0, extra))
     }
 
-    /// Takes the answer to an `Ask`.
+    /// Handles the answer to an `Ask`. A grant that does not match the pending `Ask` is ignored.
     pub fn receive(&mut self, now: Tick, grant: &Grant) {
         let Some(pending) = self.pending.take_if(|it| it.ask.serial == grant.serial) else {
             return;
@@ -134,7 +142,8 @@ impl Lease {
         }
     }
 
-    /// Gives up on the pending `Ask`. Its debt is reported again, because paying twice is the safe error.
+    /// Gives up on the pending `Ask`. Its debt will be reported again, because charging a debt
+    /// twice is safer than not charging it.
     pub fn give_up(&mut self, now: Tick) {
         let Some(pending) = self.pending.take() else { return };
         self.debt = self.debt.saturating_add(pending.ask.debt);
@@ -185,7 +194,8 @@ impl Lease {
         self.used[0].max(self.used[1])
     }
 
-    /// Lets time pass: ends the backoff and the window when they are over.
+    /// Advances to `now`: ends the backoff if it has expired, and starts a new window if one is
+    /// due.
     pub fn advance(&mut self, now: Tick) {
         self.backoff.take_if(|backoff| backoff.until <= now);
         let window = now.0 / WINDOW;

@@ -15,7 +15,8 @@
 //! | [`fleet`], [`server`] | which admission server holds a budget, and failover |
 //! | [`billing`], [`scaling`] | on-demand limits, switching rules, auto scaling |
 //!
-//! Amounts are *tokens*; a capacity unit has [`UNIT`] of them. Rates are tokens per second.
+//! Capacity is measured in *tokens*, and one capacity unit is [`UNIT`] tokens. Rates are in tokens
+//! per second.
 //!
 //! Source: Elhemali et al. 2022, "Amazon `DynamoDB`", section 4.
 
@@ -40,7 +41,7 @@ pub const UNIT: u64 = 1_000;
 /// One second, in the microseconds of a [`Tick`](crate::ids::Tick).
 pub const SECOND: u64 = 1_000_000;
 
-/// A generation of admission control. Each has the features of those before it.
+/// A generation of admission control. Each generation includes the features of the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Mode {
@@ -48,7 +49,7 @@ pub enum Mode {
     Uniform,
     /// A partition saves unused capacity for later.
     Burst,
-    /// Shares follow the demand of the last period.
+    /// The partitions' shares are adjusted to their demand in the last period.
     Adaptive,
     /// A partition that stays near its throughput limit is split.
     Split,
@@ -93,7 +94,7 @@ pub enum Cause {
     Node,
     /// The maximum that the owner of an on-demand table has set.
     OnDemandMaximum,
-    /// The quota that holds for every table.
+    /// The service quota, which applies to every table.
     Quota,
     /// No admission server answered.
     Unavailable,
@@ -104,11 +105,11 @@ pub enum Cause {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Ask {
-    /// Pairs the request with its [`Grant`].
+    /// The serial number that pairs the request with its [`Grant`].
     pub serial: u64,
-    /// Tokens that a waiting request lacks: granted in full or not at all.
+    /// The tokens that a waiting request lacks. They are granted in full or not at all.
     pub need: u64,
-    /// Tokens for later requests: granted as far as there are any.
+    /// Additional tokens for later requests. The server grants as many of them as it can spare.
     pub extra: u64,
     /// Tokens that requests used beyond their estimates.
     pub debt: u64,
@@ -125,11 +126,12 @@ pub struct Grant {
     pub serial: u64,
     /// Tokens within the table's reserved rate.
     pub reserved: u64,
-    /// Tokens beyond it, which the partition's node may cut.
+    /// Tokens beyond the reserved rate. The partition's node may reduce them if it has no spare
+    /// capacity.
     pub burst: u64,
-    /// Why the router got less than it needs, if it did.
+    /// The reason why the router got fewer tokens than it needs, or `None` if it got enough.
     pub refusal: Option<Refusal>,
-    /// Whether the partition should be split for heat.
+    /// Whether the partition is hot and should be split.
     pub is_hot: bool,
 }
 
@@ -148,6 +150,6 @@ impl Grant {
 pub struct Refusal {
     /// The limit that was reached.
     pub cause: Cause,
-    /// Microseconds until the tokens may be there.
+    /// The microseconds until the tokens may be available.
     pub retry_after: u64,
 }

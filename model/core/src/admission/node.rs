@@ -1,7 +1,8 @@
 //! The capacity of a storage node, which all tables on it share.
 //!
-//! Every grant passes the node that leads its partition. Reserved tokens always pass and count against the
-//! node. Burst tokens pass only while the node has room.
+//! Every grant passes through the node that leads its partition. Reserved tokens are always let
+//! through, and count against the node's capacity. Burst tokens are let through only while the node
+//! has spare capacity.
 //!
 //! Invariants:
 //! * `ADMIT-8` a table within its reserved rate is never throttled because of another table.
@@ -35,18 +36,20 @@ impl NodeBudget {
         Self { capacity, bucket, period_start: now, used: 0, last_rate: 0 }
     }
 
-    /// Lowers the node's rate by so many percent while it falls behind, down to a tenth.
+    /// Lowers the node's rate to `percent` percent below its capacity, for use while the node is
+    /// falling behind. The rate never drops below a tenth of the capacity.
     pub fn set_pressure(&mut self, now: Tick, percent: u32) {
         let rate = self.capacity - self.capacity / 100 * u64::from(percent.min(90));
         self.bucket.configure(now, rate, rate);
     }
 
-    /// Counts a grant and the debt of its `Ask` against the node, and cuts the burst that does not fit.
+    /// Charges a grant and the debt of its `Ask` to the node, and reduces the grant's burst tokens
+    /// to what the node has room for.
     pub fn admit(&mut self, now: Tick, debt: u64, grant: &mut Grant) {
         self.end_period(now);
         self.bucket.refill(now);
         self.bucket.charge(grant.reserved.saturating_add(debt));
-        // An overbooked node must not refuse burst for long after its load has gone.
+        // Cap the debt, so that an overbooked node allows bursts again soon after its load drops.
         self.bucket.limit_debt(self.capacity);
         let room = self.bucket.available();
         if grant.burst > room {

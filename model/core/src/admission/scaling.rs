@@ -19,7 +19,8 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// `None` unless `1 <= minimum <= maximum` and the target is from 20 to 90 percent.
+    /// Creates a policy. Returns `None` unless `1 <= minimum <= maximum` and the target is from 20
+    /// to 90 percent.
     #[must_use]
     pub fn new(minimum: u64, maximum: u64, target_percent: u64) -> Option<Self> {
         let is_valid = (1..=maximum).contains(&minimum) && (20..=90).contains(&target_percent);
@@ -41,19 +42,20 @@ pub struct Scaler {
     start: (Tick, u64),
     periods_above: u32,
     periods_below: u32,
-    /// The most that any of the periods below the target needed.
+    /// The highest capacity needed in the current streak of periods below the target.
     needed_below: u64,
 }
 
 impl Scaler {
-    /// A scaler with periods of so many microseconds. `granted` is the budget's total so far.
+    /// Creates a scaler whose periods last `period` microseconds. `granted` is the budget's total
+    /// of granted tokens so far.
     #[must_use]
     pub fn new(now: Tick, period: u64, granted: u64) -> Self {
         Self { period, start: (now, granted), periods_above: 0, periods_below: 0, needed_below: 0 }
     }
 
-    /// Takes the budget's total and the provisioned units. Returns the units to provision, if they
-    /// should change.
+    /// Records the budget's total of granted tokens, given that `units` are provisioned now.
+    /// Returns the new number of units if the capacity should change.
     pub fn observe(&mut self, now: Tick, granted: u64, units: u64, policy: Policy) -> Option<u64> {
         let bounded = |units: u64| units.clamp(policy.minimum, policy.maximum);
         let elapsed = now.0.saturating_sub(self.start.0.0);

@@ -1,11 +1,12 @@
 //! An admission server: the budgets of the tables that the ring assigns to it.
 //!
-//! Budgets live in memory only. A server that takes a budget over starts it empty, because its predecessor
-//! may have granted everything. A failover therefore loses the burst pool and never over-admits.
+//! Budgets are kept only in memory. A server that takes over a budget starts with empty buckets,
+//! because the previous server may have granted all their tokens. A failover therefore loses the
+//! burst pool, but never admits too much.
 //!
-//! Invariant `ADMIT-11`: over any time `T`, a table admits at most `rate * T + depth + R * b`, for `R`
-//! leases of at most `b` tokens, however many routers and servers crash. Debt comes on top while it is
-//! unpaid.
+//! Invariant `ADMIT-11`: over any time `T`, a table admits at most `rate * T + depth + R * b`, for
+//! `R` leases of at most `b` tokens, however many routers and servers crash. Unpaid debt is in
+//! addition to this bound.
 
 use super::budget::{Budget, Plan};
 use super::fleet::ServerSet;
@@ -20,11 +21,11 @@ use alloc::collections::BTreeMap;
 pub struct Account<'a, K> {
     /// Identifies the budget.
     pub key: K,
-    /// Its position on the ring.
+    /// The budget's position on the hash ring.
     pub position: Token,
     /// Microseconds since the table was created.
     pub age: u64,
-    /// Its current plan.
+    /// The budget's current plan.
     pub plan: &'a Plan,
 }
 
@@ -39,7 +40,8 @@ impl<'a, K> Account<'a, K> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Server<K> {
     fleet: ServerSet,
-    /// Each budget, with the start of the term of service to which it belongs.
+    /// Each budget, with the time since which this server had been serving its position when the
+    /// budget was created. A budget from an earlier time of service is discarded.
     budgets: BTreeMap<K, (Tick, Budget)>,
 }
 
@@ -50,13 +52,14 @@ impl<K: Ord> Server<K> {
         Self { fleet, budgets: BTreeMap::new() }
     }
 
-    /// Its view of all servers.
+    /// Returns this server's view of all admission servers.
     #[must_use]
     pub fn fleet(&self) -> &ServerSet {
         &self.fleet
     }
 
-    /// The same, for heartbeats and changes of membership.
+    /// Returns this server's view of all admission servers mutably, for heartbeats and membership
+    /// changes.
     pub fn fleet_mut(&mut self) -> &mut ServerSet {
         &mut self.fleet
     }
@@ -79,7 +82,8 @@ impl<K: Ord> Server<K> {
         let since = self.fleet.serving_since(now, position)?;
         let fresh = || {
             let served = now.0.saturating_sub(since.0);
-            // A table that was created in this term has had no other server. It starts with one second.
+            // A table that was created while this server was already serving has had no other
+            // server, so it can safely start with an extra second of tokens.
             let idle = if age < served { age + SECOND } else { served };
             (since, Budget::new(now, plan.clone(), idle))
         };
@@ -91,12 +95,13 @@ impl<K: Ord> Server<K> {
         Some(&mut entry.1)
     }
 
-    /// The budgets that it has served.
+    /// Returns the budgets that this server has served.
     pub fn budgets(&self) -> impl Iterator<Item = (&K, &Budget)> {
         self.budgets.iter().map(|(key, (_, budget))| (key, budget))
     }
 
-    /// Drops the budgets of deleted tables. A budget that is dropped while it is in use would refill.
+    /// Drops the budgets of deleted tables. `exists` must keep every budget that is in use, because
+    /// a dropped budget would be recreated with fresh tokens.
     pub fn retain(&mut self, mut exists: impl FnMut(&K) -> bool) {
         self.budgets.retain(|key, _| exists(key));
     }

@@ -1,4 +1,5 @@
-//! Examples of each rule with real magnitudes. The models in the checker explore their interleavings.
+//! Example tests of each rule, with realistic numbers. The model checker explores the
+//! interleavings.
 
 use super::billing::{self, PeakMeter};
 use super::bucket::Bucket;

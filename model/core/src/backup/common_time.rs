@@ -1,48 +1,57 @@
-//! What a round records about the other tables, so that a restore can tell an idle table from one that is behind.
+//! The information that a backup round records about the other tables, so that a restore can
+//! distinguish an idle table from one whose archive is behind.
 //!
-//! The series of an idle table ends minutes before that of a busy one, and so does the series of a table whose archive
-//! has a gap. Only the coordinator knows the difference. Each round therefore records a *common time*, up to which the
-//! archive has every write of the other tables, and it *names* some tables together with the time that their series
-//! must reach for that to hold. All tables for which the common time does not hold are named, with a time that their
-//! series do not reach. [`super::restore`] reads these records, and states the properties.
+//! The series of an idle table ends minutes before that of a busy table. So does the series of a
+//! table whose archive has a gap, and only the coordinator can tell the two cases apart.
+//!
+//! Each round therefore records a *common time*, up to which the archive has every write of the
+//! other tables. The round also *names* some tables, each with the time that its series must reach
+//! for the common time to be valid for it. Every table for which the common time is not valid is
+//! named, with a time that its series does not reach. [`super::restore`] reads these records, and
+//! states the properties.
 
 use alloc::vec::Vec;
 
-/// The other tables that a round names.
+/// The maximum number of other tables that a round names.
 pub const NAMED_MAX: usize = 32;
 
-/// The most that a table is set back to agree with the others: the time for which an idle one has no round, and some more.
+/// The furthest that a restore moves a table back in time to make it consistent with the other
+/// tables. This is the time that an idle table may go without a round, plus a margin.
 pub const SET_BACK_MAX_MS: u64 = 900_000;
 
-/// How long before a look at an idle table a transaction may have got its time, without having reached that table yet.
-/// Only a seal rules such a transaction out, and a seal would wake the table's groups.
+/// The margin for transactions in flight. When a table is found idle, a transaction may have got
+/// its timestamp up to this long before and not have reached the table yet. Only a seal would rule
+/// that out, and a seal would wake the table's sleeping groups.
 const IN_FLIGHT_MAX_MS: u64 = 2_000;
 
-/// What the coordinator knows of another table that has point-in-time recovery, or still has files from it.
+/// The coordinator's information about another table that has point-in-time recovery enabled, or
+/// still has files from it.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer<T> {
     /// The table.
     pub table: T,
-    /// The end of the window that the table's next writes will extend. There is none during a gap or the first copy, and
-    /// once recovery is off.
+    /// The end of the restorable window that the table's next writes will extend. It is `None`
+    /// during a gap, during the first copy, and once point-in-time recovery is off.
     pub end_ms: Option<u64>,
-    /// Whether that window includes every write that the series has archived.
+    /// Whether the restorable window includes every write that the series has archived.
     pub is_at_rest: bool,
-    /// No archived write is later than this time.
+    /// An upper bound on the timestamps of the archived writes.
     pub written_ms: u64,
     /// When the archive was last seen to have every write of the table.
     pub idle_ms: u64,
 }
 
 impl<T> Peer<T> {
-    /// The time up to which the window has every write, unless the table is too far behind for the others to wait.
+    /// Returns the time up to which the table's window has every write. Returns `None` if the table
+    /// has no window, or is too far behind for the other tables to be set back to it.
     fn reached_ms(&self, sealed_ms: u64) -> Option<u64> {
         let reached_ms = self.end_ms?.max(self.idle_ms.saturating_sub(IN_FLIGHT_MAX_MS));
         (reached_ms.saturating_add(SET_BACK_MAX_MS) >= sealed_ms).then_some(reached_ms)
     }
 }
 
-/// Returns the latest common time that the busy tables allow, and the tables that have to be found idle for that time.
+/// Returns the latest common time that the busy tables allow, and the resting tables that must be
+/// confirmed to be still idle before that time can be recorded.
 pub fn worth_a_look<T: Copy>(sealed_ms: u64, peers: &[Peer<T>]) -> (u64, Vec<T>) {
     let busy = peers.iter().filter(|it| !it.is_at_rest).filter_map(|it| it.reached_ms(sealed_ms));
     let wanted_ms = busy.fold(sealed_ms, u64::min);
@@ -53,8 +62,8 @@ pub fn worth_a_look<T: Copy>(sealed_ms: u64, peers: &[Peer<T>]) -> (u64, Vec<T>)
 
 /// Returns the common time and the named tables for a round that has sealed a time and settled its transactions.
 ///
-/// After the tables that are left out of the common time come those that were written last. Naming them reveals the loss
-/// of their last rounds.
+/// The tables that the common time does not cover are named first. The most recently written tables
+/// fill the remaining places, so that a restore can detect the loss of their last rounds.
 pub fn record<T: Copy + Ord>(
     sealed_ms: u64,
     peers: &[Peer<T>],
@@ -70,7 +79,8 @@ pub fn record<T: Copy + Ord>(
         }
     }
     if named.len() > named_max {
-        // A reader would take the tables that find no room for idle.
+        // A restore would mistake the tables that do not fit in the list for idle ones, so record
+        // no common time.
         common_ms = 0;
     }
     included.sort_unstable();

@@ -1,16 +1,23 @@
-//! Chooses the source and the time from which disaster recovery restores each table, given only the archive.
+//! Chooses the source and the time from which a disaster restore recovers each table, using only
+//! the archive. A *source* is either a backup or a *series* of point-in-time recovery rounds.
 //!
-//! A table's state is *known* from the first time of its source to the last, and beyond that for as long as the rounds of
-//! other tables [vouch](super::common_time) that it had no write. A table is never taken for idle just because its series
-//! has ended.
+//! A table's state is *known* from the first time that its source covers to the last. It stays
+//! known beyond that for as long as the rounds of other tables [vouch](super::common_time) that the
+//! table had no write. A table is never assumed to be idle just because its series has ended. To
+//! *set back* a table is to restore it to a time before its newest state, so that it is consistent
+//! with the other tables.
 //!
-//! * `RESTORE-1` two tables that are restored without a warning agree on every transaction between them;
-//! * `RESTORE-2` a table gets a time that its source covers, and is set back by at most [`SET_BACK_MAX_MS`];
-//! * `RESTORE-3` while all tables have unbroken series, an idle table costs the others no write and causes no warning;
-//! * `RESTORE-4` if the series of all tables cover one recent time, also across a gap, no table needs a warning. That does
-//!   not apply across a recovery or a rollback of the cluster;
-//! * `RESTORE-5` a table that was archived after such an event is never set back to before it, because the cluster has
-//!   given up that history.
+//! * `RESTORE-1` two tables that are restored without a warning agree on every transaction between
+//!   them;
+//! * `RESTORE-2` a table is restored to a time that its source covers, and is set back by at most
+//!   [`SET_BACK_MAX_MS`];
+//! * `RESTORE-3` while all tables have unbroken series, an idle table causes no warning and no lost
+//!   write in the other tables;
+//! * `RESTORE-4` if the series of all tables cover the same recent time, even if some have a gap
+//!   since then, no table needs a warning. This does not apply across a recovery or a rollback of
+//!   the cluster;
+//! * `RESTORE-5` a table that was archived after a recovery or a rollback is never set back to
+//!   before that event, because the cluster has abandoned the earlier history.
 
 use super::common_time::SET_BACK_MAX_MS;
 use crate::clock::AHEAD_MAX_MS;
@@ -19,125 +26,133 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-/// The most that a table is set back in an archive whose rounds record no common time. A series that ends earlier is
-/// probably idle.
+/// The furthest that a table is set back if the archive's rounds record no common time. A series
+/// that ends earlier than this before the others probably belongs to an idle table.
 const BUSY_LAG_MAX_MS: u64 = 10_000;
 
-/// The kinds of sources. Of two sources with the same time, the later kind is chosen.
+/// The kind of a source. If two sources have the same time, the kind that is declared later is
+/// chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// An on-demand backup.
     Backup,
-    /// A series.
+    /// A series of backup rounds, which can restore a range of times.
     Series,
     /// The backup of a deleted table.
     SystemBackup,
-    /// The backup of a `/kv` table. Those have names of their own, and no transactions.
+    /// The backup of a `/kv` table. These tables have a separate namespace, and no transactions.
     Kv,
 }
 
-/// The history of the cluster that has written a source.
+/// The cluster that wrote a source, and the point in its history at which it did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Writer<'a> {
     /// The cluster's id.
     pub cluster: &'a str,
-    /// Its era.
+    /// The cluster's era.
     pub era: Era,
-    /// Tells apart copies of the cluster, unless it is 0.
+    /// The branch, which distinguishes copies of the same cluster. 0 means that it is unknown.
     pub branch: u64,
     /// When that branch began.
     pub since_ms: u64,
 }
 
-/// A backup or a series, as far as its manifests can be read. `T` is the id of a table.
+/// A backup or a series, as described by those of its manifests that can be read. `T` is the id of
+/// a table.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Source<'a, T> {
-    /// Its kind.
+    /// The kind of the source.
     pub kind: Kind,
-    /// Whether the operator's flags allow it. The other sources still count for the common time, so that restoring the
-    /// tables one by one gives the same result.
+    /// Whether the operator's flags allow restoring from this source. Excluded sources still count
+    /// for the common time, so that restoring the tables one by one gives the same result as
+    /// restoring them together.
     pub is_included: bool,
-    /// The name of its table.
+    /// The name of the source's table.
     pub table: Option<&'a str>,
-    /// The id of its table.
+    /// The id of the source's table.
     pub table_id: Option<T>,
     /// The generation of that table, if it has one.
     pub generation: Option<Generation>,
     /// When that table was created.
     pub table_created_ms: u64,
-    /// Whether a restore has made that table.
+    /// Whether that table was created by a restore.
     pub is_restored: bool,
-    /// Early releases have recorded none.
+    /// The cluster that wrote the source. Early releases did not record it.
     pub writer: Option<Writer<'a>>,
-    /// The first and the last time that it can restore. It has none while it is unfinished.
+    /// The first and the last time that the source can restore, or `None` while it is unfinished.
     pub times: Option<(u64, u64)>,
-    /// Whether a manifest cannot be read. A series is then described by its last intact round.
+    /// Whether any of the source's manifests is unreadable. A damaged series is described by its
+    /// last intact round.
     pub is_damaged: bool,
     /// When a backup was requested.
     pub started_ms: Option<u64>,
-    /// Whether it is the series of a table with point-in-time recovery.
+    /// Whether the source is the series of a table with point-in-time recovery.
     pub has_recovery: bool,
-    /// The common time that its last round has recorded.
+    /// The common time that the source's last round recorded.
     pub common_ms: Option<u64>,
-    /// The tables that this round has named.
+    /// The tables that the last round named, each with the time that its series must reach.
     pub named: &'a [(T, u64)],
 }
 
 /// The time that an operator asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Time {
-    /// The latest on which the tables agree.
+    /// The latest time at which all tables are consistent with each other.
     #[default]
     Common,
-    /// Each table's own latest, whatever that does to transactions.
+    /// Each table's own latest time, even if that splits transactions between tables.
     Newest,
-    /// This one.
+    /// The given time, in milliseconds since 1970.
     At(u64),
 }
 
-/// What an operator asks for.
+/// The options of an operator's restore request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wanted<'a> {
-    /// The id of the cluster that gets the tables.
+    /// The id of the cluster that the tables are restored into.
     pub cluster: Option<&'a str>,
     /// The present time.
     pub now_ms: u64,
-    /// The time of the tables' state.
+    /// The time to restore the tables to.
     pub time: Time,
-    /// Whether an earlier state will do.
+    /// Whether a state from before the wanted time is acceptable.
     pub allows_older: bool,
     /// Whether deleted tables are restored too.
     pub includes_deleted: bool,
-    /// Whether the tables were named, so that leaving one out is a failure.
+    /// Whether the operator listed the tables by name, in which case skipping one of them is a
+    /// failure.
     pub is_named: bool,
 }
 
-/// What becomes of one table. A `usize` is the index of a source.
+/// The decision for one table. Each `usize` is the index of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Selection {
-    /// It is restored from a source, at one of that source's times.
+    /// The table is restored from this source to this time, which the source covers.
     From(usize, u64, Option<Note>),
-    /// It is skipped, because it did not exist at the wanted time.
+    /// The table is skipped, because it did not exist at the wanted time.
     CreatedLater,
-    /// It is skipped, because it was deleted at this time.
+    /// The table is skipped, because it was deleted at this time.
     Deleted(u64),
-    /// The operator has to decide.
+    /// The table is not restored, and the operator has to decide what to do.
     Refused(Refusal),
 }
 
 /// What the operator must be told about a restored table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// It was set back from this time, to agree with the other tables.
+    /// The table was set back from this time, to be consistent with the other tables.
     SetBack(u64),
-    /// A warning: its state is later than this time of the other tables.
+    /// A warning: the table's state is newer than this time, to which the other tables are
+    /// restored.
     Ahead(u64),
-    /// A warning: it may lack writes up to this time of the other tables.
+    /// A warning: the table may lack writes from before this time, to which the other tables are
+    /// restored.
     Behind(u64),
 }
 
-/// Why a table is not restored. Of two indexes, the first is that of the source which would have been chosen.
+/// The reason why a table is not restored. In a variant with two source indexes, the first is the
+/// source that would have been chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// No source has a state from the wanted time or earlier.
@@ -148,17 +163,20 @@ pub enum Refusal {
     TwoCopies(usize, usize),
     /// Two tables had the name at the same time.
     TwoTables(usize, usize),
-    /// This source has this time, which lies in the future, so another source may be newer.
+    /// The chosen source ends at this time, which is in the future. Its clock was wrong, so another
+    /// source may in fact be newer.
     Future(usize, u64),
-    /// This source is damaged, and may hold a later state than that of this time.
+    /// This source is damaged, and may hold a state that is newer than this time, the best one
+    /// found.
     Damaged(usize, u64),
     /// The wanted time is not restorable, but this earlier one is.
     NotRestorable(u64),
 }
 
 impl<'a, T: Copy + Eq> Source<'a, T> {
-    /// Whether it is a series that only served a finished backup, or whose table has a system backup. Its cluster is
-    /// about to delete it.
+    /// Returns whether this source is a series that is no longer needed, and that its cluster is
+    /// about to delete. Either it only served a backup that has finished, or its table has a system
+    /// backup.
     pub fn is_spent(&self, all: &[Self]) -> bool {
         let is_its_backup = |it: &Self| {
             it.table_id == self.table_id
@@ -184,8 +202,9 @@ impl<'a, T: Copy + Eq> Source<'a, T> {
         self.times.is_some_and(|(from_ms, to_ms)| (from_ms..=to_ms).contains(&unix_ms))
     }
 
-    /// Whether it belongs to a later table than another source of its name, whatever their dates say. A rollback may have
-    /// undone this table's creation, so it replaces no source from a later era.
+    /// Returns whether this source belongs to a later generation of the table than `other`, a
+    /// source with the same table name. Timestamps are ignored. A source never replaces one from a
+    /// later era, because a rollback may have undone the creation of its table.
     fn replaces(&self, other: &Self) -> bool {
         let writers = self.writer.zip(other.writer);
         self.generation > other.generation
@@ -193,23 +212,27 @@ impl<'a, T: Copy + Eq> Source<'a, T> {
                 .is_some_and(|(own, other)| own.cluster == other.cluster && own.era >= other.era)
     }
 
-    /// Orders the sources of one name that none replaces, given the latest time that is wanted. The greatest is chosen.
+    /// Returns the key by which a source is chosen among those with the same table name that are
+    /// not replaced. The greatest key wins. `limit_ms` is the latest time that is wanted.
     fn rank(&self, limit_ms: u64) -> (u64, Kind) {
         (self.end_ms().min(limit_ms), self.kind)
     }
 
-    /// Whether the two certainly come from different eras or copies of a cluster. A cluster's first rounds have no branch.
+    /// Returns whether the two sources definitely come from different eras or copies of a cluster.
+    /// A cluster's first rounds record no branch, so they never count as different.
     fn has_other_branch(&self, other: &Self) -> bool {
         let branches = self.writer.zip(other.writer).map(|it| (it.0.branch, it.1.branch));
         branches.is_some_and(|(own, other)| own != other && own.min(other) > 0)
     }
 
-    /// Whether a restore has made its table after the last write of another source.
+    /// Returns whether this source's table was created by a restore after the last time that
+    /// `other` covers.
     fn succeeds(&self, other: &Self) -> bool {
         self.is_restored && other.times.is_some_and(|it| self.table_created_ms >= it.1)
     }
 
-    /// Says why this source and the chosen one may belong to different tables that only share their name.
+    /// Checks whether this source and the chosen one may belong to different tables that only share
+    /// a name. If so, returns the constructor of the matching refusal.
     fn rivals(&self, chosen: &Self, target: Option<&str>) -> Option<fn(usize, usize) -> Refusal> {
         let end_ms = self.times?.1.min(chosen.end_ms());
         let overlap = |one: u64, other: u64| end_ms > one.max(other).saturating_add(AHEAD_MAX_MS);
@@ -226,7 +249,8 @@ impl<'a, T: Copy + Eq> Source<'a, T> {
         }
     }
 
-    /// Whether a manifest that cannot be read may describe a later state than the chosen one.
+    /// Returns whether this source has an unreadable manifest that may describe a later state than
+    /// the chosen one.
     fn may_hide_later_state(&self, chosen: &Self, unix_ms: u64) -> bool {
         let ended_before = chosen.kind == Kind::Series
             && self.times.zip(chosen.times).is_some_and(|(own, chosen)| own.1 < chosen.0);
@@ -244,16 +268,17 @@ pub struct Plan<'a, T> {
     named_max: usize,
     /// The sources that a table can be restored from.
     usable: Vec<usize>,
-    /// The rounds that have recorded a common time, with the latest such time first.
+    /// The sources whose last round recorded a common time, each with that time, latest first.
     witnesses: Vec<(u64, &'a Source<'a, T>)>,
-    /// The newest source of each name in each cluster, without the deleted tables and those of `/kv`.
+    /// The newest source for each table name in each cluster, except for deleted tables and `/kv`
+    /// tables.
     newest: Vec<&'a Source<'a, T>>,
     /// The time to which the tables of each cluster are restored.
     common: BTreeMap<Option<&'a str>, u64>,
 }
 
 impl<'a, T: Copy + Eq> Plan<'a, T> {
-    /// Takes in all sources of an archive whose rounds name at most `named_max` tables.
+    /// Builds the plan from all sources of an archive whose rounds name at most `named_max` tables.
     #[must_use]
     pub fn new(all: &'a [Source<'a, T>], named_max: usize) -> Self {
         let is_usable = |&at: &usize| all[at].times.is_some() && !all[at].is_spent(all);
@@ -277,7 +302,8 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
         plan
     }
 
-    /// The time until which a table certainly stayed as its newest source leaves it.
+    /// Returns the time up to which a table is known to have had no write beyond those in `source`,
+    /// its newest source.
     fn known_until(&self, source: &Source<'a, T>) -> u64 {
         if !source.has_recovery {
             return if source.kind == Kind::SystemBackup { u64::MAX } else { source.end_ms() };
@@ -299,17 +325,19 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
         later.find(|it| vouches(it.1)).map_or(source.end_ms(), |it| it.0)
     }
 
-    /// The sources of the same table, cluster and era that can be restored from.
+    /// Returns the usable sources with the same table, cluster and era as `source`.
     fn relatives(&self, source: &Source<'a, T>) -> impl Iterator<Item = (usize, &Source<'a, T>)> {
         let usable = self.usable.iter().map(|&at| (at, &self.all[at]));
         let origin = |it: &Source<'a, T>| (it.table_id, it.cluster(), it.era());
         usable.filter(move |(_, it)| origin(it) == origin(source))
     }
 
-    /// The latest time on which the tables of one cluster agree, given the newest source of each.
+    /// Returns the latest time at which the tables of one cluster are consistent, given the newest
+    /// source of each.
     ///
-    /// Only the tables with recovery set the others back, and only if they are not too far behind, and were archived in
-    /// the latest era. The cluster may not even know the other tables any more.
+    /// A table sets the others back only if it has point-in-time recovery, is not too far behind,
+    /// and was archived in the latest era. Any other table may not even exist in the cluster any
+    /// more.
     fn common_time(&self, tables: &[&Source<'a, T>]) -> u64 {
         let era = tables.iter().filter(|it| it.has_recovery).map(|it| it.era()).max();
         let series = || tables.iter().filter(|it| it.has_recovery && Some(it.era()) == era);
@@ -322,7 +350,8 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
         let known = series().map(|it| (*it, self.known_until(it)));
         let recent: Vec<_> = known.filter(|it| it.1 >= earliest_ms).collect();
         let common_ms = recent.iter().map(|it| it.1).fold(latest_ms, u64::min);
-        // That time may lie within the gap of a table whose history has begun again. The time before the gap may serve.
+        // `common_ms` may fall into a gap of a table whose series has restarted. In that case, try
+        // the ends of the earlier series.
         let has_state = |source: &Source<'a, T>, unix_ms: u64| {
             source.times.is_some_and(|it| it.0 <= unix_ms)
                 || self.relatives(source).any(|(_, it)| it.covers(unix_ms))
@@ -332,8 +361,8 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
         times.filter(|&at| recent.iter().all(|it| has_state(it.0, at))).max().unwrap_or(common_ms)
     }
 
-    /// Decides about the table of a name. It takes an older state than the wanted one only if told to, or to agree with
-    /// the other tables.
+    /// Chooses the source and the time for the table with this name. A state older than the wanted
+    /// one is chosen only if the operator allows it, or to be consistent with the other tables.
     #[must_use]
     pub fn select(&self, (is_kv, table): (bool, &str), wanted: Wanted<'_>) -> Selection {
         let included = || self.all.iter().enumerate().filter(|(_, it)| it.is_included);
@@ -356,7 +385,8 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
         };
         let (unix_ms, is_deleted) =
             (source.end_ms().min(limit_ms), source.kind == Kind::SystemBackup);
-        // A table that continues the chosen one after a disaster is no rival for the times before that.
+        // A table that was restored from the chosen one after a disaster does not conflict with it
+        // for times before that restore.
         let continues = |it: &Source<'a, T>| it.succeeds(source) && it.table_created_ms > limit_ms;
         let mut others = own().filter(|(at, it)| *at != chosen && !continues(it));
         if let Some(rivalry) =
@@ -387,13 +417,15 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
         }
     }
 
-    /// Brings a table from its newest source to the time of the other tables, or warns that this is impossible.
+    /// Sets a table back from its newest source to the common time of the other tables, or adds a
+    /// warning if the two cannot be made to match.
     fn agree(&self, chosen: usize, target: Option<&str>) -> Selection {
         let source = &self.all[chosen];
         let (from_ms, newest_ms) = source.times.expect("a chosen source has times");
         let common_ms = self.common.get(&source.cluster()).copied().unwrap_or(newest_ms);
-        // A cluster that was itself restored may have been lost before it had archived all tables. The target's own
-        // tables are those that an earlier run has restored.
+        // Tables of other clusters count too, because a cluster that was itself restored may have
+        // been lost before it had archived all tables. The target cluster's own tables do not
+        // count: an earlier run of this restore created them.
         let is_foreign = |it: &&&Source<'a, T>| {
             it.is_included
                 && it.table != source.table

@@ -1,12 +1,16 @@
-//! Which times of a table clients may restore, and which of its files may be deleted.
+//! The rules for which times of a table clients may restore, and which of its backup files may be
+//! deleted.
 //!
-//! All times here are *expiry times*, which may run backwards when the clocks are corrected.
+//! All times here are *expiry times*, that is, readings of the cautious clock by which data
+//! expires. They may run backward when the clocks are corrected.
 //!
-//! * `RETAIN-1` every time that clients are offered has all the rounds that it needs;
-//! * `RETAIN-2` a running job keeps the rounds that it reads;
+//! * `RETAIN-1` every time that is offered to clients as restorable has all the rounds that it
+//!   needs;
+//! * `RETAIN-2` the rounds that a running job reads are kept;
 //! * `RETAIN-3` an archived time is offered for the whole recovery period;
-//! * `RETAIN-4` a series that may hold writes which the cluster has lost is kept for the longest recovery period;
-//! * `RETAIN-5` an ended series that none of this protects is deleted.
+//! * `RETAIN-4` a series that may hold writes which the cluster has lost is kept for the longest
+//!   recovery period;
+//! * `RETAIN-5` an ended series that none of these rules protects is deleted.
 
 use super::{Base, Timeline};
 use crate::history::{Ground, may_discard};
@@ -18,10 +22,10 @@ pub const DAY_MS: u64 = 86_400_000;
 /// The longest recovery period, and how long the system backup of a deleted table is kept.
 pub const RECOVERY_DAYS_MAX: u64 = 35;
 
-/// How far the recovery period moves on before files are deleted.
+/// How far the start of the recovery period must advance before expired files are deleted.
 pub const EXPIRY_STEP_MS: u64 = 3_600_000;
 
-/// The windows before gaps that are kept.
+/// The maximum number of windows from before gaps that are kept.
 const ENDED_MAX: usize = 256;
 
 /// The times that a series can restore, and the rounds that it needs for them. `S` is the id of a series.
@@ -32,11 +36,11 @@ pub struct Window<S> {
     pub series: S,
     /// The first round that is needed.
     pub first_round: u64,
-    /// The last one.
+    /// The last round that is needed.
     pub last_round: u64,
     /// The first time that can be restored.
     pub from_ms: u64,
-    /// The last one.
+    /// The last time that can be restored.
     pub to_ms: u64,
 }
 
@@ -46,7 +50,8 @@ impl<S> Window<S> {
         (self.from_ms..=self.to_ms).contains(&unix_ms)
     }
 
-    /// The window after the round that has left this timeline. There is none before the first copy is complete.
+    /// Returns the window after the round that produced `timeline`, or `None` if the first copy is
+    /// not complete yet.
     pub fn after_round(series: S, timeline: &Timeline, earlier: Option<&Self>) -> Option<Self> {
         let base = timeline.base?;
         let (first_round, from_ms) =
@@ -55,7 +60,8 @@ impl<S> Window<S> {
         Some(Self { series, first_round, last_round, from_ms, to_ms })
     }
 
-    /// The window without the times before `from_ms`, given the copy from which that time is restored.
+    /// Returns the window without the times before `from_ms`. `base` is the copy from which
+    /// `from_ms` is restored.
     #[must_use]
     pub fn cut(self, from_ms: u64, base: Base) -> Self {
         Self { first_round: base.first_round, from_ms, ..self }
@@ -65,23 +71,25 @@ impl<S> Window<S> {
 /// The next step in deleting a table's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Expiry<S> {
-    /// The ledger forgets the window of the ended series at this index. That comes before any file is deleted, because the
-    /// window would be offered again if the time ran backwards.
+    /// Remove the window of the ended series at this index from the backup catalog. This must
+    /// happen before any of its files is deleted, because otherwise the window would be offered
+    /// again if the time ran backward.
     Withdraw(usize),
-    /// The rounds of a series below this number are deleted. [`u64::MAX`] stands for the whole series.
+    /// Delete the rounds of a series below this number. [`u64::MAX`] stands for the whole series.
     Delete(S, u64),
 }
 
-/// What the ledger says about the files of one table.
+/// The backup catalog's record of the files of one table.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention<'a, S> {
     /// The recovery period, while point-in-time recovery is on.
     pub recovery_days: Option<u64>,
-    /// No earlier time may be restored: recovery was off then, or its period was shorter.
+    /// The earliest time that may be restored. Before it, point-in-time recovery was off or had a
+    /// shorter period.
     pub since_ms: u64,
-    /// What the published rounds of the current series can restore.
+    /// The window that the published rounds of the current series can restore.
     pub current: Option<Window<S>>,
-    /// The rounds of that series below this number are deleted.
+    /// The round number below which the rounds of the current series have been deleted.
     pub swept: u64,
     /// The series that have ended and still have files, oldest first.
     pub ended: &'a [(S, Option<Window<S>>)],
@@ -89,7 +97,8 @@ pub struct Retention<'a, S> {
     pub spared: &'a [(S, u64)],
 }
 
-/// Keeps the files of a series for the longest recovery period from a time on, although no client can restore from it.
+/// Protects the files of a series for the longest recovery period, counted from `from_ms`, even
+/// though no client can restore from that series.
 pub fn spare<S: PartialEq>(spared: &mut Vec<(S, u64)>, series: S, from_ms: u64) {
     spared.retain(|it| it.0 != series);
     spared.push((series, from_ms + RECOVERY_DAYS_MAX * DAY_MS));
@@ -102,7 +111,8 @@ impl<S: Copy + PartialEq> Retention<'_, S> {
         self.recovery_days.map(|days| now_ms.saturating_sub(days * DAY_MS).max(self.since_ms))
     }
 
-    /// What clients may restore, oldest first. There is a gap between any two windows.
+    /// Returns the windows that clients may restore from, oldest first. There is a gap between any
+    /// two windows.
     #[must_use]
     pub fn windows(&self, now_ms: u64) -> Vec<Window<S>> {
         let Some(horizon_ms) = self.horizon_ms(now_ms) else { return Vec::new() };
@@ -119,8 +129,9 @@ impl<S: Copy + PartialEq> Retention<'_, S> {
         (horizon_ms > window.from_ms + EXPIRY_STEP_MS).then_some(horizon_ms)
     }
 
-    /// Returns the next step, given the windows that jobs read. It must be decided in the ledger's order, so that it comes
-    /// after every job that was made from an earlier window.
+    /// Returns the next deletion step, given the windows that running jobs read. The step must be
+    /// decided in the order of the backup catalog's updates, so that it sees every job that was
+    /// created from an earlier window.
     #[must_use]
     pub fn next_expiry(&self, now_ms: u64, read: &[Window<S>]) -> Option<Expiry<S>> {
         let is_read =

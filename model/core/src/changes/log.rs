@@ -7,20 +7,22 @@ use core::ops::Range;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Stamp {
-    /// Rises with every change of an item, also across splits.
+    /// The sequence number. It increases with every change of an item, even across splits.
     pub sequence: u64,
-    /// Milliseconds since 1970. It never falls, even if the next leader's clock is behind.
+    /// The time in milliseconds since 1970. It never decreases, even if the next leader's clock is
+    /// behind.
     pub unix_ms: u64,
 }
 
-/// What the right half of a split waits for before it delivers to global indexes.
+/// The records from before a split that are still undelivered. The right half of the split waits
+/// for their delivery before it delivers its own records to global indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Handover {
     /// The first token of the parent, whose owner holds the records from before the split.
     pub parent: Token,
-    /// These records have sequence numbers below this.
+    /// The sequence number below which the records are from before the split.
     pub end: u64,
 }
 
@@ -30,9 +32,10 @@ pub struct Handover {
 pub struct ChangeLog {
     next: u64,
     unix_ms: u64,
-    /// Global indexes need no record below this. Invariant: at most `needed`.
+    /// The first sequence number that global indexes may still need. Invariant: at most `needed`.
     delivered: u64,
-    /// Global indexes need no record from this on. Invariant: at most `next`.
+    /// The sequence number after the last record that global indexes need. Invariant: at most
+    /// `next`.
     needed: u64,
     handover: Option<Handover>,
 }
@@ -64,19 +67,22 @@ impl ChangeLog {
         Stamp { sequence, unix_ms: self.unix_ms }
     }
 
-    /// Leaves out the sequence numbers below `first`, which indexes and readers may have seen in lost records.
+    /// Skips the sequence numbers below `first`, because indexes and readers may have seen them in
+    /// records that were lost.
     #[doc(hidden)]
     pub fn skip_to(&mut self, first: u64) {
         self.next = self.next.max(first);
     }
 
-    /// Takes the time back to `now_unix_ms`. A wrong clock has put it ahead, and the records were dated again.
+    /// Moves the log's time back to `now_unix_ms`. Call this after a wrong clock has put the time
+    /// ahead and the records have been re-timestamped.
     #[doc(hidden)]
     pub fn reset_time(&mut self, now_unix_ms: u64) {
         self.unix_ms = self.unix_ms.min(now_unix_ms);
     }
 
-    /// A stamp for the beginning of a shard. No record has its number, and its time is later than all before.
+    /// Reserves a stamp for the start of a shard. No record has its sequence number, and its time
+    /// is later than that of all earlier stamps.
     pub(super) fn reserve(&mut self, now_unix_ms: u64) -> Stamp {
         self.append(now_unix_ms.max(self.unix_ms.saturating_add(1)), false)
     }
@@ -87,7 +93,8 @@ impl ChangeLog {
         self.delivered..self.needed
     }
 
-    /// The records to send to global indexes now, from the first one on.
+    /// Returns the sequence numbers that may be sent to global indexes now. The range is empty
+    /// while this log waits for a handover.
     #[must_use]
     pub fn deliverable(&self) -> Range<u64> {
         if self.handover.is_some() { 0..0 } else { self.undelivered() }
@@ -98,15 +105,15 @@ impl ChangeLog {
         self.delivered = end.clamp(self.delivered, self.needed);
     }
 
-    /// Whether global indexes show all changes of this range below `end`, including those from before
-    /// its splits. Once true, it stays true.
+    /// Returns whether global indexes reflect all changes of this key range with sequence numbers
+    /// below `end`, including changes from before its splits. Once true, the result stays true.
     #[must_use]
     pub fn has_delivered(&self, end: u64) -> bool {
         self.handover.is_none() && self.delivered >= end.min(self.needed)
     }
 
-    /// The log of the right half of a split. This log, whose range begins at `first`, continues as that of
-    /// the left half.
+    /// Returns the log for the right half of a split. This log, whose range begins at `first`,
+    /// continues as the log of the left half.
     #[must_use]
     pub fn split(&self, first: Token) -> Self {
         let handover = Handover { parent: first, end: self.next };
@@ -119,13 +126,14 @@ impl ChangeLog {
         }
     }
 
-    /// What this log waits for, if anything.
+    /// Returns the handover that this log waits for, if any.
     #[must_use]
     pub fn handover(&self) -> Option<Handover> {
         self.handover
     }
 
-    /// Ends the wait if `parent`, a committed state of the log that [`Handover::parent`] names, is far enough.
+    /// Ends the wait for a handover if `parent` has delivered all records from before the split.
+    /// `parent` must be a committed state of the log that [`Handover::parent`] names.
     pub fn take_over(&mut self, parent: &Self) {
         self.handover.take_if(|handover| parent.has_delivered(handover.end));
     }

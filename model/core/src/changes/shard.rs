@@ -1,4 +1,4 @@
-//! Shards: the parts of a change log that a stream shows.
+//! Shards: the segments of a change log that a stream exposes to its consumers.
 
 use super::{ChangeLog, Stamp};
 use crate::keyspace::range::Token;
@@ -11,7 +11,8 @@ use core::ops::Range;
 pub struct ShardId {
     /// When the shard was opened, in milliseconds since 1970.
     pub opened_unix_ms: u64,
-    /// The first token of its range. The partition that owns this token holds its records.
+    /// The first token of the shard's range. The partition that owns this token holds the shard's
+    /// records.
     pub first: Token,
 }
 
@@ -28,13 +29,13 @@ impl ShardId {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Shard {
-    /// Its id.
+    /// The shard's id.
     pub id: ShardId,
-    /// The shard that has the earlier changes of its items.
+    /// The shard that holds the earlier changes of this shard's items.
     pub parent: Option<ShardId>,
-    /// Its first sequence number, which no record has.
+    /// The shard's first sequence number. It is reserved, so no record has it.
     pub start: u64,
-    /// The sequence number after its last, once it is closed.
+    /// The sequence number after the shard's last record, or `None` while the shard is open.
     pub end: Option<u64>,
 }
 
@@ -51,7 +52,8 @@ impl Shard {
     /// Ends the shard after the records that `log` has now.
     ///
     /// # Panics
-    /// If it is closed already.
+    ///
+    /// Panics if the shard is already closed.
     pub fn close(&mut self, log: &ChangeLog) {
         assert!(self.end.is_none(), "a closed shard never changes");
         self.end = Some(log.next());
@@ -61,7 +63,8 @@ impl Shard {
     /// [`ChangeLog::split`] must follow in the same log entry.
     ///
     /// # Panics
-    /// If it is closed already.
+    ///
+    /// Panics if the shard is already closed.
     pub fn split(&mut self, log: &mut ChangeLog, right: Token, now_unix_ms: u64) -> [Self; 2] {
         self.close(log);
         let stamp = log.reserve(now_unix_ms);

@@ -1,4 +1,5 @@
-//! How a partition of a global index applies each change once, although deliveries are repeated and late.
+//! Watermarks, with which a partition of a global index applies each change exactly once, even
+//! though deliveries may be repeated or late.
 
 use crate::keyspace::range::{KeyRange, Token};
 
@@ -8,7 +9,7 @@ use crate::keyspace::range::{KeyRange, Token};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Watermark(u64);
 
-/// Which updates of one delivery to apply.
+/// The filter that selects which updates of one delivery to apply.
 #[derive(Clone, Copy, Debug)]
 pub struct Admission {
     owned: KeyRange,
@@ -16,10 +17,11 @@ pub struct Admission {
 }
 
 impl Watermark {
-    /// Receives a delivery at the partition that owns `owned`. The delivery has every update of the tokens
-    /// `covered` from the source's first undelivered record up to `end`.
+    /// Receives a delivery at the index partition that owns `owned`. The delivery must contain
+    /// every update for the tokens in `covered`, from the source's first undelivered record up to
+    /// `end`.
     ///
-    /// Returns nothing, and changes nothing, unless that includes all tokens of the partition.
+    /// Returns `None`, and changes nothing, unless `covered` includes all of `owned`.
     pub fn receive(&mut self, owned: KeyRange, covered: KeyRange, end: u64) -> Option<Admission> {
         if !covered.contains(owned.first()) || !covered.contains(owned.last()) {
             return None;
@@ -31,7 +33,8 @@ impl Watermark {
 }
 
 impl Admission {
-    /// Whether to apply the update of an index entry at `token` that the record `sequence` caused.
+    /// Returns whether to apply the update that record `sequence` caused to the index entry at
+    /// `token`.
     #[must_use]
     pub fn admits(&self, token: Token, sequence: u64) -> bool {
         self.owned.contains(token) && sequence >= self.start

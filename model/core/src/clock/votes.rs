@@ -1,28 +1,33 @@
 //! How a node or a stand-alone router decides on the time from the answers of its peers.
 //!
-//! A [`Timekeeper`] takes the median of the machines' clocks, settles ties, and passes the result to its [`Clock`]. It
-//! also says which time has certainly come, so that data may expire by it.
+//! A [`Timekeeper`] takes the median of the machines' clocks, breaks ties, and passes the result to
+//! its [`Clock`]. It also provides the cautious time by which data expires. A *comparison* is one
+//! round in which a process asks its peers for their time, and each answer is a *vote*.
 //!
-//! * `CLOCK-7` a minority of wrong machines dates nothing, also on nodes that have just started;
-//! * `CLOCK-8` a node begins to let data expire by a wrong time only when most machines show that time, and when the gap
-//!   has been doubted. A router lets nothing expire that no node would;
-//! * `CLOCK-9` two nodes that go by different times, and whose machines disagree too, accept no write until a third decides;
-//! * `CLOCK-10` a node that hears all machines has a time, and a router has none while the nodes dispute theirs.
+//! * `CLOCK-7` a minority of machines with wrong clocks affects no timestamp, even on nodes that
+//!   have just started;
+//! * `CLOCK-8` a node lets data expire by a wrong time only if most machines show that time and the
+//!   hold-down period is over. A router never lets data expire that no node would expire;
+//! * `CLOCK-9` two nodes that use different times, and whose machines disagree too, accept no write
+//!   until a third node breaks the tie;
+//! * `CLOCK-10` a node that hears from all machines has a time, and a router has no time while the
+//!   nodes dispute theirs.
 
 use super::{AHEAD_MAX_MS, Clock, Reading, SKEW_MAX_MS, agree};
 use alloc::vec::Vec;
 
-/// A node whose time no comparison has confirmed for this long has missed a comparison, and so perhaps a correction.
+/// How long a confirmation of the time stays valid. A node whose time has not been confirmed for
+/// this long has missed a comparison, and so may have missed a correction.
 const UNCONFIRMED_MS_MAX: i64 = 7_000;
 
-/// What a process knows at one moment without asking anybody.
+/// The local clock readings and facts that a process has at one moment, without asking its peers.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {
     /// The monotonic clock.
     pub now: i64,
     /// The machine's clock, in milliseconds since 1970.
     pub own_ms: u64,
-    /// Whether a peer runs a release from before clocks were compared.
+    /// Whether a peer runs an old release that does not compare clocks.
     pub has_earlier_peer: bool,
 }
 
@@ -38,33 +43,35 @@ fn offset_of(unix_ms: u64, now: i64) -> i64 {
     i64::try_from(unix_ms).unwrap_or(i64::MAX).saturating_sub(now)
 }
 
-/// The time that an offset gives, unless it agrees with `unix_ms`.
+/// Returns the time that `offset` gives at `now`, or `None` if that time agrees with `unix_ms`.
 #[must_use]
 pub fn other_time_ms(offset: i64, now: i64, unix_ms: u64) -> Option<u64> {
     let other_ms = offset.saturating_add(now).try_into().unwrap_or(0);
     (unix_ms.abs_diff(other_ms) > SKEW_MAX_MS).then_some(other_ms)
 }
 
-/// What a node says about the time, in milliseconds since 1970. The names of the fields are part of the peer protocol.
+/// A node's answer in a comparison, with times in milliseconds since 1970. The names of the fields
+/// are part of the peer protocol.
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Message {
-    /// Its machine's clock.
+    /// The clock of the node's machine.
     own: u64,
-    /// The time that it uses, once it has checked its clock.
+    /// The time that the node uses, once it has checked its clock against its peers.
     checked: Option<u64>,
-    /// Its clock. An earlier release has none.
+    /// The state of the node's clock. Earlier releases do not send it.
     #[cfg_attr(feature = "serde", serde(default))]
     clock: Option<Reading>,
-    /// The last time that it has stored before its machine started.
+    /// The last reading that the node stored before its machine booted.
     #[cfg_attr(feature = "serde", serde(default))]
     before_boot: Option<Reading>,
-    /// Whether it refuses writes, because the running nodes are split between two times.
+    /// Whether the node refuses writes because the running nodes are split between two times.
     #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "core::ops::Not::not"))]
     is_disputed: bool,
 }
 
-/// A peer's [`Message`], as offsets to this process's monotonic clock. So it does not matter when it was sent.
+/// A peer's [`Message`], converted to offsets from this process's monotonic clock. In this form it
+/// stays valid as time passes.
 #[derive(Clone, Copy, Debug)]
 pub struct Vote {
     /// The offset that the peer's machine shows.
@@ -76,7 +83,7 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// Takes up a message that was made when this monotonic clock showed `at`.
+    /// Converts a message that was created when this process's monotonic clock showed `at`.
     #[must_use]
     pub fn new(message: &Message, at: i64) -> Self {
         Self {
@@ -89,56 +96,59 @@ impl Vote {
     }
 }
 
-/// One round of questions to some peers.
+/// One round of asking some peers for their time.
 #[derive(Clone, Debug)]
 pub struct Comparison {
     votes: Vec<Vote>,
-    /// The offset that was in use before.
+    /// The offset that was in use before the comparison.
     before: Option<i64>,
     was_disputed: bool,
 }
 
-/// How a process comes by its time.
+/// How a process obtains its time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// It believes its machine, and makes no comparisons.
+    /// The process trusts its machine's clock, and makes no comparisons.
     Machine,
-    /// It has a [`Clock`], and its machine has a vote.
+    /// The process keeps a [`Clock`], and its machine's clock has a vote.
     #[default]
     Node,
-    /// It takes the time that the nodes use.
+    /// The process adopts the time that the nodes use.
     Router,
 }
 
-/// What a process has found out about the time.
+/// The state from which a process derives the cluster's time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Timekeeper {
     role: Role,
     clock: Option<Clock>,
-    /// The last time that the node has stored before its machine started.
+    /// The last reading that the node stored before its machine booted.
     before_boot: Option<Reading>,
-    /// For a router: the offset that the nodes use, and the gap that they doubt.
+    /// On a router: the offset that the nodes use, and the size of the gap that they are holding
+    /// down, or 0.
     of_nodes: Option<(i64, u64)>,
     /// The offset that most machines show.
     shown: Option<i64>,
     is_unchecked: bool,
     /// Whether the last comparison has found the running nodes split between two times.
     is_split: bool,
-    /// When most of the nodes that answered last went by this time.
+    /// The last monotonic time at which most of the answering nodes used the same time as this
+    /// process.
     confirmed: Option<i64>,
-    /// Until when comparisons are ignored, because an operator has had the node accept a time.
+    /// The monotonic time until which comparisons are ignored, because an operator has told the
+    /// node to accept a time.
     accepting_until: Option<i64>,
 }
 
 impl Timekeeper {
-    /// The state at the start of a process. A node may have stored a `clock` since its machine started, or else a reading
-    /// from before that.
+    /// Creates the state at the start of a process. A node passes `clock` if it has stored one
+    /// since its machine booted, and otherwise `before_boot` if it has an older reading.
     #[must_use]
     pub fn new(role: Role, clock: Option<Clock>, before_boot: Option<Reading>) -> Self {
         Self { role, clock, before_boot, is_unchecked: role != Role::Machine, ..Self::default() }
     }
 
-    /// How the process comes by its time.
+    /// Returns how the process obtains its time.
     #[must_use]
     pub const fn role(&self) -> Role {
         self.role
@@ -150,7 +160,7 @@ impl Timekeeper {
         self.clock
     }
 
-    /// The offset that the cluster goes by.
+    /// Returns the offset that the cluster uses, if it is known.
     #[must_use]
     pub fn used(&self) -> Option<i64> {
         self.clock.map(|it| it.offset()).or(self.of_nodes.map(|it| it.0))
@@ -162,7 +172,8 @@ impl Timekeeper {
         self.shown
     }
 
-    /// Whether the process may date writes. It may not before its first comparison, and during a dispute.
+    /// Returns whether the process may timestamp writes. It may not before its first comparison, or
+    /// during a dispute.
     #[must_use]
     pub const fn is_checked(&self) -> bool {
         !self.is_unchecked
@@ -174,19 +185,20 @@ impl Timekeeper {
         self.is_split
     }
 
-    /// Whether writes are refused for that reason.
+    /// Returns whether writes are refused because the running nodes are split between two times.
     #[must_use]
     pub const fn is_disputed(&self) -> bool {
         self.is_split && self.is_unchecked
     }
 
-    /// Whether the last comparison is recent, and has found that the other nodes go by the same time.
+    /// Returns whether a recent comparison has found that the other nodes use the same time.
     #[must_use]
     pub fn is_confirmed(&self, now: i64) -> bool {
         self.confirmed.is_some_and(|at| now - at < UNCONFIRMED_MS_MAX)
     }
 
-    /// Whether nothing casts doubt on the time, so that a stored time which lies far ahead of it must be wrong.
+    /// Returns whether the time is fully trusted: it is confirmed, with no pending step and no
+    /// hold-down period. Only then must a stored time that lies far ahead of it be wrong.
     #[must_use]
     pub fn is_settled(&self, now: i64) -> bool {
         let is_calm = |it: Clock| it.pending_step_ms().is_none() && it.doubted_gap().is_none();
@@ -194,27 +206,31 @@ impl Timekeeper {
             || self.is_checked() && self.is_confirmed(now) && self.clock.is_some_and(is_calm)
     }
 
-    /// The cluster's time. It is the machine's own for as long as the two agree.
+    /// Returns the cluster's time. While the machine's own clock agrees with that time, returns the
+    /// machine's reading.
     #[must_use]
     pub fn unix_ms(&self, moment: Moment) -> u64 {
         let other_ms = self.used().and_then(|it| other_time_ms(it, moment.now, moment.own_ms));
         other_ms.unwrap_or(moment.own_ms)
     }
 
-    /// How far the time has jumped ahead, while the cluster doubts that jump, and otherwise 0.
+    /// Returns how far the time has jumped ahead during a hold-down period, and 0 outside such a
+    /// period.
     #[must_use]
     pub fn doubted_gap_ms(&self) -> u64 {
         self.clock.map_or(self.of_nodes.map_or(0, |it| it.1), gap_ahead_ms)
     }
 
-    /// The time that has certainly come. Everything that deletes data for its age goes by it.
+    /// Returns the time that has definitely been reached. All code that deletes data because of its
+    /// age uses this time.
     #[must_use]
     pub fn expiry_ms(&self, moment: Moment) -> u64 {
         let unix_ms = self.unix_ms(moment);
         if let Some(clock) = self.clock {
             return clock.expiry_ms(unix_ms);
         }
-        // A router has no clock, so it works out the nodes' doubt and their pending step from their answers.
+        // A router has no `Clock`, so it derives the nodes' hold-down period and pending step from
+        // their answers.
         let undoubted_ms = unix_ms.saturating_sub(self.doubted_gap_ms());
         let unfollowed_ms = self.shown.and_then(|it| other_time_ms(it, moment.now, unix_ms));
         unfollowed_ms.map_or(undoubted_ms, |shown_ms| shown_ms.min(undoubted_ms))
@@ -238,53 +254,59 @@ impl Timekeeper {
         Comparison { votes: Vec::new(), before: self.used(), was_disputed: self.is_disputed() }
     }
 
-    /// Takes in one answer, which has no vote if the peer runs a release from before clocks were compared.
+    /// Records one peer's answer. `vote` is `None` if the peer runs an old release that does not
+    /// compare clocks.
     pub fn hear(&mut self, comparison: &mut Comparison, vote: Option<Vote>, moment: Moment) {
         match vote {
             Some(vote) => comparison.votes.push(vote),
             None => self.check(true, moment.now),
         }
-        // A peer that hangs must not delay the first write. One answer alone ends no dispute, though.
+        // Decide right away, so that a peer that hangs does not delay the first write. A dispute,
+        // however, is not ended by a single answer.
         if self.is_unchecked && !comparison.was_disputed {
             self.decide(comparison, SKEW_MAX_MS, moment);
-            // A stored time that the peers have outvoted must not decide a tie.
+            // If the peers have outvoted the stored time, that time must not break a tie later.
             let outvoting = |old| self.used().filter(|&new| !agree(old, new)).unwrap_or(old);
             comparison.before = comparison.before.map(outvoting);
         }
     }
 
-    /// Ends a comparison. If no peer has answered, the clock just runs on.
+    /// Ends a comparison and decides on the time. If no peer has answered, the clock keeps running
+    /// unchanged.
     pub fn conclude(&mut self, comparison: &Comparison, moment: Moment) {
         self.decide(comparison, AHEAD_MAX_MS, moment);
     }
 
-    /// Takes the place of a comparison in a node whose machine is the only one with a vote.
+    /// Updates the clock from the node's own machine. This replaces a comparison when that machine
+    /// is the only one with a vote.
     pub fn observe_alone(&mut self, moment: Moment) {
         self.observe(moment.own(), true, &[], moment.now);
     }
 
-    /// Takes the place of a comparison in a node that reaches no peer. Its clock just runs on.
+    /// Handles a comparison in which the node reached no peer. Its clock keeps running unchanged.
     ///
-    /// While that clock is doubted, the node's own machine stands for all machines. The other nodes may be lost for good,
-    /// and the operator who has corrected the machine's clock must be able to sign the command that recovers from that.
+    /// During a hold-down period, the node's own machine is taken to represent all machines. The
+    /// other nodes may be permanently lost, and an operator who has corrected this machine's clock
+    /// must be able to sign the recovery command.
     pub fn hear_nobody(&mut self, moment: Moment) {
         if self.clock.is_some_and(|it| it.doubted_gap().is_some()) {
             self.shown = Some(moment.own());
         }
     }
 
-    /// Replaces the clock by a time that an operator knows to be right. That ends the wait for a step, the doubt after a
-    /// gap, and a dispute.
+    /// Replaces the clock with a time that an operator knows to be right. This ends any pending
+    /// step, hold-down period or dispute.
     ///
-    /// The node then heeds no comparison for `hold_ms`. The peers that have yet to accept the time would otherwise bring
-    /// their old time and their doubt back.
+    /// The node then ignores comparisons for `hold_ms`. Otherwise the peers that have not accepted
+    /// the time yet would bring back their old time and their hold-down period.
     pub fn accept(&mut self, offset: i64, now: i64, hold_ms: i64) {
         (self.clock, self.shown) = (Some(Clock::new(offset)), Some(offset));
         (self.is_split, self.accepting_until) = (false, Some(now.saturating_add(hold_ms)));
         self.check(true, now);
     }
 
-    /// If nothing else decides between two times that differ by at most `tolerance_ms`, the earlier one counts.
+    /// Decides on the time from the votes so far. If nothing else breaks a tie between two times
+    /// that differ by at most `tolerance_ms`, the earlier time wins.
     fn decide(&mut self, comparison: &Comparison, tolerance_ms: u64, moment: Moment) {
         let (votes, now) = (&comparison.votes[..], moment.now);
         if votes.is_empty() || self.accepting_until.is_some_and(|it| now < it) {
@@ -298,7 +320,7 @@ impl Timekeeper {
             } else if !votes.iter().any(|it| it.is_disputed) {
                 return;
             }
-            // A router dates writes too, so it refuses them together with the nodes.
+            // A router timestamps writes too, so it refuses writes whenever the nodes do.
             let Some(offset) = median(&checked, comparison.before) else {
                 return self.split(moment);
             };
@@ -317,7 +339,8 @@ impl Timekeeper {
         if is_tie && decided.is_some() && self.leaves_step_open(&shown, offset) {
             self.check(true, now);
         } else {
-            // Clocks that have only drifted apart still confirm a gap of over ten minutes.
+            // Use the wide tolerance here: machines whose clocks have merely drifted apart still
+            // confirm a gap, which is over ten minutes long.
             self.observe(offset, lower_median(shown, AHEAD_MAX_MS).is_some(), votes, now);
         }
     }
@@ -328,24 +351,28 @@ impl Timekeeper {
         self.is_unchecked |= !moment.has_earlier_peer;
     }
 
-    /// Records that the process has a time, and whether most of the nodes that answered go by it.
+    /// Records that the process has a time. `is_shared` says whether most of the nodes that
+    /// answered use the same time.
     fn check(&mut self, is_shared: bool, now: i64) {
         (self.is_unchecked, self.confirmed) = (false, is_shared.then_some(now));
     }
 
-    /// Whether some machines still show a pending step, against which only the node's own time has decided. Such a tie
-    /// neither ends the step nor lets the node follow it.
+    /// Returns whether some machines still show the pending step, and only the node's own time has
+    /// broken the tie against it. Such a tie neither cancels the step nor lets the node accept it.
     fn leaves_step_open(&self, shown: &[i64], decided: i64) -> bool {
         let clock = self.clock.filter(|it| agree(it.offset(), decided));
         let step = clock.and_then(|it| Some(it.offset().saturating_add(it.pending_step_ms()?)));
         step.is_some_and(|step| shown.iter().any(|&it| agree(it, step)))
     }
 
-    /// Returns the offset that decides between an even number of machines, which is normally the one in use.
+    /// Returns the offset that breaks a tie between an even number of machines. Normally this is
+    /// the offset in use.
     ///
-    /// A node that was down, paused or cut off may go by a time that the cluster has given up since, and cannot tell that
-    /// it is the one. If a peer goes by another time, the node's own is therefore only one vote. Running nodes tolerate the
-    /// differences that undo no date, because their clocks drift apart while no third node settles them.
+    /// A node that was down, paused or cut off may still use a time that the cluster has since
+    /// abandoned, and it cannot tell whether it or its peer is out of date. So if a peer uses
+    /// another time, the node's own time counts as only one vote. A running node tolerates
+    /// differences that are too small to invalidate a stored timestamp, because clocks drift apart
+    /// while there is no third node to break the tie.
     fn tie_breaker(&self, Comparison { votes, before, .. }: &Comparison) -> Option<i64> {
         let Some(before) = *before else { return votes.iter().find_map(|it| it.checked) };
         let of_peers = votes.iter().filter_map(|it| Some(it.clock?.offset()));
@@ -356,12 +383,14 @@ impl Timekeeper {
         median(&of_peers.chain([before]).collect::<Vec<_>>(), None)
     }
 
-    /// Passes the offset that the machines show, and the clocks of peers, to the node's clock. If only the node's own
-    /// time has decided for that offset, the machines have not confirmed it, and a doubt goes on.
+    /// Passes the offset that the machines show, and the peers' clocks, to the node's clock.
+    /// `is_of_majority` is false if only the node's own time broke the tie in favor of that offset.
+    /// The machines have then not confirmed the offset, so a hold-down period continues.
     fn observe(&mut self, shown: i64, is_of_majority: bool, votes: &[Vote], now: i64) {
         let peers: Vec<_> = votes.iter().filter_map(|it| it.clock).collect();
         let after_boot = || {
-            // A node that has stored no time yet would believe any time, and the peers that start later would follow it.
+            // A node without a stored time uses the latest time that its peers have stored.
+            // Otherwise it would accept any time, and the peers that start later would follow it.
             let of_peers = votes.iter().filter_map(|it| it.before_boot).max_by_key(|it| it.unix_ms);
             let stored = self.before_boot.or(of_peers);
             stored.map_or(Clock::new(shown), |it| Clock::after_outage(it, shown, now))
@@ -379,8 +408,9 @@ impl Timekeeper {
     }
 }
 
-/// Whether an operator may have the cluster accept the offset `own`, given the votes of the other nodes. Their machines
-/// would outvote any other offset again.
+/// Returns whether an operator may make the cluster accept the offset `own`, given the votes of the
+/// other nodes. The offset must agree with the median of the machines' clocks, because they would
+/// soon outvote any other offset.
 #[must_use]
 pub fn may_accept(own: i64, votes: &[Vote]) -> bool {
     let shown: Vec<_> = votes.iter().map(|it| it.own).chain([own]).collect();
@@ -391,13 +421,14 @@ fn gap_ahead_ms(clock: Clock) -> u64 {
     clock.doubted_gap().and_then(|(gap_ms, _)| gap_ms.try_into().ok()).unwrap_or(0)
 }
 
-/// An even number of votes gets one more. Without that, there is no median if the two middle votes disagree.
+/// Returns the median of the votes, adding `tie_breaker` as an extra vote if their number is even.
+/// Without a tie breaker, returns `None` if the two middle votes disagree.
 fn median(votes: &[i64], tie_breaker: Option<i64>) -> Option<i64> {
     let extra = tie_breaker.filter(|_| !votes.is_empty() && votes.len().is_multiple_of(2));
     lower_median(votes.iter().copied().chain(extra).collect(), SKEW_MAX_MS)
 }
 
-/// The lower of the two middle votes, if they differ by at most the tolerance.
+/// Returns the lower of the two middle votes, or `None` if they differ by more than `tolerance_ms`.
 fn lower_median(mut votes: Vec<i64>, tolerance_ms: u64) -> Option<i64> {
     votes.sort_unstable();
     let (lower, upper) = (*votes.get(votes.len().checked_sub(1)? / 2)?, votes[votes.len() / 2]);

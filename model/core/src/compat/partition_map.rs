@@ -1,13 +1,14 @@
 //! The partition map: a router's view of which partition owns which tokens.
 //!
-//! Each router keeps such a map and learns from refusals. Any part of it may be stale, but it
-//! covers every token, so a request always has a destination.
+//! Each router keeps such a map, and updates it when a partition refuses a request. Any part of the
+//! map may be stale, but it covers every token, so a request always has a destination.
 //!
 //! * `MAP-1` a map covers every token exactly once.
-//! * `MAP-2` what is known of a token never gets older.
+//! * `MAP-2` a token's assignment is never replaced by an older one.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, sections 4.1 and 6.1 (routers cache the map).
-//! Differences from the source: a map learns part by part, from the refusals of owners.
+//! Differences from the source: the map is updated one range at a time, from the refusals of
+//! partitions.
 
 use crate::ids::ReplicaId;
 use crate::keyspace::range::{KeyRange, Token};
@@ -15,15 +16,16 @@ use alloc::vec::Vec;
 
 pub use crate::keyspace::Epoch;
 
-/// The id of a partition. The children of `n` are `2n` and `2n + 1`, so every replica derives the same
-/// ids without coordination. Several tables need roots of which none descends from another: take
-/// them from [`PartitionId::root`].
+/// The id of a partition. The children of `n` are `2n` and `2n + 1`, so every replica derives the
+/// same ids without coordination. With several tables, no table's root id may descend from
+/// another's, so take the roots from [`PartitionId::root`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PartitionId(pub u64);
 
 impl PartitionId {
-    /// The first partition of the table numbered `table`, or `None` from 2^24 on.
+    /// Returns the id of the first partition of table number `table`, or `None` if `table` is 2^24
+    /// or more.
     ///
     /// All roots are at the same depth, so the partitions of two tables never share an id. Each can be
     /// split to a depth of 39.
@@ -42,24 +44,24 @@ impl PartitionId {
     }
 }
 
-/// Who owns a range, since when, and where.
+/// The assignment of a key range to a partition, with its epoch and location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Assignment {
-    /// What is owned.
+    /// The key range.
     pub range: KeyRange,
-    /// Since which change.
+    /// The epoch in which the assignment was made.
     pub epoch: Epoch,
-    /// By which partition.
+    /// The partition that owns the range.
     pub partition: PartitionId,
-    /// Where its replication group is reached.
+    /// The replica at which the partition's replication group is reached.
     pub home: ReplicaId,
 }
 
 /// A map of the whole key space.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionMap {
-    /// In the order of their ranges. Invariant: `MAP-1`.
+    /// The assignments, in the order of their ranges. Invariant: `MAP-1`.
     assignments: Vec<Assignment>,
 }
 
@@ -71,7 +73,7 @@ impl PartitionMap {
         Self { assignments: Vec::from([Assignment { range, epoch, partition, home }]) }
     }
 
-    /// Who owns `token`, as far as this map knows.
+    /// Returns the assignment that covers `token` in this map, which may be stale.
     ///
     /// # Panics
     ///
@@ -88,8 +90,8 @@ impl PartitionMap {
         &self.assignments
     }
 
-    /// Takes note of a later assignment. What it replaces is cut down to the rest of its range.
-    /// Returns whether anything was new.
+    /// Adds an assignment if it is newer than all those that it overlaps, and shrinks those to the
+    /// rest of their ranges. Returns whether the map changed.
     pub fn learn(&mut self, news: Assignment) -> bool {
         let overlapping = |it: &&Assignment| it.range.overlaps(news.range);
         if self.assignments.iter().filter(overlapping).any(|it| it.epoch >= news.epoch) {

@@ -1,14 +1,14 @@
 //! A request router: finds the owner of a key, and follows redirects.
 //!
-//! A router remembers nothing that correctness needs. Its map may be stale: a host that does not
-//! own the key refuses and names the owner. A write keeps its number through every attempt, so that
-//! it takes effect once.
+//! Correctness does not depend on any state in the router. Its map may be stale: a host that does
+//! not own the key refuses the request and names the owner. A write keeps the same number in every
+//! attempt, so that it takes effect only once.
 //!
-//! Source: Elhemali et al., USENIX ATC 2022, section 6.1. Differences from the source: no service
-//! keeps the map for routers; they learn it from refusals.
+//! Source: Elhemali et al., USENIX ATC 2022, section 6.1. Differences from the source: there is no
+//! service that provides the map. Routers update it from refusals.
 //!
-//! Invariants: `MAP-1`, `MAP-2` of [`super::partition_map`]; `REDIRECT-1` a
-//! request is redirected once for each change, and at most twice where nothing changes any more.
+//! Invariants: `MAP-1` and `MAP-2` of [`super::partition_map`], and `REDIRECT-1`: a request is
+//! redirected once for each ownership change, and at most twice after the changes have stopped.
 
 use super::partition_map::{Assignment, Epoch, PartitionMap};
 use crate::ids::{IoNumber, ReplicaId, RequestId, Tick};
@@ -18,12 +18,12 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// Who a router is, and what it believes when it starts.
+/// A router's id, initial map and retry interval.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RouterConfig {
-    /// This router.
+    /// The id of this router.
     pub id: ReplicaId,
-    /// May be as old as the first map there was.
+    /// The initial map. It may be arbitrarily stale, even the first map that ever existed.
     pub map: PartitionMap,
     /// The interval between retries.
     pub retry_interval: Tick,
@@ -35,49 +35,51 @@ pub struct RouterConfig {
 pub enum Access<V> {
     /// Replaces the value.
     Put(V),
-    /// Reads it.
+    /// Reads the value.
     Get,
 }
 
-/// What routers and owners say to each other.
+/// The messages between routers and hosts, and between two hosts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Message<V> {
-    /// "As owner of `token` since `epoch`, do this; it is my request `number`."
+    /// A router's request to access `token`. The router assumes that the receiver has owned the
+    /// token since `epoch`.
     Do {
-        /// Which of the router's requests. Numbers of one router grow, also over its restarts.
+        /// The number of the request. A router's request numbers keep increasing, even across its
+        /// restarts.
         number: u64,
-        /// What the router believes.
+        /// The epoch of the token's assignment in the router's map.
         epoch: Epoch,
         /// The key.
         token: Token,
         /// What to do.
         access: Access<V>,
     },
-    /// "Your request `number` is done; the value is, or was replaced by, this."
+    /// A host's reply that the request has been executed.
     Done {
-        /// Which request.
+        /// The number of the request.
         number: u64,
         /// The value read or written.
         value: Option<V>,
     },
-    /// "I do not own that in that epoch. I know these."
+    /// A host's reply that it does not own the token in the request's epoch.
     Refused {
-        /// Which request.
+        /// The number of the request.
         number: u64,
-        /// What is known about the token; may be nothing.
+        /// The latest assignment of the token that the host knows, if any.
         known: Option<Assignment>,
     },
-    /// "You own this now: here is what is in it."
+    /// Hands a partition and its items to its new host.
     Install(super::split::Parcel<V>),
-    /// "What you sent me for `epoch` is on my disk."
+    /// The new host's acknowledgement that it has durably stored the partition.
     Installed {
         /// The assignment that was installed.
         assignment: Assignment,
     },
 }
 
-/// What a client asks a router.
+/// A client's request to a router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request<V> {
     /// The key.
@@ -86,26 +88,26 @@ pub struct Request<V> {
     pub access: Access<V>,
 }
 
-/// How a request ends: with the value read or written.
+/// The answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Answer<V> {
-    /// The value; nothing if the key has none.
+    /// The value that was read or written, or `None` if the key has no value.
     pub value: Option<V>,
 }
 
 /// The timer of a router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// Some request waits.
+    /// Resends the open requests.
     Retry,
 }
 
-/// A request on its way.
+/// A request that has not been answered yet.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Open<V> {
     id: RequestId,
     request: Request<V>,
-    /// How often it was sent elsewhere.
+    /// The number of times that the request was redirected.
     redirects: u8,
 }
 
@@ -114,8 +116,8 @@ struct Open<V> {
 pub struct Router<V> {
     config: RouterConfig,
     map: PartitionMap,
-    /// In order of arrival. Only the first request for each token is in flight, because an owner
-    /// detects repeated writes by their numbers, which must reach it in order.
+    /// The open requests, in order of arrival. Only the first request for each token is in flight,
+    /// because an owner detects repeated writes by their numbers and so must receive them in order.
     open: Vec<Open<V>>,
 }
 
@@ -142,7 +144,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Router<V> {
             Input::Receive { message, .. } => match message {
                 Message::Done { number, value } => self.on_done(number, value, effects),
                 Message::Refused { number, known } => self.on_refused(number, known, effects),
-                // Not for a router.
+                // These messages are meant for hosts, so a router ignores them.
                 Message::Do { .. } | Message::Install(_) | Message::Installed { .. } => {}
             },
             Input::Timer(Timer::Retry) => self.on_retry(effects),
@@ -208,7 +210,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Router<V> {
         self.open.iter().find(|it| it.request.token == token)
     }
 
-    /// The request with this number, if it is in flight.
+    /// Returns the position in `open` of the request with this number, if that request is in
+    /// flight.
     fn position(&self, number: u64) -> Option<usize> {
         let position = self.open.iter().position(|it| it.id.0 == number)?;
         let token = self.open[position].request.token;
@@ -220,13 +223,13 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Router<V> {
         effects.push(Effect::Arm { timer: Timer::Retry, delay, jitter: delay });
     }
 
-    /// What this router believes.
+    /// Returns this router's partition map, which may be stale.
     #[must_use]
     pub fn map(&self) -> &PartitionMap {
         &self.map
     }
 
-    /// The most redirects of a request that is still open.
+    /// Returns the highest number of redirects among the open requests.
     #[must_use]
     pub fn redirects_max(&self) -> u8 {
         self.open.iter().map(|it| it.redirects).max().unwrap_or(0)

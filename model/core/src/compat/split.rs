@@ -1,19 +1,22 @@
 //! The host of partitions: it serves their keys, splits them and migrates them.
 //!
-//! A *host* stands for the replication groups that live in one place, each as one durable log whose
-//! entries apply in order. A split is one entry of the parent's log: with it the parent ends and
-//! both children begin, in place, with what the parent held and promised. A move is two entries in
-//! two logs: first the partition ends here, then it begins there; a migration snapshot ([`Parcel`])
-//! is sent in between, and retransmitted as needed.
+//! A *host* models all the replication groups in one place. Each group is a single durable log
+//! whose entries are applied in order.
+//!
+//! A split is one entry in the parent's log. That entry ends the parent and starts both children in
+//! place, and they inherit the parent's items and its promise not to replace its leader before a
+//! given time. A move takes two entries in two logs: the first ends the partition on the old host,
+//! and the second starts it on the new host. In between, a migration snapshot ([`Parcel`]) is sent,
+//! and retransmitted as needed.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, section 4.1 (split and move). The protocol is our own:
-//! the paper says that partitions split and move, not how.
+//! the paper says that partitions split and move, but not how.
 //!
 //! Invariants (checked in the model):
-//! * `OWNER-1` at most one partition anywhere may answer for a key.
-//! * `OWNER-2` a key without an owner gets one again: no trap.
-//! * `ITEM-1` a partition holds items of its own range only, and no item is in two.
-//! * `PROMISE-1` children and successors keep what the parent promised.
+//! * `OWNER-1` at most one partition, on any host, may answer for a key.
+//! * `OWNER-2` a key without an owner can always get one again.
+//! * `ITEM-1` a partition holds only items of its own range, and no item is in two partitions.
+//! * `PROMISE-1` children and successors keep the parent's promise.
 //! * `COPY-3` no change is visible before it is durable.
 
 use super::partition_map::{Assignment, Epoch, PartitionId};
@@ -26,10 +29,10 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// Who a host is, and what it owns when its disk is empty.
+/// A host's id, initial partitions and resend interval.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostConfig {
-    /// This host.
+    /// The id of this host.
     pub id: ReplicaId,
     /// The partitions that were created here.
     pub created: Vec<Assignment>,
@@ -43,25 +46,26 @@ pub struct HostConfig {
 pub struct Item<V> {
     /// The value.
     pub value: V,
-    /// The number of the last write of each router. A write with such a number or a lower one has
-    /// taken effect.
+    /// The number of each router's last write to this key. A write with that number or a lower one
+    /// has already taken effect.
     pub written: BTreeMap<ReplicaId, u64>,
 }
 
-/// Whether a partition serves.
+/// The stage of a partition's life on this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Stage {
-    /// It does.
+    /// The partition serves requests.
     Open,
-    /// It ended here and goes to its successor, who may not have it yet.
+    /// The partition has stopped serving here and is being sent to its successor, which may not
+    /// have it yet.
     Leaving {
-        /// Who owns the range next.
+        /// The next assignment of the range.
         successor: Assignment,
     },
-    /// Its successor has it.
+    /// The successor has durably stored the partition.
     Gone {
-        /// Who owned the range next.
+        /// The assignment that followed this one.
         successor: Assignment,
     },
 }
@@ -70,13 +74,13 @@ pub enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Partition<V> {
-    /// What it owns, or owned.
+    /// The range that the partition owns or used to own, with its epoch.
     pub assignment: Assignment,
-    /// Whether it serves.
+    /// Whether the partition is serving, leaving or gone.
     pub stage: Stage,
-    /// What it holds. Invariant: `ITEM-1`.
+    /// The partition's items. Invariant: `ITEM-1`.
     pub items: BTreeMap<Token, Item<V>>,
-    /// Until when, on its group's clock, its leader may not be replaced.
+    /// The time, on the group's clock, before which the partition's leader must not be replaced.
     pub promised: u64,
 }
 
@@ -85,46 +89,46 @@ pub struct Partition<V> {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias = "MigrationSnapshot")]
 pub struct Parcel<V> {
-    /// What the receiver owns from now on.
+    /// The assignment that the receiver takes over.
     pub assignment: Assignment,
-    /// What is in it.
+    /// The partition's items.
     pub items: BTreeMap<Token, Item<V>>,
-    /// What was promised.
+    /// The time before which the partition's leader must not be replaced.
     pub promised: u64,
 }
 
 /// What the control plane asks of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Change {
-    /// Split the partition: tokens up to `at` go left.
+    /// Split the partition. The tokens up to `at` go to the left child.
     Split {
         /// The partition.
         partition: PartitionId,
         /// The last token of the left child.
         at: Token,
     },
-    /// Hand the partition over.
+    /// Move the partition to another host.
     Move {
         /// The partition.
         partition: PartitionId,
-        /// Where to.
+        /// The new host.
         to: ReplicaId,
     },
-    /// Its leader may not be replaced until then.
+    /// Promise not to replace the partition's leader before `until`.
     Promise {
         /// The partition.
         partition: PartitionId,
-        /// On its group's clock.
+        /// The end of the promise, on the group's clock.
         until: u64,
     },
 }
 
-/// How a change ends.
+/// The outcome of a requested change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Outcome {
-    /// It is durable here.
+    /// The change is durable on this host.
     Begun,
-    /// It does not fit what is here, and had no effect.
+    /// The change does not apply to this host's partitions, and had no effect.
     Refused,
 }
 
@@ -132,7 +136,7 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Write<V> {
-    /// A key has a new value.
+    /// Stores a new value for a key.
     Put {
         /// The owner.
         partition: PartitionId,
@@ -141,32 +145,32 @@ pub enum Write<V> {
         /// The value and its writers.
         item: Item<V>,
     },
-    /// The parent ends, both children begin.
+    /// Ends the parent and starts both children.
     Split {
         /// The parent.
         parent: PartitionId,
         /// The children's assignments.
         children: [Assignment; 2],
     },
-    /// The partition ends here.
+    /// Stops serving the partition on this host.
     Leave {
         /// The partition.
         partition: PartitionId,
-        /// Who owns the range next.
+        /// The next assignment of the range.
         successor: Assignment,
     },
-    /// A partition begins here.
+    /// Starts a migrated partition on this host.
     Install(Parcel<V>),
-    /// The successor has it: what it held is not needed any more.
+    /// Drops the items of a partition that its successor has durably stored.
     Forget {
         /// The partition.
         partition: PartitionId,
     },
-    /// A promise.
+    /// Records a promise not to replace the partition's leader before `until`.
     Promise {
         /// The partition.
         partition: PartitionId,
-        /// Until when.
+        /// The end of the promise.
         until: u64,
     },
 }
@@ -174,7 +178,7 @@ pub enum Write<V> {
 /// The timer of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// Some partition is leaving.
+    /// Resends the snapshots of the partitions that are leaving.
     Resend,
 }
 
@@ -182,7 +186,7 @@ pub enum Timer {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Durable<V> {
-    /// Those that are here, and those that left.
+    /// The partitions that are on this host, and those that have left it.
     pub partitions: BTreeMap<PartitionId, Partition<V>>,
 }
 
@@ -285,7 +289,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Host<V> {
                 }
                 Message::Install(parcel) => self.on_install(from, parcel, effects),
                 Message::Installed { assignment } => self.on_installed(from, assignment, effects),
-                // Not for an owner.
+                // These messages are meant for routers, so a host ignores them.
                 Message::Done { .. } | Message::Refused { .. } => {}
             },
             Input::Request { id, request } => self.on_change(id, request, effects),
@@ -310,8 +314,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Host<V> {
 }
 
 impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
-    /// A router believes that a partition here owns the token since `epoch`. Only if it does is
-    /// anything done.
+    /// Executes a router's request if a partition on this host owns the token in `epoch`. Otherwise
+    /// refuses it, with the latest known assignment.
     fn on_do(
         &mut self,
         (router, number): (ReplicaId, u64),
@@ -333,7 +337,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
             Access::Get => item.map(|it| it.value),
             Access::Put(value) => {
                 let mut written = item.map(|it| it.written).unwrap_or_default();
-                // A repeated write has taken effect, and what came after it stays.
+                // Skip a repeated write. It has already taken effect, and must not overwrite later
+                // writes.
                 if written.get(&router).is_none_or(|&last| last < number) {
                     written.insert(router, number);
                     let item = Item { value: value.clone(), written };
@@ -345,7 +350,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
         effects.send(router, Message::Done { number, value }, self.everything());
     }
 
-    /// The control plane asks for a change. What does not fit has no effect.
+    /// Handles a change that the control plane requests. A change that does not apply is refused
+    /// and has no effect.
     fn on_change(&mut self, id: RequestId, change: Change, effects: &mut Effects<Self>) {
         let begun = match change {
             Change::Split { partition, at } => self.split(partition, at, effects),
@@ -356,7 +362,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
         effects.push(Effect::Answer { id, answer, after: self.everything() });
     }
 
-    /// One entry: the parent ends, and its children begin with all that it held and promised.
+    /// Splits a partition with a single entry, which ends the parent and starts the children with
+    /// the parent's items and promise.
     fn split(&mut self, id: PartitionId, at: Token, effects: &mut Effects<Self>) -> Option<()> {
         let parent = self.open(id)?.assignment;
         let (left, right) = parent.range.split_after(at)?;
@@ -372,7 +379,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
         Some(())
     }
 
-    /// The partition ends here; its successor hears of it once that is durable.
+    /// Stops serving a partition here, and sends it to its successor once that is durable.
     fn hand_over(
         &mut self,
         id: PartitionId,
@@ -397,8 +404,9 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
         Some(())
     }
 
-    /// A partition comes here. One that was here in this epoch or a later one stays as it is: it
-    /// may have been written since, or have gone on.
+    /// Installs a migrated partition and acknowledges it. If this host has already had the range in
+    /// this epoch or a later one, nothing is installed, because the partition may have been written
+    /// or moved on since.
     fn on_install(&mut self, from: ReplicaId, parcel: Parcel<V>, effects: &mut Effects<Self>) {
         let assignment = parcel.assignment;
         let is_known = self.state.partitions.values().any(|it| {
@@ -411,7 +419,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
         effects.send(from, Message::Installed { assignment }, self.everything());
     }
 
-    /// The successor has it on its disk.
+    /// Drops a leaving partition's items once its successor has acknowledged storing it durably.
     fn on_installed(
         &mut self,
         from: ReplicaId,
@@ -440,7 +448,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
         self.arm_resend(effects);
     }
 
-    /// What leaves, and where it goes.
+    /// Returns the snapshot and the destination of each partition that is leaving.
     fn leaving(&self) -> impl Iterator<Item = (Parcel<V>, ReplicaId)> {
         self.state.partitions.values().filter_map(|it| match it.stage {
             Stage::Leaving { successor } => {
@@ -465,7 +473,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
         effects.push(Effect::Write { io: self.issued, write });
     }
 
-    /// `COPY-3`: what an effect must wait for that shows anything of the state in memory.
+    /// Returns the I/O that an effect must wait for if it reveals any of the state in memory
+    /// (`COPY-3`).
     fn everything(&self) -> IoNumber {
         if self.issued > self.persisted { self.issued } else { IoNumber::NONE }
     }
@@ -487,7 +496,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
 }
 
 impl<V: Clone> Partition<V> {
-    /// Who owns the range now, as far as is known here.
+    /// Returns the latest assignment of the range that this host knows.
     #[must_use]
     pub fn successor(&self) -> Assignment {
         match self.stage {
@@ -496,14 +505,15 @@ impl<V: Clone> Partition<V> {
         }
     }
 
-    /// A child of this partition: what it owns of the items, and all that was promised.
+    /// Builds a child of this partition, with the items in the child's range and the parent's
+    /// promise.
     fn child(&self, assignment: Assignment) -> Self {
         let own = self.items.iter().filter(|(token, _)| assignment.range.contains(**token));
         let items = own.map(|(token, item)| (*token, item.clone())).collect();
         Self { assignment, stage: Stage::Open, items, promised: self.promised }
     }
 
-    /// `ITEM-1`, over one partition: it holds items of its own range only.
+    /// Checks `ITEM-1` for one partition: it holds only items of its own range.
     #[must_use]
     pub fn holds_only_its_own(&self) -> bool {
         let range: KeyRange = self.assignment.range;

@@ -1,9 +1,10 @@
-//! The replicas on one node: a replication group for each partition, and how one becomes two.
+//! The replicas on one node: a replication group for each partition, and the protocol that splits
+//! one group into two.
 //!
-//! [`super::split`] takes a group for one log that does not fail. Here each partition is what it
-//! is: a [`Group`] that elects, lags and crashes. A split is a command in the parent's log. Each
-//! replica that applies it ends the parent and begins both children in place, with what the parent
-//! held at that entry. That is the same on every replica, so no data is sent.
+//! [`super::split`] models a group as a single log that never fails. Here each partition is a real
+//! [`Group`], with elections, lagging replicas and crashes. A split is a command in the parent's
+//! log. Each replica that applies it ends the parent and starts both children in place, from the
+//! parent's state at that entry. That state is the same on every replica, so no data is sent.
 //!
 //! ```text
 //! parent   put a   put b   split   put c        c comes too late: its client is told of the children
@@ -12,23 +13,25 @@
 //!                            └── right  b
 //! ```
 //!
-//! All I/Os of a node have one order, whichever group they are for: a child's first vote is durable
-//! only once its beginning is.
+//! All I/Os of a node are in a single order, across its groups. So a child's first vote becomes
+//! durable only after the child's initial state does.
 //!
-//! A child's members are those that its parent had at the split. So no member is removed from a
-//! partition that has ended or is about to: it would never learn of the children, which count on
-//! it. A learner of the parent joins the parent only. A log replica has no state to divide, and
-//! begins the children's logs.
+//! A child's members are the members that its parent had at the split. So no member may be removed
+//! from a partition that has ended or is about to end: the children count on that member, but it
+//! would never learn of them. A learner of the parent joins only the parent. A log replica has no
+//! state to divide, and just starts the children's logs.
 //!
-//! Source: none; Elhemali et al., USENIX ATC 2022, section 4.1, say that partitions split, not how.
-//! Not here: adding a replica to a child that is not in the parent; a server keeps logs and items
-//! in its storage and lets go of them in memory, and it moves a child away afterwards.
+//! Source: none. Elhemali et al., USENIX ATC 2022, section 4.1, say that partitions split, but not
+//! how. This module does not cover adding a replica to a child on a node that lacks the parent. It
+//! also keeps everything in memory, whereas a server keeps logs and items in its storage, and moves
+//! a child to other nodes after the split.
 //!
 //! Invariants (checked in the model):
-//! * `SPLIT-1` a child begins with the same items on every replica.
-//! * `SPLIT-2` a child begins once on each replica: what it has promised since is not forgotten.
+//! * `SPLIT-1` a child starts with the same items on every replica.
+//! * `SPLIT-2` a child is started only once on each replica, so its later votes and
+//!   acknowledgements are never lost.
 //! * `SPLIT-3` every member of a child has started it or is a member of its parent.
-//! * `ITEM-1` a partition holds items of its own range only.
+//! * `ITEM-1` a partition holds only items of its own range.
 
 use super::partition_map::PartitionId;
 use crate::group::{self, Ask, Change, Config, Group, Membership, Payload, Rename};
@@ -41,68 +44,68 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// Who this node is in every group, and the partition that all began with.
+/// The Raft configuration that this node uses in every group, and the initial partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StoreConfig {
     /// The configuration of each group; its voters are those of the first partition.
     pub group: Config,
     /// The first partition.
     pub first: PartitionId,
-    /// What it owns.
+    /// The key range of the first partition.
     pub range: KeyRange,
 }
 
-/// What the log of a partition carries.
+/// A command in a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Command<V> {
-    /// A key has a new value.
+    /// Stores a new value for a key.
     Put {
         /// The key.
         token: Token,
-        /// Its value.
+        /// The new value.
         value: V,
     },
-    /// The partition ends, and its children begin: tokens up to `at` go left.
+    /// Ends the partition and starts its children. The tokens up to `at` go to the left child.
     Split {
         /// The last token of the left child.
         at: Token,
     },
 }
 
-/// What is asked of a partition.
+/// An operation on a partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Access<V> {
-    /// To append this command.
+    /// Append this command.
     Write(Command<V>),
-    /// To change who takes part.
+    /// Change the group's membership.
     Change(Change),
-    /// For the value of a key.
+    /// Read the value of a key.
     Read(Token),
 }
 
 /// A request to a partition's replica on this node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request<V> {
-    /// Which partition.
+    /// The partition that the request is for.
     pub partition: PartitionId,
-    /// For what.
+    /// The requested operation.
     pub access: Access<V>,
 }
 
-/// How a request ends.
+/// The answer to a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Answer<V> {
-    /// What a read found, or a write wrote.
+    /// The value that was read or written.
     Value(Option<V>),
     /// The membership has changed.
     Changed,
-    /// The partition has ended: these own its range. Of a split: it did that. Of anything else: it
-    /// has had and will have no effect.
+    /// The partition has been split, and these children own its range. For the split request
+    /// itself, this means success. Any other request has had no effect and will have none.
     Children([PartitionId; 2]),
-    /// No such partition is here, or it does not own that token, or cannot be split there.
+    /// The partition is not on this node, does not own the token, or cannot be split at that token.
     Refused,
-    /// The group ended it.
+    /// The answer came from the Raft group, not from the state machine.
     Group(group::Answer),
 }
 
@@ -110,9 +113,9 @@ pub enum Answer<V> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Message<V> {
-    /// Which partition.
+    /// The partition that the message is for.
     pub partition: PartitionId,
-    /// What it says.
+    /// The Raft message.
     pub message: group::Message<Command<V>>,
 }
 
@@ -125,23 +128,23 @@ pub struct Timer {
     pub timer: group::Timer,
 }
 
-/// What a partition owns and holds.
+/// A partition's key range and items.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Content<V> {
-    /// What it owns.
+    /// The key range that the partition owns.
     pub range: KeyRange,
-    /// What it holds. Invariant: `ITEM-1`.
+    /// The partition's items. Invariant: `ITEM-1`.
     pub items: BTreeMap<Token, V>,
 }
 
-/// What a partition begins with.
+/// The initial state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Beginning<V> {
-    /// What it owns and, but for a log replica, holds.
+    /// The initial range and items. On a log replica there are no items.
     pub content: Content<V>,
-    /// Who takes part.
+    /// The initial voters.
     pub voters: ReplicaSet,
 }
 
@@ -149,16 +152,16 @@ pub struct Beginning<V> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Write<V> {
-    /// Of one of the groups.
+    /// A write of one of the groups.
     Of {
         /// The partition.
         partition: PartitionId,
-        /// What.
+        /// The group's write.
         write: group::Write<Command<V>>,
     },
-    /// Two partitions begin here.
+    /// Creates the two children of a split on this node.
     Begin {
-        /// Their names, and what they begin with.
+        /// The children's ids and initial states.
         children: [(PartitionId, Beginning<V>); 2],
     },
 }
@@ -167,9 +170,10 @@ pub enum Write<V> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Durable<V> {
-    /// What the partitions that began here began with; the first one is in the configuration.
+    /// The initial state of each partition that a split created here. The first partition's comes
+    /// from the configuration.
     pub beginnings: BTreeMap<PartitionId, Beginning<V>>,
-    /// What their groups wrote.
+    /// The durable Raft state of each partition's group.
     pub groups: BTreeMap<PartitionId, group::Durable<Command<V>>>,
 }
 
@@ -183,18 +187,19 @@ impl<V> Default for Durable<V> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Replica<V> {
     group: Group<Command<V>>,
-    /// What all entries up to `applied` made of the beginning.
+    /// The partition's content after applying the entries up to `applied`.
     content: Content<V>,
     applied: LogIndex,
-    /// Who owns the range since the partition was split.
+    /// The children that own the range, once the partition has been split.
     children: Option<[PartitionId; 2]>,
-    /// Writes that end when their entry is applied.
+    /// The open writes, each answered when its entry is applied.
     writes: Vec<(RequestId, LogIndex)>,
-    /// Reads, and what must be applied before them, once the group has said so.
+    /// The open reads. Each has the index that must be applied before it is served, once the group
+    /// has provided that index.
     reads: Vec<(RequestId, Token, Option<LogIndex>)>,
-    /// The node's numbers of the group's I/Os on their way, oldest first.
+    /// The node-wide numbers of the group's I/Os in flight, oldest first.
     writing: VecDeque<IoNumber>,
-    /// How many of the group's I/Os are durable, as the group counts them.
+    /// The last durable I/O of the group, in the group's own numbering.
     persisted: u64,
 }
 
@@ -241,7 +246,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Store<V> {
         let first = (config.first, Beginning { content, voters: config.group.voters });
         for (partition, beginning) in core::iter::once(first).chain(beginnings) {
             let durable = groups.remove(&partition).unwrap_or_default();
-            // The log holds everything: it is applied again from the beginning.
+            // There are no checkpoints, so the whole log is applied again.
             let disk = Recovered { durable, checkpointed: LogIndex::ZERO, wiped };
             store.start((partition, beginning), disk, now, effects);
         }
@@ -275,7 +280,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Store<V> {
 }
 
 impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
-    /// Starts the replica of a partition from what it began with and what its group wrote since.
+    /// Starts the replica of a partition from its initial state and its group's durable state.
     fn start(
         &mut self,
         (partition, Beginning { content, voters }): (PartitionId, Beginning<V>),
@@ -299,7 +304,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
         self.carry_out(partition, now, own, effects);
     }
 
-    /// Gives an input to the group of a partition, if that is here.
+    /// Passes an input to the group of a partition, if this node has that partition.
     fn feed(
         &mut self,
         partition: PartitionId,
@@ -349,7 +354,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
         }
     }
 
-    /// Carries out what a group wants: disk and network are the node's, the state machine is ours.
+    /// Carries out a group's effects. Writes, messages and timers are passed on to the node's
+    /// driver, and entries are applied here.
     fn carry_out(
         &mut self,
         partition: PartitionId,
@@ -404,7 +410,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
         self.apply_splits(partition, now, effects);
     }
 
-    /// A log replica is never told to apply anything. The splits in its log concern it all the same.
+    /// Applies committed entries on a log replica. Raft never asks a log replica to apply anything,
+    /// but it must still act on the splits in its log.
     fn apply_splits(&mut self, partition: PartitionId, now: Tick, effects: &mut Effects<Self>) {
         let Some(replica) = self.replicas.get(&partition) else { return };
         let upto = replica.group.commit().min(replica.group.durable_end());
@@ -413,7 +420,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
         }
     }
 
-    /// Applies what is committed, answers who waited for it, and begins the children of a split.
+    /// Applies the entries up to `upto`, answers the requests that waited for them, and starts the
+    /// children of a split.
     fn apply(
         &mut self,
         partition: PartitionId,
@@ -442,7 +450,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
         }
     }
 
-    /// `SPLIT-2`: a restarted replica applies its log again, and its children may be long at work.
+    /// Starts the children of a split, unless they already exist (`SPLIT-2`). They may, because a
+    /// restarted replica applies its whole log again.
     fn begin(
         &mut self,
         children: [(PartitionId, Beginning<V>); 2],
@@ -473,19 +482,19 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
 }
 
 impl<V: Clone + Debug + Eq + Ord + Hash> Replica<V> {
-    /// Its group.
+    /// Returns the replica's Raft group.
     #[must_use]
     pub fn group(&self) -> &Group<Command<V>> {
         &self.group
     }
 
-    /// What it holds, as far as it has applied.
+    /// Returns the partition's content as of the last applied entry.
     #[must_use]
     pub fn content(&self) -> &Content<V> {
         &self.content
     }
 
-    /// Who owns the range since the partition was split, if this replica has applied that.
+    /// Returns the children that own the range, if this replica has applied the partition's split.
     #[must_use]
     pub fn children(&self) -> Option<[PartitionId; 2]> {
         self.children
@@ -500,7 +509,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Replica<V> {
         self.children.is_some() || (self.applied.0 + 1..=log.last().0).any(is_split)
     }
 
-    /// What a partition owns never changes: what does not fit it need not go through the log.
+    /// Returns whether a request is valid for this partition. The partition's range never changes,
+    /// so an invalid request can be refused without going through the log.
     fn may_be_asked(&self, partition: PartitionId, access: &Access<V>) -> bool {
         let range = self.content.range;
         match access {
@@ -514,7 +524,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Replica<V> {
         }
     }
 
-    /// Applies one command. After a split nothing has an effect here any more.
+    /// Applies one command. Commands that follow a split have no effect.
     fn execute(
         &mut self,
         partition: PartitionId,
@@ -542,7 +552,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Replica<V> {
         }
     }
 
-    /// What a child begins with.
+    /// Returns the initial state of the child that owns `range`.
     fn part(&self, range: KeyRange) -> Beginning<V> {
         let own = self.content.items.iter().filter(|(token, _)| range.contains(**token));
         let items = own.map(|(token, value)| (*token, value.clone())).collect();
@@ -551,8 +561,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Replica<V> {
         Beginning { content: Content { range, items }, voters }
     }
 
-    /// Answers the reads whose moment has come. A partition that has ended knows nothing any more: its
-    /// children go on writing.
+    /// Answers the reads whose index has been applied. After a split, the answer names the children
+    /// instead of a value, because they may have overwritten it.
     fn answer_reads(&mut self, effects: &mut Effects<Store<V>>) {
         let Self { reads, content, children, applied, .. } = self;
         reads.retain(|&(id, token, after)| {
@@ -566,7 +576,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Replica<V> {
         });
     }
 
-    /// The node's number of one of the group's I/Os.
+    /// Converts the number of one of the group's I/Os to the node's numbering.
     fn number_of(&self, own: IoNumber) -> IoNumber {
         let on_its_way = own.0.checked_sub(self.persisted + 1);
         let at = on_its_way.and_then(|at| usize::try_from(at).ok());

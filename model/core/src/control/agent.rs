@@ -1,5 +1,5 @@
-//! The control plane's part on each node: it fences steps, and turns observations of the local
-//! replicas into incremental reports.
+//! The control plane's agent on each node. It rejects outdated steps, and turns observations of the
+//! local replicas into incremental reports.
 
 use super::disks::Room;
 use super::report::{NodeReport, ReplicaReport};
@@ -10,14 +10,14 @@ use crate::ids::Term;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-/// The most replicas in one report. The rest follow in the next.
+/// The maximum number of changed replicas in one report. The rest follow in the next report.
 const REPLICAS_PER_REPORT: usize = 2048;
 
-/// The most ranges in one report of which only size or load has changed.
+/// The maximum number of ranges in one report whose only change is in their size or load.
 const STATISTICS_PER_REPORT: usize = 64;
 
-/// The volatile control state of one node. A restart may lose it, because a restarted node leads
-/// only in new terms.
+/// The volatile control state of one node. Losing it in a restart is safe, because a restarted node
+/// can only lead in new terms, for which old steps are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Agent {
     node: NodeId,
@@ -26,13 +26,13 @@ pub struct Agent {
     sequence: u64,
     load_percent: u32,
     room: Room,
-    /// The highest revision of any orders.
+    /// The highest revision seen in any orders. Steps of earlier revisions are rejected.
     fence: u64,
     confirmed: BTreeMap<GroupId, u64>,
     replicas: BTreeMap<GroupId, ReplicaReport>,
-    /// The groups with a change that the planner acts on.
+    /// The groups with an unreported change that the planner may have to act on.
     changed: BTreeSet<GroupId>,
-    /// The groups with new statistics, longest waiting first, and the same as a set.
+    /// The groups with unreported statistics, both as a queue (oldest first) and as a set.
     statistics: (VecDeque<GroupId>, BTreeSet<GroupId>),
     starts_afresh: bool,
 }
@@ -57,12 +57,13 @@ impl Agent {
         }
     }
 
-    /// Whether to take a step of the orders of this revision (`CONTROL-2`). `leads` is the term of
-    /// the local replica if it is the leader. The caller must hand admitted steps to the local
-    /// replica in order, and must not forward them.
+    /// Returns whether to execute a step from the orders of `revision` (`CONTROL-2`). `leads` is
+    /// the term of the local replica, if it is the leader. The caller must hand admitted steps to
+    /// the local replica in order, and must not forward them to another node.
     pub fn admits(&mut self, revision: u64, step: &Step, leads: Option<Term>) -> bool {
         self.fence = self.fence.max(revision);
-        // A peer list is fenced by its own version.
+        // A step without a term carries a peer list, whose own version protects against stale
+        // updates.
         let Some(term) = step.term() else { return true };
         revision == self.fence && leads == Some(term)
     }
@@ -103,7 +104,8 @@ impl Agent {
         self.room = room;
     }
 
-    /// Notes that the node should get no leader for the sake of balance, until its load is set again.
+    /// Marks the node as busy until its load is set again, so that rebalancing moves no leader to
+    /// it.
     #[doc(hidden)]
     pub fn decline_leaders(&mut self) {
         self.load_percent = self.load_percent.max(super::balance::BUSY);
@@ -124,20 +126,22 @@ impl Agent {
         self.replicas.values()
     }
 
-    /// Whether the planner is waiting for something that the next report holds.
+    /// Returns whether the next report holds changes that the planner may be waiting for.
     #[must_use]
     pub fn has_news(&self) -> bool {
         self.starts_afresh || !self.changed.is_empty()
     }
 
-    /// Makes the following reports repeat everything. Call it when the planner asks for that.
+    /// Makes the following reports repeat the state of all replicas. Call this when the planner
+    /// requests it.
     pub fn start_afresh(&mut self) {
         self.starts_afresh = true;
         self.changed = self.replicas.keys().copied().collect();
         self.statistics = Default::default();
     }
 
-    /// The next report. If it is lost, the planner notices the gap at the one after it.
+    /// Builds the next report. If a report is lost, the planner notices the gap in the sequence
+    /// numbers when the following one arrives.
     pub fn report(&mut self) -> NodeReport {
         self.sequence += 1;
         let (mut replicas, mut gone) = (Vec::new(), Vec::new());

@@ -1,8 +1,10 @@
-//! Moves of a healthy partition. In order of urgency: away from an overloaded node, into a zone that lacks
-//! a replica, to a node with fewer replicas, and to a leader on a node with fewer leaders.
+//! Rebalancing of healthy partitions. In order of priority, a partition moves off an overloaded
+//! node, moves a replica into a zone that lacks one, moves a replica to a node with fewer replicas,
+//! and moves its leadership to a node with fewer leaders.
 //!
-//! A node's load comes from the partitions that it leads. So a partition leaves an overloaded node by a
-//! transfer of leadership if some member has room, and by a copy to another node otherwise.
+//! A node's load comes from the partitions that it leads. So a partition leaves an overloaded node
+//! by a leadership transfer if another member's node has spare capacity. Otherwise its replica is
+//! copied to another node.
 
 use super::placement::{Choice, Need};
 use super::planner::{Leader, Planner};
@@ -11,19 +13,21 @@ use super::step::Step;
 use crate::host::{GroupId, Member, NodeId};
 use crate::ids::ReplicaId;
 
-/// From this load on, in percent, a node gets no replica and no leader for the sake of balance.
+/// The load, in percent, at which a node stops receiving replicas and leaders from rebalancing.
 pub(super) const BUSY: u32 = 60;
 
-/// From this load on, a node gives away its active partitions, one at a time.
+/// The load, in percent, at which a node starts to shed its active partitions, one at a time.
 const OVERLOADED: u32 = 80;
 
-/// How many forks and transfers for balance the leaders of one node get in a tick. Each wakes a group for a
-/// while, and thousands at once would delay heartbeats until elections begin.
+/// The maximum number of forks and rebalancing transfers that the leaders on one node are given per
+/// tick. Each of them wakes a group for a while, and thousands at once would delay heartbeats
+/// enough to trigger elections.
 const WAKES_PER_TICK: u32 = 16;
 
 impl Planner {
-    /// Counts a step that can wait against the limit of its node. If the limit is reached, an earlier step
-    /// starts a sweep that returns to the group.
+    /// Counts a non-urgent step against its node's limit for this tick, and returns whether the
+    /// step may go ahead. A group that is skipped is not forgotten, because one of the earlier
+    /// steps starts a sweep that visits the group again.
     pub(super) fn may_wake(&mut self, node: NodeId) -> bool {
         if !self.policy.rebalance {
             return true;
@@ -41,8 +45,9 @@ impl Planner {
         }
     }
 
-    /// The highest load at which another node may take over as the leader. It must not end up as loaded as
-    /// the present one, or a single hot partition would move for ever.
+    /// Returns the highest load that a node may have to take over from this leader. The new node
+    /// must end up less loaded than the current one, or else a single hot partition would keep
+    /// moving forever.
     fn load_max_of_successor(&self, leader: &Leader) -> Option<u32> {
         let from = self.node_table.get(leader.node)?;
         let own = u64::from(from.load_percent).saturating_mul(leader.report.requests());
@@ -76,8 +81,9 @@ impl Planner {
         true
     }
 
-    /// Replaces the leader's replica by one on a node with room, unless that crowds a zone. The removal
-    /// of the old replica then transfers the leadership.
+    /// Replaces the leader's replica with one on a node that has spare capacity, unless that would
+    /// put more of the group's replicas in one zone. Removing the old replica then transfers the
+    /// leadership.
     fn shed_replica(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
         let (Some(own), Some(load_max)) =
             (group.member_on(leader.node), self.load_max_of_successor(leader))
@@ -90,8 +96,9 @@ impl Planner {
         target.is_some_and(|(node, _)| self.begin_move(id, group, own.slot, node))
     }
 
-    /// Begins to move a storage replica, once every member has applied the group's forks. With the new replica the
-    /// leader could trim its log, and a member that skips a fork by snapshot does not get the child's data.
+    /// Starts to move a storage replica, but only once every member has applied the group's forks.
+    /// With the new replica the leader could trim its log, and a member that then skips a fork by
+    /// installing a snapshot would not get the child's data.
     fn begin_move(&mut self, id: GroupId, group: &GroupRecord, old: ReplicaId, to: NodeId) -> bool {
         if group.members().any(|it| self.has_pending_fork(id, it)) {
             self.wait(id);
@@ -100,7 +107,8 @@ impl Planner {
         self.begin_add(id, (to, false), Some(old))
     }
 
-    /// The best node for a member's replica, and how many other members are in its zone.
+    /// Returns the best node to move a member's replica to, and the number of other members in that
+    /// node's zone.
     fn target(
         &self,
         id: GroupId,
@@ -119,7 +127,8 @@ impl Planner {
         self.policy.copies_per_node.div_ceil(2)
     }
 
-    /// Moves a storage replica to a zone that has fewer of the group's, or to a node with fewer replicas.
+    /// Moves a storage replica to a zone that has fewer of the group's replicas, or to a node with
+    /// fewer replicas.
     fn move_replica(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
         if self.node_table.get(leader.node).is_none_or(|it| it.sending >= self.copies_for_balance())
         {
@@ -139,7 +148,7 @@ impl Planner {
         better.is_some_and(|(node, old)| self.begin_move(id, group, old, node))
     }
 
-    /// Moves a storage replica to a zone that has fewer of the group's.
+    /// Moves a storage replica to a zone that has fewer of the group's replicas.
     pub(super) fn spread_over_zones(&mut self, id: GroupId, group: &GroupRecord) {
         let better = self.lasting(id, group, false).into_iter().find_map(|member| {
             let (node, crowding) = self.target(id, group, member, u32::MAX)?;
@@ -171,7 +180,9 @@ impl Planner {
         self.rest(id);
     }
 
-    /// The working storage replica on another node that has room, is not busy and leads the fewest groups.
+    /// Picks the next leader among the working storage replicas on other nodes. It prefers a node
+    /// that has disk space, is not being drained, is not busy and leads the fewest groups, in that
+    /// order.
     pub(super) fn successor(&self, id: GroupId, group: &GroupRecord, of: NodeId) -> Option<Member> {
         let load = |it: &&Member| {
             self.node_table

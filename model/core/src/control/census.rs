@@ -1,12 +1,13 @@
-//! Which copies of each group work, and what follows from that for an operator.
+//! The health of each group: which of its replicas work, whether a node may be stopped, and whether
+//! a node is ready.
 //!
-//! * `HEALTH-1` a node may stop only if each of its groups keeps both quorums of working voters, in every
-//!   configuration that the group may be in.
-//! * `HEALTH-2` a node with a new store is not ready while a group lacks a copy that the node could hold, or
-//!   still counts a failed member that was replaced.
+//! * `HEALTH-1` a node may stop only if each of its groups keeps both an election quorum and a
+//!   commit quorum of working voters, in every configuration that the group may be in.
+//! * `HEALTH-2` a node with a new store is not ready while a group lacks a replica that the node
+//!   could hold, or still has a failed member that was replaced.
 //! * `HEALTH-3` a cluster that has settled is healthy, and all its nodes are ready.
-//! * `HEALTH-4` a group that is said to survive some losses keeps both quorums and a storage replica, whichever of
-//!   its members are lost.
+//! * `HEALTH-4` a group that is reported to tolerate some number of losses keeps both quorums and a
+//!   storage replica, no matter which of its members are lost.
 
 use super::node_table::Health;
 use super::planner::Planner;
@@ -19,29 +20,29 @@ use alloc::vec::Vec;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemberHealth {
-    /// Its node.
+    /// The member's node.
     pub node: NodeId,
-    /// Whether it is a log replica.
+    /// Whether the member is a log replica.
     pub is_log: bool,
-    /// It is being added or removed, so it may or may not be a voter.
+    /// Whether the member is being added or removed, in which case it may or may not be a voter.
     pub is_changing: bool,
-    /// Whether its node runs and its replica is up to date.
+    /// Whether the member's node is running and its replica is up to date.
     pub works: bool,
 }
 
-/// The members that a group has, and those that it should have.
+/// The members that a group has, and the number of replicas that it should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct GroupHealth {
     /// The group.
     pub id: GroupId,
-    /// The node of its leader.
+    /// The node of the group's leader.
     pub leader: Option<NodeId>,
-    /// Its members. At most one is changing.
+    /// The group's members. At most one of them is being added or removed.
     pub members: Vec<MemberHealth>,
-    /// How many storage replicas it should have.
+    /// The number of storage replicas that the group should have.
     pub storage: usize,
-    /// How many log replicas it should have.
+    /// The number of log replicas that the group should have.
     pub logs: usize,
 }
 
@@ -52,12 +53,13 @@ impl GroupHealth {
         self.members.iter().find(|it| it.node == node)
     }
 
-    /// The members that work and certainly vote.
+    /// Returns the members that work and are definitely voters.
     fn copies(&self) -> impl Iterator<Item = &MemberHealth> {
         self.members.iter().filter(|it| it.works && !it.is_changing)
     }
 
-    /// Whether this quorum works, if the changing member votes and if it does not.
+    /// Returns whether the working members other than `stopped` form this quorum. The first result
+    /// counts the changing member as a voter, and the second does not.
     fn has_quorum(&self, quorum: Quorum, stopped: Option<NodeId>) -> [bool; 2] {
         [true, false].map(|changing_votes| {
             let voters = self.members.iter().filter(|it| changing_votes || !it.is_changing);
@@ -72,7 +74,7 @@ impl GroupHealth {
         self.leader.and_then(|it| self.member(it)).is_some_and(|it| it.works) && self.can_commit()
     }
 
-    /// Whether a commit quorum works.
+    /// Returns whether enough members work to form a commit quorum.
     #[must_use]
     pub fn can_commit(&self) -> bool {
         self.has_quorum(Quorum::Commit, None).contains(&true)
@@ -86,12 +88,15 @@ impl GroupHealth {
             || self.has_failed_surplus()
     }
 
-    /// A failed member raises the quorums until it is removed, even after it was replaced.
+    /// Returns whether the group has more members than it needs, and one of them has failed. A
+    /// failed member increases the quorum sizes until it is removed, even after it has been
+    /// replaced.
     fn has_failed_surplus(&self) -> bool {
         self.members.len() > self.storage + self.logs && self.members.iter().any(|it| !it.works)
     }
 
-    /// Whether the group stays available without a node, and keeps half of its storage replicas (`HEALTH-1`).
+    /// Returns whether the group would stay available without `node`, and would keep at least half
+    /// of its storage replicas (`HEALTH-1`).
     #[must_use]
     pub fn can_spare(&self, node: NodeId) -> bool {
         let storage = self.copies().filter(|it| !it.is_log && it.node != node).count();
@@ -103,7 +108,7 @@ impl GroupHealth {
                 && storage * 2 >= self.storage.max(1)
     }
 
-    /// How many further nodes the group can lose, whichever they are (`HEALTH-4`).
+    /// Returns how many more nodes the group can lose in the worst case (`HEALTH-4`).
     #[must_use]
     pub fn tolerated_losses(&self) -> usize {
         let storage = self.copies().filter(|it| !it.is_log).count();
@@ -117,8 +122,9 @@ impl GroupHealth {
         (1..storage).take_while(survives).count()
     }
 
-    /// Whether a node with a new store must wait for this group (`HEALTH-2`). A node that has its copy can do
-    /// no more for the group, so a cluster with too few nodes becomes ready too.
+    /// Returns whether this group keeps a node with a new store from becoming ready (`HEALTH-2`). A
+    /// node that already holds its replica cannot help the group further and need not wait, so even
+    /// a cluster with too few nodes becomes ready.
     #[must_use]
     pub fn delays(&self, node: NodeId, takes_storage: bool) -> bool {
         let lacks_storage = self.copies().filter(|it| !it.is_log).count() < self.storage;
@@ -133,7 +139,8 @@ impl GroupHealth {
 
 #[doc(hidden)]
 impl Planner {
-    /// Every group that holds data, according to the last reports. Those may be seconds old.
+    /// Returns the health of every group that holds data. It is based on the last reports, which
+    /// may be seconds old.
     pub fn census(&self) -> impl Iterator<Item = GroupHealth> {
         let present = self.state.nodes.values().filter(|it| it.state != NodeState::Removed);
         let storage_nodes = present.filter(|it| it.info.weight > 0).count();
@@ -150,7 +157,7 @@ impl Planner {
     /// How many storage replicas a group should have, whether or not the cluster has the nodes for them.
     #[must_use]
     pub fn wanted_copies(&self, id: GroupId) -> usize {
-        // The control group follows group 0.
+        // The control group has the same shape as group 0.
         let followed = self.state.groups.get(&GroupId(0)).filter(|_| id == GroupId::CONTROL);
         let Some(GroupRecord { shape, .. }) = followed.or(self.state.groups.get(&id)) else {
             return 1;
@@ -173,15 +180,16 @@ impl Planner {
             MemberHealth { node: member.node, is_log: group.is_log(member), is_changing, works }
         };
         let members: Vec<MemberHealth> = group.members().map(member).collect();
-        // The control group follows group 0.
+        // The control group has the same shape as group 0.
         let followed = self.state.groups.get(&GroupId(0)).filter(|_| id == GroupId::CONTROL);
         let shape = match followed {
             Some(home) => self.wanted_shape(GroupId(0), home.shape),
             None => self.wanted_shape(id, group.shape),
         };
-        // A founder that has never run is a member without a record.
+        // A founding node that has never run is a member, but has no node record.
         let possible = storage_nodes.max(members.iter().filter(|it| !it.is_log).count());
-        // A leader is not settled while it commits a change of members, but it serves.
+        // A leader is not settled while it commits a membership change, but it still serves
+        // requests.
         let leader = self
             .leader(id)
             .filter(|it| !it.has_stepped_down)
@@ -195,8 +203,8 @@ impl Planner {
 mod tests {
     use super::*;
 
-    /// A group that node 0 leads, with a letter for each node: `s` storage, `l` log, `c` changing. A capital
-    /// letter is a member that works.
+    /// Builds a group whose leader is on node 0. `members` has one letter per node: `s` for
+    /// storage, `l` for log, `c` for changing. A capital letter means that the member works.
     fn group(members: &str, storage: usize, logs: usize) -> GroupHealth {
         let member = |(node, letter): (u64, char)| MemberHealth {
             node: NodeId(node),

@@ -1,7 +1,8 @@
 //! How many replicas a group should have.
 //!
-//! One number, [`Copies`], applies to home groups and partitions alike, and the control group follows group 0. The planner
-//! only changes a group's [`Shape`] here. The rules of [placement](super::placement) then add or remove one member at a time.
+//! One setting, [`Copies`], applies to both home groups and partitions, and the control group
+//! follows group 0. This module only changes a group's [`Shape`]. The rules of
+//! [placement](super::placement) then add or remove one member at a time.
 
 use super::planner::Planner;
 use super::state::{GroupRecord, Shape};
@@ -11,7 +12,8 @@ use crate::host::{GroupId, Member};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Copies {
-    /// A group keeps the number that it has, and a new partition gets at least [`Policy::voters`](super::Policy::voters).
+    /// Each group keeps its current number of replicas, and a new partition gets at least
+    /// [`Policy::voters`](super::Policy::voters).
     #[default]
     Unset,
     /// A group with fewer replicas grows, and one with more keeps them.
@@ -21,7 +23,7 @@ pub enum Copies {
 }
 
 impl Copies {
-    /// The number, if there is one.
+    /// Returns the configured number of replicas, or `None` if it is unset.
     #[must_use]
     pub fn count(self) -> Option<usize> {
         match self {
@@ -32,8 +34,9 @@ impl Copies {
 }
 
 impl Shape {
-    /// This shape with so many replicas. Log replicas are kept for as long as two storage replicas are left beside them,
-    /// because a group with a single copy of its tables would not survive the loss of that one.
+    /// Returns this shape resized to `replicas` replicas. Log replicas are kept only while at least
+    /// two storage replicas remain, because a group with a single copy of its tables would not
+    /// survive the loss of that copy.
     fn resized(self, replicas: usize) -> Self {
         let storage = replicas.saturating_sub(self.logs).max(replicas.min(2));
         Self { storage, logs: replicas - storage }
@@ -45,8 +48,9 @@ impl Shape {
 }
 
 impl Planner {
-    /// Changes the number of replicas of all groups. The planner does not store the number, so derive it from
-    /// [`Planner::state`]: a deposed planner then cannot act on an outdated one (`CONTROL-1`).
+    /// Sets the number of replicas for all groups. The planner does not persist the number, so the
+    /// caller must derive it from [`Planner::state`]. That way a deposed planner cannot act on an
+    /// outdated number (`CONTROL-1`).
     #[doc(hidden)]
     pub fn set_copies(&mut self, copies: Copies) {
         if core::mem::replace(&mut self.copies, copies) != copies {
@@ -79,11 +83,13 @@ impl Planner {
         Shape { storage: parent.storage.max(least.saturating_sub(parent.logs)), ..parent }
     }
 
-    /// Whether the other members that count as working have all reported since the planner first wanted to remove this one. If not, the group is looked
-    /// at again soon.
+    /// Returns whether the member `surplus` may be removed to shrink the group. Every other member
+    /// that counts as working must have reported since the planner first wanted to shrink the
+    /// group. If not, the group is revisited soon.
     ///
-    /// A node that has just died still counts as live for some seconds, and Raft takes its replica of an idle group for up to
-    /// date. A group that shrank in that time could be left with a majority of dead members (`CONTROL-13`).
+    /// A node that has just died still counts as live for some seconds, and Raft considers its
+    /// replica of an idle group up to date. A group that shrank during that time could be left with
+    /// a majority of dead members (`CONTROL-13`).
     pub(super) fn may_shrink(
         &mut self,
         id: GroupId,

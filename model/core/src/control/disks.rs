@@ -1,8 +1,9 @@
-//! What the planner does about the free space of nodes.
+//! The planner's handling of the free disk space of nodes.
 //!
-//! A replica goes only to a node with room for it (`CONTROL-10`), and leaves a node whose disk is full (`CONTROL-11`). A move
-//! that is not needed for the number of copies asks for more room than the replica takes. Otherwise a replica that has left a
-//! full disk would return as soon as its own space is free.
+//! A replica is placed only on a node with room for it (`CONTROL-10`), and is moved off a node
+//! whose disk is full (`CONTROL-11`). An optional move, which the group does not need to reach its
+//! number of replicas, requires more room than the replica takes. Otherwise a replica that has left
+//! a full disk would move back as soon as its own space was freed.
 
 use super::placement::Need;
 use super::planner::{Leader, Planner};
@@ -14,14 +15,15 @@ use crate::host::{GroupId, Member, NodeId};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Room {
-    /// The bytes that it can take before its disk is full. With 0 the disk is full.
+    /// The bytes that the node can still store before its disk counts as full. 0 means that the
+    /// disk is full.
     pub spare_bytes: u64,
-    /// The bytes that it keeps free beyond those.
+    /// The bytes that the node keeps free in addition to `spare_bytes`.
     pub reserve_bytes: u64,
 }
 
 impl Room {
-    /// A node with so many spare bytes, and such a reserve.
+    /// Creates the free space of a node from its spare bytes and its reserve.
     #[must_use]
     pub fn new(spare_bytes: u64, reserve_bytes: u64) -> Self {
         Self { spare_bytes, reserve_bytes }
@@ -31,7 +33,8 @@ impl Room {
         self.spare_bytes == 0
     }
 
-    /// Whether so many bytes fit. For an optional move they must fit twice, with a second reserve left over.
+    /// Returns whether `bytes` more bytes fit. For an optional move they must fit twice, and still
+    /// leave spare room of the size of the reserve.
     pub(super) fn fits(self, bytes: u64, is_optional: bool) -> bool {
         let margin = if is_optional { bytes.saturating_add(self.reserve_bytes) } else { 0 };
         self.spare_bytes > bytes.saturating_add(margin)
@@ -50,7 +53,8 @@ impl Planner {
         self.node_table.get(node).is_some_and(|it| it.room.is_full())
     }
 
-    /// Whether a node has room for a new replica of a group. The copies that the node is receiving count as equally large.
+    /// Returns whether a node has room for a new replica of a group. Each snapshot that the node is
+    /// already receiving is assumed to be as large as the new replica.
     pub(super) fn has_room(&self, node: NodeId, id: GroupId, need: Need) -> bool {
         let holdings = self.leader(id).filter(|_| !need.is_log).map(|it| &it.report.holdings);
         let bytes = holdings.into_iter().flatten().fold(0, |sum, it| it.bytes.saturating_add(sum));
@@ -59,14 +63,16 @@ impl Planner {
         })
     }
 
-    /// What a node needs to take over a member whose disk is full.
+    /// Returns the requirements for a node that replaces a member whose disk is full.
     pub(super) fn need_of_full(&self, group: &GroupRecord, member: &Member) -> Need {
         Need { is_optional: true, ..self.need(group.is_log(member), Some(member.slot)) }
     }
 
-    /// Moves a replica off a full disk, if another node has room. Returns true also if the move must wait.
+    /// Moves a replica off a full disk, if another node has room. Returns true if the move has
+    /// begun or has to wait.
     ///
-    /// The move does not wait for a member that is silent, because without that member the full disk may stop the group's writes.
+    /// The move goes ahead even if another member has stopped reporting, because without that
+    /// member the full disk may block the group's writes.
     pub(super) fn leave_full_disk(
         &mut self,
         id: GroupId,
@@ -78,15 +84,16 @@ impl Planner {
         else {
             return false;
         };
-        // Another node may get room without any event of this group.
+        // Revisit the group soon, because another node may gain room without any event that wakes
+        // this group.
         self.wait(id);
         let may_move = |it: &Member| !self.is_failed(id, it) && !self.has_pending_fork(id, it);
         group.members().all(may_move)
             && self.place(id, group, leader, self.need_of_full(group, full))
     }
 
-    /// Transfers the leadership from a full disk to a member with room. A group can do without a follower whose disk runs out of
-    /// space, but its leader must store every write.
+    /// Transfers the leadership from a node with a full disk to a member with room. A group can
+    /// keep working if a follower runs out of space, but its leader must store every write.
     pub(super) fn lead_with_room(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) {
         if !self.is_full(leader.node) {
             return;

@@ -1,7 +1,10 @@
-//! The life of partitions: forks, the table catalog, and the deletion of dropped tables.
+//! The life cycle of partitions: forks, the table catalog, and the deletion of dropped tables. A
+//! *fork* creates a child group on its parent's nodes, either to split a partition or to detach a
+//! table or index from its home group.
 //!
-//! A fork is ordered once. If no child appears, the parent's leader confirms a later revision: the
-//! fork has then either been applied or can never be, and the leader's report says which.
+//! A fork is ordered only once. If no child appears, the planner has the parent's leader confirm a
+//! later revision. After that the fork has either been applied or can never be applied, and the
+//! leader's report says which.
 
 use super::planner::{Leader, Planner};
 use super::report::{Cut, Holding};
@@ -16,7 +19,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The most partitions that one look at a home group deletes.
+/// The maximum number of partitions that are deleted in one visit to a home group.
 const DELETIONS_PER_LOOK: usize = 256;
 
 impl Planner {
@@ -26,7 +29,8 @@ impl Planner {
         self.map.range(key(0, 0)..=key(u128::MAX, u64::MAX)).map(|it| it.3)
     }
 
-    /// The tables from `first` on and their indexes that have partitions, in one look-up each.
+    /// Returns each table and index that has partitions, starting at table id `first`. Each one
+    /// costs a single map lookup.
     pub(super) fn partitioned(&self, first: u128) -> impl Iterator<Item = (u128, Option<String>)> {
         let next = |previous: &&(u128, Option<String>, Token, GroupId)| {
             let end = (previous.0, previous.1.clone(), Token(u128::MAX), GroupId(u64::MAX));
@@ -36,7 +40,8 @@ impl Planner {
         core::iter::successors(first, next).map(|it| (it.0, it.1.clone()))
     }
 
-    /// Orders the fork that the leader asks for, if there is one. Returns true also if the fork must wait.
+    /// Orders a fork that the leader has requested, if there is one. Returns true if the fork was
+    /// ordered or has to wait.
     pub(super) fn begin_fork(
         &mut self,
         id: GroupId,
@@ -54,7 +59,8 @@ impl Planner {
             _ => false,
         };
         let wishes: Vec<&Holding> = leader.report.holdings.iter().filter(is_current).collect();
-        // In turn, so that a table whose forks are refused does not hold up the others.
+        // Rotate among the requests, so that a table whose forks are refused does not hold up the
+        // others.
         let turn = usize::try_from(child.0).unwrap_or(0).checked_rem(wishes.len());
         let Some(&Holding { ref extent, cut: Some(cut), .. }) = turn.map(|it| wishes[it]) else {
             return false;
@@ -87,8 +93,9 @@ impl Planner {
         true
     }
 
-    /// Whether enough members would start a child. A member starts it only if the peer list names its
-    /// store, which is unknown until its node has reported.
+    /// Returns whether enough of the parent's members would start a child. A member starts the
+    /// child only if the peer list names its store, and the store is unknown until the member's
+    /// node has reported.
     fn can_start_child(&self, id: GroupId, parent: &GroupRecord) -> bool {
         let starts =
             |it: &&Member| self.is_working(id, it) && self.node_table.held(it.node, id).is_some();
@@ -102,13 +109,15 @@ impl Planner {
                 .is_met_by_count(storage.clone().filter(starts).count(), storage.count())
     }
 
-    /// Ends the parent's task when the child has a leader or can never be born (`CONTROL-6`).
+    /// Ends the parent's fork task once the child has a leader or can never be created
+    /// (`CONTROL-6`).
     pub(super) fn await_fork(&mut self, id: GroupId, leader: &Leader, child: GroupId, since: u64) {
         match self.state.groups.get(&child).map(|it| it.phase) {
             Some(Phase::Planned) if leader.report.last_child == Some(child) => {
                 self.record_fork(child);
             }
-            // Orders of the fork's own revision would confirm nothing about it.
+            // Wait for a later revision. A confirmation with the fork's own revision would not rule
+            // the fork out.
             Some(Phase::Planned) if self.next_revision() == since => {}
             Some(Phase::Planned) => {
                 if self.is_confirmed(id, leader, since + 1) {
@@ -123,8 +132,9 @@ impl Planner {
         }
     }
 
-    /// Whether a member has yet to apply a fork that starts a storage replica on its node. Without that member
-    /// the child is one copy short, which may leave a single copy of its data (`CONTROL-6`).
+    /// Returns whether a member has yet to apply a fork that would start a storage replica on its
+    /// node. Until it does, the child is one replica short, which may leave only a single copy of
+    /// the child's data (`CONTROL-6`).
     pub(super) fn has_pending_fork(&self, id: GroupId, member: &Member) -> bool {
         let Some(watch) = self.node_table.get(member.node) else { return false };
         let mut missing = watch.groups.range(id..).filter(|it| !watch.replicas.contains_key(it));
@@ -139,7 +149,8 @@ impl Planner {
         })
     }
 
-    /// Enters both halves into the map in one update, so that the map never has a gap.
+    /// Records that a fork has happened. Both halves enter the partition map in the same update, so
+    /// that the map never has a gap.
     fn record_fork(&mut self, child: GroupId) {
         self.edit(child, |child| child.phase = Phase::Born);
         let Some(parent) = self.state.groups.get(&child).and_then(|it| it.parent) else { return };
@@ -152,7 +163,8 @@ impl Planner {
         });
     }
 
-    /// Follows a new group from its fork to its first leader. Returns whether the record changed.
+    /// Advances a new group's phase, once one of its replicas is reported and again once it has a
+    /// leader. Returns whether the record changed.
     pub(super) fn advance_phase(
         &mut self,
         id: GroupId,
@@ -175,7 +187,8 @@ impl Planner {
         true
     }
 
-    /// Brings the catalog in line with what a home group defines (`CONTROL-7`).
+    /// Updates the table catalog to match the tables and indexes that a home group defines, and
+    /// deletes the partitions of those that are gone (`CONTROL-7`).
     pub(super) fn update_catalog(&mut self, home: GroupId, leader: &Leader) {
         for (table, _, name) in &leader.report.defined {
             if !self.state.tables.contains_key(table) {
@@ -192,8 +205,9 @@ impl Planner {
             self.write(Record::Table(table, None));
         }
         let before = core::mem::take(&mut self.observed(home).vanished);
-        // A home group gives a source up when it detaches it. If it holds one that has partitions, those belong
-        // to an earlier index of that name. During a fork the report may be older than the detach.
+        // A home group stops holding a table or index when it detaches it. So if it holds one that
+        // also has partitions, those partitions belong to an earlier index of the same name. This
+        // check is skipped during a fork, because the report may be older than the detach.
         let is_forking =
             self.state.groups.get(&home).is_some_and(|it| matches!(it.task, Task::Fork { .. }));
         let extents = leader.report.holdings.iter().map(|it| &it.extent).filter(|_| !is_forking);
@@ -213,7 +227,8 @@ impl Planner {
                 }
                 self.wait(home);
             }
-            // The confirmation says nothing about partitions that are born later under this name.
+            // Forget the entry once its partitions are gone, because the confirmation does not
+            // cover partitions that are later created under the same name.
             if self.partitions_of(source.0, source.1.as_ref()).next().is_some() {
                 vanished.insert(source, since);
             }
@@ -221,7 +236,8 @@ impl Planner {
         self.observed(home).vanished = vanished;
     }
 
-    /// Replicas delete themselves when they get a peer list without them.
+    /// Marks a partition as deleted and empties its peer list. A replica deletes itself when it
+    /// receives a peer list that does not include it.
     fn delete(&mut self, partition: GroupId) {
         self.edit(partition, |group| {
             let roster = PeerList::new(group.roster.version + 1, Vec::new());

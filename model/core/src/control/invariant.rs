@@ -1,14 +1,17 @@
-//! Assertions of the `CONTROL` invariants, where the planner changes a record or gives an order.
+//! Assertions of the `CONTROL` invariants, which run whenever the planner changes a record or
+//! issues an order.
 //!
-//! They compare a change with the state and the reports from which the planner derived it, so a wrong report
-//! cannot fail them. Whether the reports justify the change is checked by the `control` models.
+//! The assertions compare a change with the state and the reports from which the planner derived
+//! it, so a wrong report cannot make them fail. The `control` models check whether the reports
+//! really justify the change.
 
 use super::planner::{Leader, Planner};
 use super::state::{GroupRecord, Phase, Record, Task, Update};
 use super::step::Step;
 use crate::host::{GroupId, Member, NodeId};
 
-/// `CONTROL-1`: an update makes the revision after the one that it was planned on.
+/// Asserts `CONTROL-1`: an update creates the revision that directly follows the one it was planned
+/// on.
 pub(super) fn assert_update(update: &Update) {
     let is_next = |record: &Record| match record {
         Record::Counters(counters) => counters.revision == update.expected + 1,
@@ -29,7 +32,8 @@ impl Planner {
         debug_assert!(step.term().is_none_or(leads), "CONTROL-2: {step:?} for node {node}");
     }
 
-    /// Call before `new` replaces the record of a group.
+    /// Asserts that replacing the record of group `id` with `new` keeps the invariants. Call this
+    /// before the record is replaced.
     pub(super) fn assert_change(&self, id: GroupId, new: Option<&GroupRecord>) {
         let Some(old) = self.state.groups.get(&id).filter(|_| cfg!(debug_assertions)) else {
             return;

@@ -1,4 +1,5 @@
-//! The next step of one group: handing out its peer list, and carrying out its task.
+//! Decides the next step for one group: distributing its peer list, and carrying out its current
+//! task.
 //!
 //! ```text
 //! Idle -> Add (peer list, create, Change::Add) -> Remove (transfer, Change::Remove, confirm, peer list) -> Idle
@@ -16,7 +17,8 @@ use crate::quorum::{Quorum, ReplicaSet};
 use alloc::vec::Vec;
 
 impl Planner {
-    /// Looks at one group. A rule that changes the record ends the look, and the group is due again.
+    /// Visits one group and takes its next step. If a rule changes the group's record, the visit
+    /// ends and the group is scheduled for another.
     pub(super) fn decide(&mut self, id: GroupId) {
         let leader = self.working_leader(id).cloned();
         if let Some(leader) = leader.as_ref().filter(|_| id.is_home()) {
@@ -47,8 +49,8 @@ impl Planner {
         self.leader(id).filter(is_live).filter(|it| it.report.is_settled)
     }
 
-    /// Whether the leader has confirmed its report with orders of this revision or a later one.
-    /// Asks it to otherwise.
+    /// Returns whether the leader's report is confirmed for `revision` or a later one. If it is
+    /// not, orders the leader to confirm.
     pub(super) fn is_confirmed(&mut self, group: GroupId, leader: &Leader, revision: u64) -> bool {
         let is_confirmed = leader.report.confirmed >= revision;
         if !is_confirmed {
@@ -57,12 +59,12 @@ impl Planner {
         is_confirmed
     }
 
-    /// The store that a node has now, or 0 if it has never reported.
+    /// Returns the id of a node's current store, or 0 if the node has never reported.
     pub(super) fn store_of(&self, node: NodeId) -> u64 {
         self.state.nodes.get(&node).map_or(0, |it| it.info.store)
     }
 
-    /// Whether the member's data is gone or unusable, although its node may be well.
+    /// Returns whether the member's data is gone or unusable, even if its node is healthy.
     pub(super) fn is_lost(&self, id: GroupId, member: &Member) -> bool {
         self.state.nodes.get(&member.node).is_some_and(|it| it.info.store != member.store)
             || self.node_table.held(member.node, id).is_some_and(|it| it.is_halted)
@@ -91,7 +93,8 @@ impl Planner {
             && Quorum::Commit.is_met_by_count(working_storage, storage.count())
     }
 
-    /// Records the members of a home group that the operator manages.
+    /// Copies the reported members of a home group into its record, while the operator and not the
+    /// planner manages that group.
     fn mirror_home(&mut self, id: GroupId, leader: &Leader) {
         let known = self.state.groups.get(&id);
         if leader.roster > 0 || known.is_some_and(GroupRecord::is_managed) {
@@ -111,7 +114,8 @@ impl Planner {
         }
     }
 
-    /// Gives a home group its first peer list, once a leader has confirmed the mirrored members.
+    /// Takes over the management of a home group. Gives the group its first peer list, once a
+    /// leader has confirmed the members in its record.
     fn adopt(&mut self, id: GroupId, since: u64, leader: &Leader) {
         if leader.report.learner.is_some() {
             self.edit(id, |group| group.task = Task::Idle);
@@ -138,9 +142,11 @@ impl Planner {
             match held {
                 Some(version) if version >= group.roster.version => {}
                 Some(_) => self.order(member.node, assign(is_new, None)),
-                // A leaving member that has missed the fork still has a vote, which may be needed without a leader.
+                // Do not create a replica for a leaving member that missed the fork, unless the
+                // group has no leader and may need that member's vote.
                 None if group.leaving() == Some(member.slot) && !needs_every_vote => {}
-                // The fork starts a storage replica with its data, unless an empty one is there.
+                // Give the fork time to start this storage replica with its data. An empty replica
+                // created now would prevent that.
                 None if !is_new && !group.is_log(member) && !is_overdue => is_missing = true,
                 None => {
                     is_missing |= is_overdue;
@@ -178,7 +184,8 @@ impl Planner {
         })
     }
 
-    /// A slot for a new member. Slots are taken in turn, so that they are reused rarely.
+    /// Returns a free slot for a new member. Slots are assigned round-robin, so that they are
+    /// rarely reused.
     fn free_slot(&self, id: GroupId, group: &GroupRecord, is_log: bool) -> Option<ReplicaId> {
         let (first, slots) = (if is_log { Member::FIRST_LOG_SLOT.0 } else { 0 }, self.policy.slots);
         let turn = u8::try_from(group.next_serial % u64::from(slots)).ok()?;
@@ -233,11 +240,13 @@ impl Planner {
         let report = &leader.report;
         let is_voter = report.members.voters.contains(slot);
         if is_voter {
-            // If another member has failed meanwhile, that is the better one to remove.
+            // Remove the replaced member only if all others work. If another member has failed in
+            // the meantime, it is better to remove that one.
             let others_work = |old: &ReplicaId| {
                 group.members().all(|it| it.slot == *old || self.is_working(id, it))
             };
-            // A member on a full disk goes in any case, because it helps no write.
+            // A member on a full disk is removed in any case, because it cannot help to commit
+            // writes.
             let is_full =
                 |old: &ReplicaId| group.member(*old).is_some_and(|it| self.is_full(it.node));
             match replaces.filter(|old| others_work(old) || is_full(old)) {
@@ -294,8 +303,8 @@ impl Planner {
         }
     }
 
-    /// Begins a task that makes peer list and configuration agree, or frees retired slots. Returns
-    /// whether it changed the record.
+    /// Starts a task that makes the peer list match the Raft configuration, or frees retired slots.
+    /// Returns whether the record changed.
     pub(super) fn reconcile(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
         let voters = leader.report.members.voters;
         let mut in_use = voters.iter().chain(leader.report.learner);

@@ -1,5 +1,5 @@
-//! What the planner knows about nodes beyond their records: whether they report, which replicas they
-//! hold, and an index of them by zone and load.
+//! The planner's volatile information about nodes: whether they report, which replicas they hold,
+//! and an index of the nodes by zone and load.
 
 use super::disks::Room;
 use super::state::{GroupRecord, NodeRecord, NodeState};
@@ -10,19 +10,20 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Whether a node reports.
+/// A node's health, judged by how recently it has reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Health {
-    /// It has reported recently.
+    /// The node has reported recently.
     Live,
-    /// It has not, but its replicas are not replaced yet.
+    /// The node has not reported recently, but its replicas are not being replaced yet.
     #[default]
     Silent,
-    /// It has been silent for long, but so has its whole zone.
+    /// The node has not reported for a long time, but neither has the rest of its zone, so its
+    /// replicas are not being replaced yet.
     ZoneSilent,
-    /// Its replicas are replaced.
+    /// The node is considered dead, and its replicas are being replaced.
     Dead,
 }
 
@@ -34,35 +35,36 @@ pub(super) struct Held {
     pub(super) is_halted: bool,
 }
 
-/// One node.
+/// The planner's volatile information about one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Watch {
     pub(super) health: Health,
-    /// When it last reported, or when the planner started.
+    /// The time of the node's last report, or of the planner's start if there was none.
     pub(super) heard: Tick,
     /// The incarnation and sequence number of that report.
     pub(super) session: Option<(u64, u64)>,
     pub(super) replicas: BTreeMap<GroupId, Held>,
-    /// The groups whose peer list names it.
+    /// The groups whose peer list includes the node.
     pub(super) groups: BTreeSet<GroupId>,
-    /// How many replicas it holds when the running tasks are done.
+    /// The number of replicas that the node will hold once the running tasks are done.
     pub(super) planned: u32,
     pub(super) receiving: u32,
     pub(super) sending: u32,
-    /// How many groups it leads when the running transfers are done.
+    /// The number of groups that the node will lead once the running transfers are done.
     pub(super) leaders: u32,
     pub(super) weight: u32,
     pub(super) load_percent: u32,
     pub(super) room: Room,
-    /// The requests per second of the groups that it leads.
+    /// The requests per second of the groups that the node leads.
     pub(super) requests: u64,
-    /// It gives away no further partition for its load before this.
+    /// The earliest time at which the node may shed another partition because of its load.
     pub(super) sheds_after: Tick,
-    /// It gets no leader for the sake of balance before this.
+    /// The earliest time at which rebalancing may move a leader to the node.
     pub(super) leads_after: Tick,
-    /// How many forks and transfers for balance its leaders were given since the last tick.
+    /// The number of forks and rebalancing transfers that the node's leaders were given since the
+    /// last tick.
     pub(super) wakes: u32,
-    /// Its entry in the index of candidates.
+    /// The node's current key in the index of candidates: its zone and its share.
     ranked: Option<(String, u64)>,
 }
 
@@ -77,7 +79,8 @@ impl Watch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct NodeTable {
     watches: BTreeMap<NodeId, Watch>,
-    /// The live, active nodes of each zone whose disks are not full, by their share with one more replica.
+    /// The candidates for new replicas in each zone: the live, active nodes whose disks are not
+    /// full. They are sorted by the share that they would have with one more replica.
     pub(super) candidates: BTreeMap<String, BTreeSet<(u64, NodeId)>>,
 }
 
@@ -86,7 +89,8 @@ impl NodeTable {
         self.watches.get(&node)
     }
 
-    /// The watch of a node. One that is new counts as last heard at `now`.
+    /// Returns a node's entry, creating it if necessary. A new entry counts as last heard from at
+    /// `now`.
     pub(super) fn watch(&mut self, node: NodeId, now: Tick) -> &mut Watch {
         self.watches.entry(node).or_insert_with(|| Watch { heard: now, ..Watch::default() })
     }
@@ -95,7 +99,7 @@ impl NodeTable {
         self.get(node).map_or(Health::Silent, |it| it.health)
     }
 
-    /// Whether some node may not get leaders yet.
+    /// Returns whether any node is still too new for rebalancing to move leaders to it.
     pub(super) fn is_warming_up(&self, now: Tick) -> bool {
         self.watches.values().any(|it| now < it.leads_after)
     }
@@ -104,7 +108,7 @@ impl NodeTable {
         self.get(node)?.replicas.get(&group)
     }
 
-    /// Adds a group's members to the counts of their nodes, or takes them off.
+    /// Adds a group's members to the counts of their nodes, or subtracts them if `add` is false.
     pub(super) fn count(&mut self, id: GroupId, group: &GroupRecord, add: bool, now: Tick) {
         let adjust = |count: &mut u32| *count = if add { *count + 1 } else { *count - 1 };
         for member in group.members() {
@@ -138,7 +142,8 @@ impl NodeTable {
         }
     }
 
-    /// Does not count a time during which the planner itself did not run.
+    /// Moves each node's last report time forward by `pause`, so that a time in which the planner
+    /// itself did not run does not count as silence.
     pub(super) fn discount(&mut self, pause: Tick, now: Tick) {
         for watch in self.watches.values_mut() {
             watch.heard = Tick(watch.heard.0.saturating_add(pause.0)).min(now);
@@ -185,8 +190,9 @@ impl NodeTable {
         changed
     }
 
-    /// Whether a node is silent, and a live node has joined at its address. It is not waited for, because that is how a
-    /// machine comes back that has lost its disk.
+    /// Returns whether a node is silent and a live node has joined at its address. The planner does
+    /// not wait for such a node to return, because this is how a machine that has lost its disk
+    /// rejoins.
     pub(super) fn is_displaced(&self, nodes: &BTreeMap<NodeId, NodeRecord>, old: NodeId) -> bool {
         let is_taken = |address: &String| {
             let mut later = nodes.range(old.max(NodeId::FIRST_JOINED)..);
@@ -199,8 +205,9 @@ impl NodeTable {
         self.health(old) != Health::Live && address().is_some_and(is_taken)
     }
 
-    /// The zones in which no node reports and several are not dead yet. One silent node is a failed
-    /// node, even if it is alone in its zone.
+    /// Returns the zones with an outage: no node in the zone reports, and at least two of them are
+    /// not dead yet. A single silent node counts as a node failure, even if it is the only node in
+    /// its zone.
     fn zone_outages<'a>(
         &self,
         nodes: &'a BTreeMap<NodeId, NodeRecord>,
@@ -214,7 +221,8 @@ impl NodeTable {
             };
             let (all, silent) = zones.entry(&node.info.zone).or_default();
             *all += 1;
-            // Nodes that fail together have sent their last reports at different times.
+            // Use half the usual timeout, because nodes that fail together have sent their last
+            // reports at different times.
             *silent += u32::from(elapsed(watch.heard, now).0 * 2 >= policy.silent_after.0);
         }
         zones.retain(|zone, (all, silent)| !zone.is_empty() && all == silent && *silent > 1);

@@ -1,7 +1,8 @@
-//! Which task an idle group takes up, and which nodes get its replicas.
+//! Chooses the next task for an idle group, and the nodes on which its replicas are placed.
 //!
-//! In order of urgency: replace a failed member, restore the number of copies, leave draining nodes,
-//! remove surplus members, leave [full disks](super::disks), fork, and [balance](super::balance).
+//! The tasks, in order of priority: replace a failed member, restore the number of replicas, move
+//! off draining nodes, remove surplus members, move off [full disks](super::disks), fork, and
+//! [balance](super::balance).
 
 use super::copies::Copies;
 use super::node_table::{Health, Watch};
@@ -14,7 +15,8 @@ use alloc::vec::Vec;
 /// How many of a zone's least loaded nodes are considered for a replica.
 const CANDIDATES_PER_ZONE: usize = 32;
 
-/// After a transfer for balance or a failed fork, a group rests for this many retry intervals.
+/// The number of retry intervals for which a group gets no fork and no rebalancing, after a
+/// rebalancing transfer or a failed fork.
 const REST: u64 = 10;
 
 /// The result of the search for a node.
@@ -26,19 +28,20 @@ pub(super) enum Choice {
     None,
 }
 
-/// What a node is needed for.
+/// The requirements for the node that gets a new replica.
 #[derive(Clone, Copy)]
 pub(super) struct Need {
     pub(super) is_log: bool,
-    /// The member whose zone becomes free.
+    /// The member that the new replica replaces. It is not counted in its zone.
     pub(super) replaces: Option<ReplicaId>,
-    /// A node that is kept for another purpose.
+    /// A node that must not be chosen, because it is reserved for another replica.
     pub(super) except: Option<NodeId>,
-    /// The node must receive fewer snapshots than this.
+    /// The node must currently be receiving fewer than this many snapshots.
     pub(super) copies: u32,
     /// The node's load must be at most this, in percent.
     pub(super) load_max: u32,
-    /// Whether the group has all its copies without the new replica.
+    /// Whether the move is optional, because the group has all its replicas even without the new
+    /// one.
     pub(super) is_optional: bool,
 }
 
@@ -75,7 +78,8 @@ impl Planner {
         if self.policy.rebalance && id >= GroupId::FIRST_PARTITION && is_well {
             self.balance(id, group, leader);
         }
-        // A home group that grows takes the first nodes that join, whatever their zones.
+        // A growing home group takes the first nodes that join, regardless of their zones, so
+        // spread it out afterward.
         let grows = id.is_home()
             && group.is_managed()
             && (self.copies != Copies::Unset || self.policy.home_copies > 0);
@@ -92,8 +96,9 @@ impl Planner {
         Tick(self.now.0 + self.policy.retry_after.0 * REST)
     }
 
-    /// Takes over a home group if a member is dead, halted, draining or on a full disk, and another node can replace it.
-    /// Also takes over one that is to grow or shrink.
+    /// Starts to take over the management of a home group from the operator, and returns whether it
+    /// did. This happens if the group has to grow or shrink, or if another node can replace a
+    /// member that is dead, halted, draining or on a full disk.
     fn begin_adoption(&mut self, id: GroupId, group: &GroupRecord) -> bool {
         let is_leaving = |it: &&Member| {
             let is_halted = self.node_table.held(it.node, id).is_some_and(|held| held.is_halted);
@@ -117,13 +122,15 @@ impl Planner {
         adopts
     }
 
-    /// Removes a member whose machine has become another node, before that node is added. With two votes, the machine
-    /// could otherwise cost the group its majority by failing again.
+    /// Removes a member whose machine has rejoined as another node, before that node is added.
+    /// Otherwise the machine would have two votes, and the group could lose its majority if it
+    /// failed again.
     fn drop_displaced(&mut self, id: GroupId, group: &GroupRecord) -> bool {
         let is_displaced = |it: &&Member| self.node_table.is_displaced(&self.state.nodes, it.node);
         let Some(old) = group.members().find(is_displaced) else { return false };
         if self.node_table.health(old.node) != Health::Dead {
-            // It may only have swapped addresses, and not have reported to this planner yet.
+            // The node may only have swapped addresses with another, and not have reported to this
+            // planner yet.
             self.wait(id);
             return true;
         }
@@ -134,11 +141,12 @@ impl Planner {
         may_remove
     }
 
-    /// Keeps the control group on the nodes of group 0, also when the operator changes those.
+    /// Keeps the control group on the same nodes as group 0, even when the operator changes the
+    /// members of group 0.
     fn follow_first_home(&mut self, control: &GroupRecord) -> bool {
         let id = GroupId::CONTROL;
         let Some(home) = self.state.groups.get(&GroupId(0)) else { return false };
-        // An add on a draining node would be cancelled.
+        // Skip a draining node, because an add there would be canceled.
         let is_wanted = |it: &&Member| {
             Some(it.slot) != home.joining()
                 && (!self.is_draining(it) || control.member_on(it.node).is_some())
@@ -170,8 +178,9 @@ impl Planner {
         true
     }
 
-    /// Replaces a failed member: by a log replica, which needs no snapshot, if that leaves another
-    /// node for the storage replica. A node holds at most one replica of a group.
+    /// Replaces a failed member. A log replica is added first as a stand-in, because it needs no
+    /// snapshot, provided that another node remains for the new storage replica. A node holds at
+    /// most one replica of a group.
     fn heal(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
         let Some(failed) = group.members().find(|it| self.is_failed(id, it)) else { return false };
         let replaces = Some(failed.slot);
@@ -195,7 +204,8 @@ impl Planner {
         {
             return true;
         }
-        // No other node can take it, so its own node gets a new replica.
+        // No other node can take the replica, so remove the lost member and let its own node get a
+        // new one.
         let starts_anew = may_remove && self.is_lost(id, failed);
         if starts_anew {
             self.begin_remove(id, failed.slot);
@@ -203,8 +213,9 @@ impl Planner {
         starts_anew
     }
 
-    /// Whether only one storage replica is left beside one that is dead but may return. A log replica must not stand in
-    /// then, because the removal of the dead member would discard the only other copy of the tables.
+    /// Returns whether only one storage replica is live, while another is on a dead node that may
+    /// return. In that case no log replica may stand in, because removing the dead member would
+    /// discard the only other copy of the tables.
     fn has_one_live_copy(&self, id: GroupId, group: &GroupRecord) -> bool {
         let storage =
             group.members().filter(|it| !group.is_log(it) && Some(it.slot) != group.joining());
@@ -212,8 +223,9 @@ impl Planner {
         live < 2 && storage.filter(|it| !self.is_lost(id, it)).count() > live
     }
 
-    /// Whether the copy to a new member keeps a log replica from standing in for a failed one. A group
-    /// adds one member at a time, so the copy is then cancelled.
+    /// Returns whether copying data to the new member delays a log replica that could stand in for
+    /// a failed member. A group adds only one member at a time, so the caller then cancels the
+    /// copy.
     pub(super) fn delays_healing(&self, id: GroupId, group: &GroupRecord, new: &Member) -> bool {
         let sound = group.members().filter(|it| *it != new && !self.is_failed(id, it)).count();
         id != GroupId::CONTROL
@@ -235,7 +247,7 @@ impl Planner {
         group.members().filter(|it| group.is_log(it) == is_log).filter(lasts).collect()
     }
 
-    /// Adds a replica of a kind of which the group has too few.
+    /// Adds a storage replica or a log replica if the group has too few of that kind.
     fn replenish(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
         let logs = self.lasting(id, group, true);
         let draining = |is_log| {
@@ -248,7 +260,8 @@ impl Planner {
             if self.place(id, group, leader, need) {
                 return true;
             }
-            // The only node for the storage replica holds the log replica that stands in for it.
+            // The only node that could take the storage replica holds the log replica that stands
+            // in for it, so remove that log replica first.
             let has_room = |it: &&&Member| {
                 self.node_table.get(it.node).is_some_and(|it| it.weight > 0)
                     && self.has_room(it.node, id, need)
@@ -299,7 +312,8 @@ impl Planner {
         Need { is_log, replaces, except: None, copies, load_max: u32::MAX, is_optional: false }
     }
 
-    /// Begins to add a replica. Returns false if no node can take it, and true also if it must wait.
+    /// Starts to add a replica. Returns true if the add has begun or has to wait, and false if no
+    /// node can take the replica.
     pub(super) fn place(
         &mut self,
         id: GroupId,
@@ -324,7 +338,7 @@ impl Planner {
         self.state.nodes.get(&node).map_or("", |it| &it.info.zone)
     }
 
-    /// How many lasting members of the group, other than `except`, are in a zone.
+    /// Counts the group's members in `zone`, leaving out `except` and failed members.
     pub(super) fn crowding(
         &self,
         id: GroupId,
@@ -337,13 +351,15 @@ impl Planner {
         in_zone.filter(|it| !self.is_failed(id, it)).count()
     }
 
-    /// How badly a member is placed: the others in its zone, and then the load of its node.
+    /// Returns how badly a member is placed, as a sort key: the number of other members in its
+    /// zone, then its node's share of replicas.
     pub(super) fn burden(&self, id: GroupId, group: &GroupRecord, member: &Member) -> (usize, u64) {
         let crowding = self.crowding(id, group, self.zone_of(member.node), Some(member.slot));
         (crowding, self.node_table.get(member.node).map_or(0, |it| it.share(it.planned)))
     }
 
-    /// The least loaded node of the zones that hold the fewest of the group's replicas.
+    /// Chooses the least loaded suitable node from the zones that hold the fewest of the group's
+    /// replicas.
     pub(super) fn choose(&self, id: GroupId, group: &GroupRecord, need: Need) -> Choice {
         let has = |node: NodeId, test: &dyn Fn(&Watch) -> bool| {
             self.node_table.get(node).is_some_and(test)

@@ -1,7 +1,9 @@
-//! The planner: it takes in reports, keeps its indexes, and schedules the groups that need a decision.
+//! The planner's main loop: it receives reports, maintains its indexes, and schedules the groups
+//! that need a decision.
 //!
-//! A group is looked at when a report about it arrives, when one of its nodes changes, when a step
-//! is due to be repeated, and by a slow sweep. So the work of a round does not grow with the cluster.
+//! The planner visits a group when a report about it arrives, when one of its nodes changes, when a
+//! step is due to be repeated, and during a slow background sweep over all groups. So the work per
+//! planning round does not grow with the size of the cluster.
 
 use super::copies::Copies;
 use super::invariant::assert_update;
@@ -19,14 +21,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-/// The most groups that one plan looks at. It bounds the size of an update.
+/// The maximum number of groups that one plan visits. This limits the size of an update.
 const GROUPS_PER_PLAN: usize = 2048;
 
-/// How many groups the sweep looks at in each [`Policy::retry_after`], until it has seen all of them since
-/// the last change.
+/// The number of groups that the sweep visits per [`Policy::retry_after`], until it has visited
+/// every group since the last change.
 const GROUPS_PER_SWEEP: usize = 1024;
 
-/// The same afterwards.
+/// The number of groups that the sweep visits per interval once it has visited every group since
+/// the last change.
 const GROUPS_PER_IDLE_SWEEP: usize = 64;
 
 /// The last report of a group's leader.
@@ -36,36 +39,39 @@ pub(super) struct Leader {
     pub(super) roster: u64,
     pub(super) committed_members: Option<LogIndex>,
     pub(super) report: LeaderReport,
-    /// Whether its node has said since then that it no longer leads.
+    /// Whether the node has reported since then that it is no longer the leader.
     pub(super) has_stepped_down: bool,
 }
 
-/// What the planner knows about a group beyond its record. A new planner starts without it.
+/// The planner's volatile information about a group. A new planner starts without it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Observed {
     pub(super) leader: Option<Leader>,
     /// The node whose count of leaders includes this group.
     counted_leader: Option<NodeId>,
-    /// The node whose sum of requests includes this group's, and how many those are.
+    /// The node whose request rate includes this group's requests, and the rate that was added.
     counted_requests: Option<(NodeId, u64)>,
     /// The node whose count of outgoing snapshots includes this group.
     pub(super) sender: Option<NodeId>,
     /// The steps that were sent recently, and when.
     sent: Vec<(NodeId, Step, Tick)>,
-    /// Nodes that hold a replica although the peer list does not name them.
+    /// The nodes that hold a replica of the group although they are not in its peer list.
     pub(super) strays: BTreeSet<NodeId>,
-    /// Since when some member has no replica.
+    /// The time since which some member has had no replica.
     pub(super) missing_since: Option<Tick>,
-    /// Since when the group waits to hear from the members that would be left without a surplus one.
+    /// The time since which the planner has been waiting to remove a surplus member, until the
+    /// remaining members have reported.
     pub(super) shrinking_since: Option<Tick>,
-    /// No fork and no transfer for balance begins before this.
+    /// The earliest time at which the group may get another fork or rebalancing transfer.
     pub(super) rest_until: Tick,
-    /// Tables and indexes whose partitions this home group no longer needs, with the revision that noticed it.
+    /// The tables and indexes whose partitions this home group no longer needs, each with the
+    /// revision at which the planner noticed that.
     pub(super) vanished: BTreeMap<(u128, Option<String>), u64>,
 }
 
-/// The result of one round. Commit the update first, and send the orders only if it took effect.
-/// If it did not, or if that is unknown, drop the planner and make a new one from the stored state.
+/// The result of one planning round. Commit the update first, and send the orders only if it took
+/// effect. If it did not, or if its outcome is unknown, drop the planner and create a new one from
+/// the stored state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Plan {
@@ -75,7 +81,8 @@ pub struct Plan {
     pub orders: Vec<(NodeId, Orders)>,
 }
 
-/// The control plane's decisions. The leader of the control group runs one.
+/// The state machine that makes the control plane's decisions. It runs on the leader of the control
+/// group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Planner {
     pub(super) policy: Policy,
@@ -87,23 +94,24 @@ pub struct Planner {
     pub(super) observed: BTreeMap<GroupId, Observed>,
     /// The partitions by table, index and first token. It includes planned ones.
     pub(super) map: BTreeSet<(u128, Option<String>, Token, GroupId)>,
-    /// The last revision that changed what every node caches.
+    /// The last revision that changed the overview, which every node caches.
     pub(super) overview_revision: u64,
     /// The records of the coming update, by key.
     written: BTreeMap<Vec<u8>, Record>,
-    /// The steps of the group that is being looked at.
+    /// The steps decided for the group that is being visited.
     steps: Vec<(NodeId, Step)>,
     due: BTreeSet<GroupId>,
-    /// The groups to look at again after [`Policy::retry_after`].
+    /// The groups to visit again after [`Policy::retry_after`].
     waiting: BTreeSet<GroupId>,
     last_tick: Tick,
     swept: GroupId,
-    /// How many groups the sweep has not seen since a change that may affect the balance.
+    /// The number of groups that the sweep has yet to visit since the last change that may affect
+    /// the balance.
     unswept: usize,
 }
 
 impl Planner {
-    /// A planner for this stored state. It counts the silence of nodes from `now`.
+    /// Creates a planner for a stored state. Every node counts as last heard from at `now`.
     #[must_use]
     pub fn new(mut state: State, policy: Policy, now: Tick) -> Self {
         let groups = core::mem::take(&mut state.groups);
@@ -147,7 +155,8 @@ impl Planner {
         self.state.counters.revision + u64::from(!self.written.is_empty())
     }
 
-    /// Records a group that no planner has created, such as the control group, unless it is known.
+    /// Records a group that was not created by a planner, such as the control group. Does nothing
+    /// if the group is already known.
     pub fn discover(&mut self, id: GroupId, group: GroupRecord) {
         if !self.state.groups.contains_key(&id) {
             self.state.counters.next_group = self.state.counters.next_group.max(id.0 + 1);
@@ -155,8 +164,8 @@ impl Planner {
         }
     }
 
-    /// Takes in a report. Returns false if it does not follow the previous one: then the node must
-    /// call [`super::Agent::start_afresh`].
+    /// Processes a node's report. Returns false if an earlier report is missing, in which case the
+    /// node must call [`super::Agent::start_afresh`].
     pub fn report(&mut self, now: Tick, report: NodeReport) -> bool {
         self.now = now;
         let NodeReport { node, incarnation, sequence, load_percent, info, replicas, gone, room } =
@@ -187,7 +196,7 @@ impl Planner {
         }
         if was_silent || is_afresh {
             if self.policy.rebalance {
-                // A node that has just started is still catching up.
+                // A node that has just started is still catching up, so move no leaders to it yet.
                 self.node_table.watch(node, now).leads_after = self.end_of_rest();
             }
             self.node_changed(node);
@@ -203,13 +212,15 @@ impl Planner {
         true
     }
 
-    /// Whether [`Self::plan`] has work before the next [`Policy::retry_after`] has passed.
+    /// Returns whether [`Self::plan`] has work to do now, without waiting for the next
+    /// [`Policy::retry_after`].
     #[must_use]
     pub fn has_work(&self) -> bool {
         !self.due.is_empty() || !self.written.is_empty()
     }
 
-    /// Decides. Call it after reports and requests, and at least every [`Policy::retry_after`].
+    /// Runs one planning round, and returns its update and orders if there are any. Call this after
+    /// reports and requests, and at least once per [`Policy::retry_after`].
     pub fn plan(&mut self, now: Tick) -> Option<Plan> {
         self.now = now;
         if elapsed(self.last_tick, now) >= self.policy.retry_after {
@@ -238,7 +249,7 @@ impl Planner {
         Some(Plan { update, orders: orders.collect() })
     }
 
-    /// The revision that the coming update makes.
+    /// Returns the revision that the next update will create.
     pub(super) fn next_revision(&self) -> u64 {
         self.state.counters.revision + 1
     }
@@ -285,7 +296,8 @@ impl Planner {
         }
     }
 
-    /// The steps that were just decided, without those that were sent a moment ago.
+    /// Takes the steps that were just decided, and drops those that were already sent within the
+    /// retry interval.
     fn unsent_steps(&mut self, group: GroupId) -> Vec<(NodeId, Step)> {
         let mut steps = core::mem::take(&mut self.steps);
         if !steps.is_empty() {
@@ -299,23 +311,23 @@ impl Planner {
         steps
     }
 
-    /// Orders a step for the group that is being looked at.
+    /// Orders a step for the group that is being visited.
     pub(super) fn order(&mut self, node: NodeId, step: Step) {
         self.assert_order(node, &step);
         self.steps.push((node, step));
     }
 
-    /// Looks at a group again soon.
+    /// Schedules a group to be visited again at the next tick.
     pub(super) fn wait(&mut self, group: GroupId) {
         self.waiting.insert(group);
     }
 
-    /// Looks at a group in this round or the next.
+    /// Schedules a group to be visited in this round or the next.
     pub(super) fn wake(&mut self, group: GroupId) {
         self.due.insert(group);
     }
 
-    /// Looks at every group, in as many rounds as that takes.
+    /// Schedules every group to be visited, over as many rounds as that takes.
     pub(super) fn wake_all(&mut self) {
         self.due.extend(self.state.groups.keys());
     }
@@ -351,7 +363,9 @@ impl Planner {
         self.wake(group);
     }
 
-    /// A leader that was replaced without an order may have died or be stopping, and still counts as live.
+    /// Handles a change of leader. If the planner did not order the change, no leaders are moved to
+    /// the previous leader's node for a while, because that node may be dead or stopping although
+    /// it still counts as live.
     fn note_new_leader(&mut self, group: GroupId, node: NodeId) {
         let Some(previous) = self.leader(group).map(|it| it.node).filter(|&it| it != node) else {
             return;
@@ -372,7 +386,8 @@ impl Planner {
         self.wake(group);
     }
 
-    /// The report stays for its term and its statistics, but no step is based on it.
+    /// Marks the group's leader on `node` as having stepped down. Its report is kept for the term
+    /// and the statistics, but no further step is based on it.
     fn forget_leader(&mut self, node: NodeId, group: GroupId) {
         if let Some(leader) = self.observed(group).leader.as_mut().filter(|it| it.node == node) {
             (leader.report.is_settled, leader.has_stepped_down) = (false, true);
@@ -380,7 +395,8 @@ impl Planner {
         }
     }
 
-    /// Counts the group's requests per second against this node, instead of the previous figure.
+    /// Adds the group's requests per second to the total of `node`, replacing the group's previous
+    /// contribution.
     fn count_requests(&mut self, group: GroupId, node: NodeId, requests: u64) {
         let counted = (requests > 0).then_some((node, requests));
         if let Some(old) = core::mem::replace(&mut self.observed(group).counted_requests, counted) {
@@ -389,7 +405,7 @@ impl Planner {
         self.node_table.watch(node, self.now).requests += requests;
     }
 
-    /// Counts the group among the leaders of this node instead of the previous one.
+    /// Moves the group from the leader count of its previous node to that of `node`.
     pub(super) fn count_leader(&mut self, group: GroupId, node: Option<NodeId>) {
         if let Some(old) = core::mem::replace(&mut self.observed(group).counted_leader, node) {
             self.node_table.watch(old, self.now).leaders -= 1;
@@ -399,7 +415,7 @@ impl Planner {
         }
     }
 
-    /// Counts the group's snapshot against this node instead of the previous one.
+    /// Moves the group's outgoing snapshot from the count of its previous sender to that of `node`.
     pub(super) fn count_sender(&mut self, group: GroupId, node: Option<NodeId>) {
         if let Some(old) = core::mem::replace(&mut self.observed(group).sender, node) {
             self.node_table.watch(old, self.now).sending -= 1;
@@ -409,7 +425,7 @@ impl Planner {
         }
     }
 
-    /// Has every group looked at again for its balance.
+    /// Makes the sweep revisit every group to check its balance.
     fn sweep_all(&mut self) {
         if self.policy.rebalance {
             self.unswept = self.state.groups.len();
@@ -437,7 +453,7 @@ impl Planner {
         self.node_changed(id);
     }
 
-    /// Replaces or deletes the record of a group, and has the group looked at again.
+    /// Replaces or deletes the record of a group, and schedules the group for another visit.
     pub(super) fn set_group(&mut self, id: GroupId, mut group: Option<GroupRecord>) {
         self.assert_change(id, group.as_ref());
         let old = self.state.groups.remove(&id);

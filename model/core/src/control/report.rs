@@ -1,4 +1,4 @@
-//! What nodes tell the planner.
+//! The reports that nodes send to the planner.
 
 use super::disks::Room;
 use super::state::{Extent, NodeInfo};
@@ -18,62 +18,64 @@ use core::hash::Hash;
 pub enum Cut {
     /// A whole table or index leaves its home group.
     Detach,
-    /// A partition keeps the tokens up to this one.
+    /// A partition is split. It keeps the tokens up to and including this one, and the child gets
+    /// the rest.
     After(Token),
 }
 
-/// A range that a group holds, with its size and load.
+/// A range report: a key range that a group holds, with its size and load.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Holding {
     /// The range.
     pub extent: Extent,
-    /// The size of its items.
+    /// The total size of the range's items, in bytes.
     pub bytes: u64,
-    /// The number of its items.
+    /// The number of items in the range.
     pub items: u64,
     /// Reads per second.
     pub reads: u32,
     /// Writes per second.
     pub writes: u32,
-    /// The fork that its leader asks for.
+    /// The fork that the group's leader requests for this range, if any.
     pub cut: Option<Cut>,
-    /// Why it is not split although it is beyond a threshold.
+    /// The reason why the range is not being split although it exceeds a threshold.
     pub not_split: Option<String>,
 }
 
 impl Holding {
-    /// A range without load that asks for no fork.
+    /// Creates the report of a range that has no load and requests no fork.
     #[must_use]
     pub fn new(extent: Extent, bytes: u64, items: u64) -> Self {
         Self { extent, bytes, items, reads: 0, writes: 0, cut: None, not_split: None }
     }
 }
 
-/// What only the leader of a group reports.
+/// The part of a replica's report that only the leader sends.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct LeaderReport {
-    /// Its term.
+    /// The leader's term.
     pub term: Term,
-    /// Its latest configuration.
+    /// The leader's latest configuration.
     pub members: Membership,
-    /// Its initial configuration.
+    /// The group's initial configuration.
     pub founders: Membership,
-    /// The replica that it is adding.
+    /// The replica that the leader is adding.
     pub learner: Option<ReplicaId>,
-    /// Whether it has committed that configuration and an entry of its own term.
+    /// Whether the leader has committed its latest configuration and an entry of its own term.
     pub is_settled: bool,
-    /// The revision of the last [`super::Step::Confirm`] that it committed. The agent fills it in.
+    /// The revision of the last [`super::Step::Confirm`] that the leader committed. The agent fills
+    /// in this field.
     pub confirmed: u64,
     /// The child of the last fork that took effect in the group.
     pub last_child: Option<GroupId>,
     /// The ranges that the group holds.
     pub holdings: Vec<Holding>,
-    /// For a home group, every table that it defines, with `None`, and every global index of those,
-    /// each with the name of the table.
+    /// The tables and global indexes that a home group defines. Each entry holds the table's id,
+    /// the index's name (`None` for the table itself), and the table's name.
     pub defined: Vec<(u128, Option<String>, String)>,
 }
 
@@ -105,15 +107,15 @@ impl LeaderReport {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct ReplicaReport {
-    /// Its group.
+    /// The replica's group.
     pub group: GroupId,
-    /// The version of its peer list, or 0 without one.
+    /// The version of the replica's peer list, or 0 if it has none.
     pub roster: u64,
-    /// The index of its latest configuration, if it knows that to be committed.
+    /// The index of the replica's latest configuration, if the replica knows that it is committed.
     pub committed_members: Option<LogIndex>,
-    /// Whether it has stopped because an invariant broke.
+    /// Whether the replica has halted because an invariant was violated.
     pub is_halted: bool,
-    /// Present if it leads.
+    /// The leader's report, if this replica is the leader.
     pub leader: Option<LeaderReport>,
 }
 
@@ -125,7 +127,8 @@ impl ReplicaReport {
         Self { group, roster, committed_members, is_halted: false, leader: None }
     }
 
-    /// The report of a Raft replica. The caller adds what the leader's state machine holds.
+    /// Builds the report of a Raft replica. On a leader, the caller must add the information from
+    /// the state machine.
     #[must_use]
     pub fn of<C: Clone + Debug + Eq + Ord + Hash>(
         group: GroupId,
@@ -164,19 +167,21 @@ impl ReplicaReport {
 pub struct NodeReport {
     /// The node.
     pub node: NodeId,
-    /// A number that differs between runs of its process.
+    /// A number that changes whenever the node's process restarts.
     pub incarnation: u64,
-    /// Counts the reports of this run.
+    /// The number of this report within the incarnation.
     pub sequence: u64,
     /// How busy the node is, in percent of its capacity.
     pub load_percent: u32,
-    /// Present if the report starts afresh instead of building on the previous one.
+    /// The node's description. It is present if the report starts over, and absent if it builds on
+    /// the previous report.
     pub info: Option<NodeInfo>,
     /// The replicas that are new or have changed.
     pub replicas: Vec<ReplicaReport>,
     /// The replicas that were deleted.
     pub gone: Vec<GroupId>,
-    /// The node's free space. It travels beside the report, whose wire form cannot grow.
+    /// The node's free space. It is sent separately from the report, because the report's wire
+    /// format cannot be extended.
     #[doc(hidden)]
     #[cfg_attr(feature = "serde", serde(skip))]
     pub room: Room,

@@ -1,5 +1,6 @@
-//! What operators and other subsystems ask of the control plane. A request that succeeds takes effect
-//! with the next plan's update, so its answer must wait for that.
+//! The requests that operators and other subsystems make to the control plane. A successful request
+//! takes effect with the next plan's update, so it must not be answered before that update is
+//! committed.
 
 use super::copies::Copies;
 use super::node_table::Health;
@@ -10,7 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-/// The longest value, with its key.
+/// The maximum size of a value and its key together, in bytes.
 pub const VALUE_BYTES_MAX: usize = 256 << 10;
 
 /// Why the control plane refuses a request.
@@ -22,19 +23,20 @@ pub enum Refusal {
     UnknownNode(NodeId),
     /// The node does not report.
     NotLive(NodeId),
-    /// Another node has the address of the one that wants to join.
+    /// This live node already has the address of the node that wants to join.
     AddressInUse(NodeId),
     /// Without the node, this group could not keep its number of replicas.
     TooFewNodes(GroupId),
     /// Another change of the group is in progress.
     Busy,
-    /// The group has such members already.
+    /// The group already has the requested members.
     NoChange,
-    /// The value has another version.
+    /// The value does not have the expected version.
     Conflict,
     /// The value is longer than [`VALUE_BYTES_MAX`].
     TooLarge,
-    /// All groups have this number of replicas, so the members of one cannot be chosen.
+    /// Every group is set to have exactly this number of replicas, so the members of a single group
+    /// cannot be changed by hand.
     FollowsCopies(u8),
 }
 
@@ -63,8 +65,11 @@ impl fmt::Display for Refusal {
 }
 
 impl Planner {
-    /// Gives a new node its id. A repeated request gets the same id, unless that node was removed meanwhile. An
-    /// address identifies nothing: the silent node that had it keeps its id, and may return at another one.
+    /// Assigns an id to a new node. A repeated request gets the same id, unless that node was
+    /// removed in the meantime.
+    ///
+    /// Nodes are identified by their store and not by their address. If a silent node had the same
+    /// address, it keeps its id and may return at another address.
     ///
     /// # Errors
     /// When a live node has the address.
@@ -86,12 +91,14 @@ impl Planner {
         Ok(id)
     }
 
-    /// Begins to move all replicas off a node, or with `cancel` makes it active again.
+    /// Starts to move all replicas off a node. If `cancel` is set, makes the node active again
+    /// instead.
     ///
     /// # Errors
     /// When there is no such node, or too few nodes would be left.
     pub fn drain(&mut self, node: NodeId, cancel: bool) -> Result<(), Refusal> {
-        // A configured node has no record if it was lost before its first report. It may have been replaced since.
+        // A node from the configuration file has no record if it was lost before its first report.
+        // It can still be drained, even if it has been replaced since.
         let mut homes = self.state.groups.range(..GroupId::CONTROL).map(|it| it.1);
         let was_founder =
             |slot| homes.any(|it| it.is_managed() && it.roster.founders.voters.contains(slot));
@@ -172,8 +179,10 @@ impl Planner {
         Ok(())
     }
 
-    /// Writes or deletes a value if it has the expected version, which is 0 for an absent one.
-    /// Returns the new version. While a key begins with `hold/N/`, node N does not finish draining.
+    /// Writes or deletes a value if its version is `expected`, where 0 stands for an absent value.
+    /// Returns the new version.
+    ///
+    /// As long as a value exists whose key begins with `hold/N/`, node N does not finish draining.
     ///
     /// # Errors
     /// When the value has another version, or is too long.
@@ -188,7 +197,8 @@ impl Planner {
         }
         let version = self.next_revision();
         let old = self.state.values.get(&key);
-        // Two writes in one update would share a version.
+        // Also refuse a second write to the key in the same update, because both writes would get
+        // the same version.
         if old.filter(|it| it.bytes.is_some()).map_or(0, |it| it.version) != expected
             || old.is_some_and(|it| it.version == version)
         {
@@ -201,7 +211,8 @@ impl Planner {
 }
 
 impl Planner {
-    /// Has the next update advance the revision, so that a mark of it is newer than all that has happened so far.
+    /// Forces an update, so that the revision advances and is newer than everything that has
+    /// happened so far.
     #[doc(hidden)]
     pub fn advance(&mut self) {
         self.write(Record::Counters(self.state.counters));

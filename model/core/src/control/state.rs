@@ -8,20 +8,21 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// What a node says about itself.
+/// The description that a node reports of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct NodeInfo {
-    /// The id of its store. It changes when the node loses its data.
+    /// The id of the node's store. It changes when the node loses its data.
     pub store: u64,
-    /// Its failure domain. Nodes with an empty zone fail independently.
+    /// The node's failure domain. Nodes with an empty zone are assumed to fail independently.
     pub zone: String,
-    /// Its share of the replicas, relative to the other nodes. With 0 it gets only log replicas.
+    /// The node's share of the replicas, relative to the other nodes. A node with weight 0 gets
+    /// only log replicas.
     pub weight: u32,
-    /// Where other nodes reach it.
+    /// The address at which other nodes reach this node.
     pub peer_address: String,
-    /// Where clients reach it.
+    /// The address at which clients reach this node.
     pub api_address: String,
 }
 
@@ -47,11 +48,11 @@ impl NodeInfo {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum NodeState {
-    /// It holds its share.
+    /// The node holds its share of the replicas.
     Active,
-    /// Its replicas are moving to other nodes.
+    /// The node's replicas are being moved to other nodes.
     Draining,
-    /// It was drained and may be switched off.
+    /// The node has been drained and may be switched off.
     Removed,
 }
 
@@ -60,11 +61,11 @@ pub enum NodeState {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct NodeRecord {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Whether it is meant to hold data.
+    /// Whether the node is meant to hold data.
     pub state: NodeState,
-    /// What it said about itself last.
+    /// The description that the node last reported.
     pub info: NodeInfo,
     /// The revision that last changed this record.
     pub changed: u64,
@@ -85,14 +86,14 @@ impl NodeRecord {
 pub struct Extent {
     /// The id of the table.
     pub table: u128,
-    /// The name of the index.
+    /// The name of the global index, or `None` for the table itself.
     pub index: Option<String>,
     /// The range and its epoch.
     pub descriptor: Descriptor,
 }
 
 impl Extent {
-    /// This range of this table or index.
+    /// Creates the extent of a table, or of one of its indexes, that `descriptor` describes.
     #[must_use]
     pub fn new(table: u128, index: Option<String>, descriptor: Descriptor) -> Self {
         Self { table, index, descriptor }
@@ -119,50 +120,51 @@ pub struct Shape {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Task {
-    /// Nothing.
+    /// No task is running.
     Idle,
     /// Giving a home group its first peer list.
     Adopt {
-        /// When it began.
+        /// The revision that began the task.
         since: u64,
     },
     /// Making a member of the peer list a voter.
     Add {
         /// The new member.
         slot: ReplicaId,
-        /// The member that is removed afterwards.
+        /// The member to remove once the add is done.
         replaces: Option<ReplicaId>,
     },
     /// Removing a member from the configuration, and then from the peer list.
     Remove {
         /// The member.
         slot: ReplicaId,
-        /// When it began.
+        /// The revision that began the task.
         since: u64,
     },
     /// Splitting the group, or detaching a table from it.
     Fork {
         /// The new group.
         child: GroupId,
-        /// What the parent keeps after a split.
+        /// The range that the parent keeps after a split, or `None` for a detach.
         left: Option<Descriptor>,
-        /// When it began.
+        /// The revision that began the task.
         since: u64,
     },
 }
 
-/// How far the start of a group has come.
+/// The phase of a group's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Phase {
-    /// Its fork was ordered, and may or may not take effect.
+    /// The fork that creates the group was ordered, and may or may not take effect.
     Planned,
-    /// Its fork took effect.
+    /// The fork has taken effect, but the group has not had a leader yet.
     Born,
-    /// It has had a leader.
+    /// The group has had a leader.
     Running,
-    /// Its table was dropped. The record stays, so that returning nodes delete their replicas.
+    /// The group's table was dropped. The record is kept, so that nodes that come back later delete
+    /// their replicas.
     Deleted,
 }
 
@@ -171,30 +173,32 @@ pub enum Phase {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct GroupRecord {
-    /// Its members. Version 0 only mirrors a home group that the operator still manages.
+    /// The group's peer list. Version 0 means that this is a home group that the operator still
+    /// manages, and the list is only a copy of its reported members.
     pub roster: PeerList,
     /// The members that are log replicas.
     pub logs: ReplicaSet,
-    /// The replicas that it should have.
+    /// The number of replicas of each kind that the group should have.
     pub shape: Shape,
-    /// The serial number of its next member.
+    /// The serial number for the next member that is added.
     pub next_serial: u64,
     /// Slots that were dropped from the peer list and may not be reused yet.
     pub retired: ReplicaSet,
-    /// What the control plane is doing to it.
+    /// The task that the control plane is running on the group.
     pub task: Task,
-    /// How far its start has come.
+    /// The phase of the group's life cycle.
     pub phase: Phase,
-    /// The group that it forks from.
+    /// The group that this group is forked from.
     pub parent: Option<GroupId>,
-    /// What it owns, if it is a partition.
+    /// The range that the group owns, if it is a partition.
     pub extent: Option<Extent>,
     /// The revision that last changed this record.
     pub changed: u64,
 }
 
 impl GroupRecord {
-    /// A running group with this peer list, in which slots say the kind of each member.
+    /// Creates the record of a running group with this peer list. The kind of each member is
+    /// derived from its slot.
     #[must_use]
     pub fn new(roster: PeerList, extent: Option<Extent>) -> Self {
         let logs = roster.members.iter().filter(|it| it.is_log_replica()).map(|it| it.slot);
@@ -234,13 +238,14 @@ impl GroupRecord {
         self.logs.contains(member.slot)
     }
 
-    /// Whether the control plane decides its members.
+    /// Returns whether the control plane, and not the operator, chooses the group's members.
     #[must_use]
     pub fn is_managed(&self) -> bool {
         self.roster.version > 0
     }
 
-    /// The nodes of its storage replicas, without one that is still being added.
+    /// Returns the nodes of the group's storage replicas, except for a replica that is still being
+    /// added.
     #[must_use]
     pub fn storage_nodes(&self) -> Vec<NodeId> {
         let serves = |it: &&Member| !self.is_log(it) && Some(it.slot) != self.joining();
@@ -270,9 +275,9 @@ impl GroupRecord {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct TableRecord {
-    /// Its name.
+    /// The table's name.
     pub name: String,
-    /// Its home group.
+    /// The table's home group.
     pub home: GroupId,
 }
 
@@ -281,7 +286,7 @@ pub struct TableRecord {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Value {
-    /// The revision that wrote it.
+    /// The revision that wrote the value.
     pub version: u64,
     /// The content. `None` records a deletion.
     pub bytes: Option<Vec<u8>>,
@@ -307,7 +312,7 @@ impl Default for Counters {
     }
 }
 
-/// The unit in which the state is stored and changed. `None` deletes.
+/// The unit in which the state is stored and changed. A record that holds `None` is a deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -337,7 +342,7 @@ impl Record {
         }
     }
 
-    /// Whether it deletes what is stored under its key.
+    /// Returns whether this record deletes what is stored under its key.
     #[must_use]
     pub fn is_deletion(&self) -> bool {
         matches!(self, Self::Group(_, None) | Self::Table(_, None))
@@ -349,14 +354,14 @@ impl Record {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Update {
-    /// The revision that it was planned on.
+    /// The revision that the update was planned on.
     pub expected: u64,
-    /// What it writes. The counters are always among them.
+    /// The records to write. They always include the counters.
     pub records: Vec<Record>,
 }
 
 impl Update {
-    /// Whether it takes effect on a state of this revision (`CONTROL-1`).
+    /// Returns whether the update takes effect on a state with this revision (`CONTROL-1`).
     #[must_use]
     pub fn applies_to(&self, revision: u64) -> bool {
         self.expected == revision

@@ -1,4 +1,4 @@
-//! What the planner tells nodes to do.
+//! The orders that the planner sends to nodes.
 
 use super::report::Cut;
 use super::state::Extent;
@@ -7,7 +7,7 @@ use crate::host::{Birth, GroupId, PeerList};
 use crate::ids::{ReplicaId, Term};
 use alloc::vec::Vec;
 
-/// One action on a local replica. Its outcome is not returned: the next report shows the effect.
+/// One action on a local replica. No result is sent back; the node's next report shows the effect.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -20,8 +20,9 @@ pub enum Step {
         roster: PeerList,
         /// Whether to create an empty replica if the node has none.
         create: bool,
-        /// The group whose fork starts this replica. While the node has a storage replica of it that
-        /// has not applied the fork, the step is skipped: see [`crate::keyspace::awaits_fork`].
+        /// The group whose fork should start this replica. The step is skipped while the node has a
+        /// storage replica of that parent that has not applied the fork yet: see
+        /// [`crate::keyspace::awaits_fork`].
         parent: Option<GroupId>,
     },
     /// Change the configuration.
@@ -95,7 +96,7 @@ impl Step {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Orders {
-    /// The revision that the plan's update made. It is the fencing token.
+    /// The revision that the plan's update created. It serves as the fencing token.
     pub revision: u64,
     /// The steps, in order.
     pub steps: Vec<Step>,

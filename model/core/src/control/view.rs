@@ -1,4 +1,4 @@
-//! What the planner tells routers, nodes and operators about the cluster.
+//! The views of the cluster that the planner provides to routers, nodes and operators.
 
 use super::node_table::Health;
 use super::planner::Planner;
@@ -19,9 +19,9 @@ use alloc::vec::Vec;
 pub struct Route {
     /// The range and its epoch.
     pub descriptor: Descriptor,
-    /// The group that owns it.
+    /// The group that owns the range.
     pub group: GroupId,
-    /// The nodes of its storage replicas, the leader first.
+    /// The nodes of the group's storage replicas, with the leader first.
     pub nodes: Vec<NodeId>,
 }
 
@@ -33,12 +33,12 @@ impl Route {
     }
 }
 
-/// What every node caches, or the part of it that has changed since some revision.
+/// The part of the control state that every node caches, or the changes to it since some revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Overview {
-    /// The revision up to which it holds every change.
+    /// The revision up to which this overview includes every change.
     pub revision: u64,
     /// The nodes.
     pub nodes: BTreeMap<NodeId, NodeRecord>,
@@ -68,18 +68,20 @@ fn changes(
 }
 
 impl Overview {
-    /// What has changed since a revision, if anything.
+    /// Returns the changes since revision `known`, or `None` if this overview is not newer.
     #[must_use]
     pub fn since(&self, known: u64) -> Option<Self> {
         changes(known, self.revision, &self.nodes, &self.groups, &self.values)
     }
 
-    /// Takes in the changes since this revision or an earlier one. Returns whether they are news.
+    /// Merges the changes since this overview's revision or an earlier one. Returns whether they
+    /// were newer than this overview.
     pub fn merge(&mut self, mut changes: Self) -> bool {
         let is_news = changes.revision > self.revision;
         if is_news {
             if Era::of(changes.revision) != Era::of(self.revision) {
-                // The changes since another era are everything. What they lack belongs to a lost history.
+                // Across eras, the changes are a complete overview. Drop the old content, because
+                // anything that they lack belongs to a lost history.
                 *self = Self::default();
             }
             self.revision = changes.revision;
@@ -91,33 +93,33 @@ impl Overview {
     }
 }
 
-/// A replica, for operators.
+/// A replica, as shown to operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct ReplicaView {
-    /// Its node.
+    /// The replica's node.
     pub node: NodeId,
     /// The zone of that node.
     pub zone: String,
-    /// Whether it is a log replica.
+    /// Whether the replica is a log replica.
     pub is_log: bool,
 }
 
-/// A partition, or a table that is still in its home group, for operators.
+/// A partition, or a table that is still in its home group, as shown to operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct PartitionView {
-    /// Its group.
+    /// The group that holds the range.
     pub group: GroupId,
-    /// The name of its table.
+    /// The name of the table.
     pub table: String,
-    /// Its range, size and load.
+    /// The range, with its size and load.
     pub holding: Holding,
-    /// The node of its leader.
+    /// The node of the group's leader.
     pub leader: Option<NodeId>,
-    /// Its voters.
+    /// The group's voters.
     pub replicas: Vec<ReplicaView>,
     /// The replica that is being added.
     pub joining: Option<ReplicaView>,
@@ -125,34 +127,35 @@ pub struct PartitionView {
     pub task: Task,
 }
 
-/// A node, for operators.
+/// A node, as shown to operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct NodeView {
-    /// Its record.
+    /// The node's stored record.
     pub record: NodeRecord,
-    /// Whether it reports.
+    /// The node's health.
     pub health: Health,
-    /// In how many groups it is a member.
+    /// The number of groups of which the node is a member.
     pub replicas: usize,
-    /// How many groups it leads.
+    /// The number of groups that the node leads.
     pub leaders: u32,
-    /// How busy it is, in percent of its capacity.
+    /// The node's load, in percent of its capacity.
     pub load_percent: u32,
 }
 
 impl Planner {
-    /// What has changed since a revision, if anything. It may be passed on once the state's revision
-    /// is committed, so call it right after [`Self::plan`].
+    /// Returns the changes to the overview since revision `known`, if there are any. They may be
+    /// sent out only once the state's revision is committed, so call this right after
+    /// [`Self::plan`].
     #[must_use]
     pub fn overview(&self, known: u64) -> Option<Overview> {
         let State { nodes, groups, values, .. } = &self.state;
         changes(known, self.overview_revision, nodes, groups, values)
     }
 
-    /// The routes of a table or index in token order, beginning with the owner of `from`. There are
-    /// none while it is in its home group.
+    /// Returns the routes of a table or index in token order, starting with the owner of `from`.
+    /// There are no routes while the table or index is still in its home group.
     pub fn routes(
         &self,
         table: u128,
@@ -175,7 +178,8 @@ impl Planner {
         })
     }
 
-    /// What has partitions of a table: the table itself, as `None`, and its global indexes.
+    /// Returns the parts of a table that have partitions: `None` for the table itself, and the
+    /// names of its global indexes.
     pub fn partitioned_indexes(&self, table: u128) -> impl Iterator<Item = Option<String>> {
         self.partitioned(table).take_while(move |it| it.0 == table).map(|it| it.1)
     }
@@ -205,7 +209,7 @@ impl Planner {
         })
     }
 
-    /// What the groups from `from` on hold, group by group.
+    /// Returns the ranges that the groups hold, in group order, starting with group `from`.
     pub fn partitions(&self, from: GroupId) -> impl Iterator<Item = PartitionView> {
         self.state.groups.range(from..).flat_map(move |(&id, group)| {
             let holdings = self.holdings(id, group).into_iter();
@@ -213,7 +217,8 @@ impl Planner {
         })
     }
 
-    /// The ranges of a group as the map has them, with the last reported statistics.
+    /// Returns the ranges of a group according to the partition map, with the last reported
+    /// statistics.
     fn holdings(&self, id: GroupId, group: &GroupRecord) -> Vec<Holding> {
         let mut reported = self.leader(id).into_iter().flat_map(|it| &it.report.holdings);
         match &group.extent {

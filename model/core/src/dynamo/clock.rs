@@ -1,22 +1,23 @@
 //! Causal histories: sets of dots, stored as runs of consecutive counters.
 //!
-//! A history without gaps has one run per actor and is a version vector. Gaps let a context name
-//! one write of an actor without claiming to have seen that actor's earlier, concurrent writes.
+//! A *dot* identifies one write, by the actor that issued it and a counter. A history without gaps
+//! has one run per actor, and is a version vector. Gaps let a context include one write of an actor
+//! without claiming to have seen that actor's earlier, concurrent writes.
 //!
 //! Source: Preguiça et al., "Dotted Version Vectors", 2010; Malkhi & Terry, "Concise Version
 //! Vectors in `WinFS`", 2005.
 
 use alloc::vec::Vec;
 
-/// Issues the dots of one key. A node becomes a new actor for a key whenever it has no record of
-/// the counters that it issued before, so no dot is issued twice.
+/// The issuer of dots for one key. A node becomes a new actor for a key whenever it has no record
+/// of the counters that it issued before, so no dot is issued twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Actor {
     /// The id of the node's store, which changes when its data is lost.
     pub store: u64,
-    /// From a durable counter of that store.
+    /// A number that is taken from a durable counter of that store.
     pub number: u64,
 }
 
@@ -25,14 +26,14 @@ pub struct Actor {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Dot {
-    /// Who issued it.
+    /// The actor that issued the dot.
     pub actor: Actor,
-    /// Counts that actor's writes, from 1.
+    /// The number of the write among that actor's writes, counted from 1.
     pub counter: u64,
 }
 
 impl Dot {
-    /// The dot `counter` of the actor `number` of a store.
+    /// Creates the dot with this `counter` for actor `number` of `store`.
     #[must_use]
     pub fn new(store: u64, number: u64, counter: u64) -> Self {
         Self { actor: Actor { store, number }, counter }
@@ -52,7 +53,8 @@ pub(super) struct Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Clock {
-    /// Sorted. Two runs of one actor neither overlap nor touch, so equal sets are equal values.
+    /// The runs, sorted. Two runs of one actor never overlap or touch, so equal sets have equal
+    /// representations.
     pub(super) runs: Vec<Run>,
 }
 
@@ -64,7 +66,8 @@ impl Clock {
         self.runs.iter().any(|run| run.actor == dot.actor && holds(run))
     }
 
-    /// Whether the set holds every dot of `other`: `other` happened before it, or is equal.
+    /// Returns whether this set holds every dot of `other`, which means that `other` happened
+    /// before it or is equal to it.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
         let mut both = self.clone();

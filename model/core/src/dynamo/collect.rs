@@ -1,10 +1,12 @@
 //! Tombstone collection.
 //!
-//! A tombstone may be forgotten only when no node holds a value that it deleted, as a replica or as
-//! a hint. The key's first owner therefore has *every* node confirm the tombstone, waits for the
-//! grace period so that older messages have arrived or expired, has every node confirm it again,
-//! and then tells the owners to forget it. A node that is down stops collection until it returns or
-//! is removed, so no outage is too long.
+//! A tombstone may be dropped only when no node holds a value that it deleted, either as a replica
+//! or as a hint. The key's first owner therefore has *every* node confirm the tombstone. It then
+//! waits for the grace period, so that older messages have arrived or expired, and has every node
+//! confirm the tombstone again. Only then does it tell the owners to drop the tombstone.
+//!
+//! A node that is down blocks collection until it returns or is removed, so deleted values cannot
+//! come back however long an outage lasts.
 
 use super::handoff::{after_hints_of, batch, first_hint};
 use super::message::Message;
@@ -146,7 +148,8 @@ impl Peer {
     }
 }
 
-/// The replicas, and each area of hints that is not empty.
+/// Returns the storage areas that may hold a key: the area of replicas, and each non-empty area of
+/// hints.
 fn areas(io: &Io) -> Result<Vec<Area>, Pending> {
     let mut areas = vec![Area::Replicas];
     let mut next = Some(first_hint());

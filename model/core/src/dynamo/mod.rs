@@ -2,11 +2,14 @@
 //!
 //! The path of one put, in a table that keeps siblings:
 //!
-//! 1. Any node takes the [`Request`] and becomes its coordinator. The [`Layout`] names the key's N owners.
-//! 2. One owner answers [`Message::Prepare`] with the key's [`Object`] and a new [`Dot`]. The coordinator adds
-//!    the value under that dot, and drops the siblings that the client's [`Context`] covers.
-//! 3. It sends [`Message::Store`] to the owners. Each joins the object into its own, and replies once that is
-//!    durable. In a sloppy quorum, a fallback node stores a hint in place of an owner that does not respond.
+//! 1. Any node accepts the [`Request`] and becomes its coordinator. The [`Layout`] names the key's
+//!    N owners.
+//! 2. One owner answers [`Message::Prepare`] with the key's [`Object`] and a new [`Dot`]. The
+//!    coordinator adds the value under that dot, and drops the siblings that the client's
+//!    [`Context`] covers.
+//! 3. The coordinator sends [`Message::Store`] to the owners. Each owner merges the object into its
+//!    own copy, and replies once that is durable. In a sloppy quorum, a fallback node stores a hint
+//!    in place of an owner that does not respond.
 //! 4. After W replies the client gets its [`Answer`].
 //! 5. The other owners catch up by hinted handoff, read repair or anti-entropy.
 //!
@@ -30,12 +33,12 @@
 //! * `KV-2` an acknowledged write is durable on W distinct nodes.
 //! * `KV-3` once the faults end, the owners of a key converge and no hints remain.
 //! * `KV-4` a deleted or replaced value does not return.
-//! * `KV-5` a read keeps the [`Guarantee`] of its settings, also across a ring change.
+//! * `KV-5` a read keeps the [`Guarantee`] of its settings, even across a ring change.
 //! * `KV-6` a read with a session token returns nothing older than the token.
 //! * `KV-7` the Merkle leaves equal those computed from the replicas.
 //! * `KV-8` hints stay within their bound.
-//! * `KV-9` a running owner gets its hints in the end, even if another owner never answers.
-//! * `KV-10` a sloppy request does not wait for the nodes that are suspected.
+//! * `KV-9` a running owner eventually gets its hints, even if another owner never answers.
+//! * `KV-10` a sloppy request does not wait for nodes that are suspected to be down.
 
 mod blob;
 mod clock;

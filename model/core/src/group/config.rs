@@ -9,34 +9,36 @@ use crate::quorum::ReplicaSet;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Config {
-    /// This replica.
+    /// The id of this replica.
     pub id: ReplicaId,
     /// The initial voters. A configuration in the log overrides them.
     pub voters: ReplicaSet,
-    /// The log replicas (witnesses), present or future. A replica never changes its kind.
+    /// The ids of all log replicas (witnesses), including those that may join later. A replica
+    /// never changes between log replica and storage replica.
     pub log_replicas: ReplicaSet,
-    /// A follower campaigns after hearing from no leader for this long, plus jitter of the same
-    /// size (section 9.3).
+    /// A follower campaigns when it has not heard from a leader for this long, plus a random jitter
+    /// of up to the same length (section 9.3).
     pub election_timeout: Tick,
     /// A leader sends a heartbeat to each peer at least this often.
     pub heartbeat_interval: Tick,
     /// The maximum number of entries in one append. A lagging peer gets several appends.
     pub append_entries_max: u64,
-    /// No further append is sent to a peer that has this many entries unacknowledged. The last
-    /// one sent may exceed it, by less than [`Config::append_entries_max`].
+    /// The leader stops sending appends to a peer that has this many unacknowledged entries. The
+    /// last append may overshoot the limit, by less than [`Config::append_entries_max`].
     pub inflight_entries_max: u64,
-    /// What a new leader does first.
+    /// The first action of a newly elected leader.
     pub at_election: AtElection,
     /// When followers learn that the commit index moved.
     pub announce_commit: AnnounceCommit,
     /// Pre-vote, check-quorum and leases.
     pub timing: Timing,
-    /// Where logs may begin.
+    /// The policy for trimming old entries from the front of the log.
     pub trim: Trim,
 }
 
 impl Config {
-    /// The configuration of replica `id` in a group that begins with `voters`, with the server's defaults.
+    /// Returns the server's default configuration for replica `id` in a group whose initial voters
+    /// are `voters`.
     ///
     /// A leader sends a heartbeat every 50 ms, and a follower campaigns after 300 to 600 ms without one.
     /// Pre-vote and check-quorum are on. The leader serves reads under a lease of 200 ms, which is safe while
@@ -61,7 +63,7 @@ impl Config {
             heartbeat_interval: Tick(50_000),
             // 64 puts of 1 KiB fill a loopback segment.
             append_entries_max: 64,
-            // At 100,000 puts a second, these are 10 ms of them.
+            // At 100,000 puts per second, this allows 10 ms of writes to be in flight.
             inflight_entries_max: 1024,
             at_election: AtElection::AppendNoOp,
             announce_commit: AnnounceCommit::WithNextAppend,
@@ -76,13 +78,13 @@ impl Config {
     }
 }
 
-/// What a new leader does first.
+/// The first action of a newly elected leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum AtElection {
     /// Appends a no-op entry, which commits the entries left by earlier terms (section 8).
     AppendNoOp,
-    /// Waits for the first command. Reads wait too.
+    /// Appends nothing until the first command arrives. Reads have to wait for that command too.
     Wait,
 }
 

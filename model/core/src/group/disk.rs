@@ -1,8 +1,8 @@
 //! Tracks which part of this replica's log is durable and which writes are in flight.
 //!
-//! I/Os become durable in the order in which they are issued, and [`Durability::persisted`] names
-//! an *I/O*, never a log index: between issue and completion an index may have been truncated and
-//! written again.
+//! I/Os become durable in the order in which they are issued. [`Durability::persisted`] takes an
+//! I/O number and not a log index, because an index may be truncated and written again while an I/O
+//! is in flight.
 //!
 //! ```text
 //! issued   #1 append 1..5   #2 truncate to 2, append 3   #3 hard state
@@ -18,13 +18,13 @@ use alloc::collections::VecDeque;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct PendingAppend {
-    /// Its I/O.
+    /// The I/O that writes the append.
     io: IoNumber,
     /// The durable end of the log once this I/O completes.
     end: LogIndex,
 }
 
-/// Tracks the I/Os of one incarnation.
+/// Tracks the I/Os that the replica has issued since it last started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Durability {
@@ -39,18 +39,19 @@ pub(super) struct Durability {
 }
 
 impl Durability {
-    /// After recovery the whole log is durable and no I/O is in flight.
+    /// Returns the state after recovery, when the whole log is durable and no I/O is in flight.
     pub(super) fn recovered(end: LogIndex) -> Self {
         Self { end, ..Self::default() }
     }
 
-    /// Numbers a new I/O that does not change the log.
+    /// Allocates the number of a new I/O that does not change the log.
     pub(super) fn issue(&mut self) -> IoNumber {
         self.issued.0 += 1;
         self.issued
     }
 
-    /// Numbers a new I/O that makes the log end at `end`, keeping entries up to `kept`.
+    /// Allocates the number of a new I/O that truncates the log after `kept` and then appends
+    /// entries up to `end`.
     pub(super) fn issue_append(&mut self, kept: LogIndex, end: LogIndex) -> IoNumber {
         self.end = self.end.min(kept);
         for pending in &mut self.pending {
@@ -61,7 +62,8 @@ impl Durability {
         io
     }
 
-    /// The I/O to wait for before an effect that requires all earlier writes to be durable.
+    /// Returns the I/O that an effect must wait for if it requires all earlier writes to be
+    /// durable.
     pub(super) fn everything(&self) -> IoNumber {
         if self.issued > self.persisted { self.issued } else { IoNumber::NONE }
     }
@@ -86,7 +88,7 @@ impl Durability {
         io <= self.persisted
     }
 
-    /// Counts I/Os from `origin` on.
+    /// Renumbers the I/Os so that they are counted from `origin`.
     pub(super) fn rebase(&mut self, origin: IoNumber) {
         self.issued.0 -= origin.0;
         self.persisted.0 = self.persisted.0.saturating_sub(origin.0);
@@ -123,7 +125,8 @@ mod tests {
     }
 
     proptest::proptest! {
-        /// Against a dumb twin: two whole logs. What is durable is what they have in common.
+        /// Compares the tracker with a naive model that keeps one whole log in memory and another
+        /// on disk. The durable part must be their common prefix.
         #[test]
         fn durable_is_what_memory_and_disk_share(
             appends in proptest::collection::vec((0_usize..6, 0_usize..4, 0_usize..3), 0..30),

@@ -17,7 +17,7 @@ use core::hash::Hash;
 /// Why a replica campaigns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Campaign {
-    /// It misses a leader.
+    /// The election timer fired.
     Timeout,
     /// The leader requested it, in a leadership transfer.
     Transfer,
@@ -32,7 +32,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         let waits = self.hears_leader(self.time.now) || self.is_bound(self.time.now);
         if !waits && self.is_log_replica() && self.config.timing.evidence.is_some() {
-            // A storage replica forgets a silent leader when it starts a pre-vote.
+            // A storage replica forgets a silent leader when it starts a pre-vote. A log replica
+            // never starts one, so it forgets the leader here.
             self.forget_leader();
         }
         if waits || !self.may_campaign() {
@@ -103,8 +104,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Leads if an election quorum has voted. A pulled entry of this term shows that the term has a leader,
-    /// whose configurations may have shrunk until the votes of the losing side are a quorum.
+    /// Becomes leader if an election quorum has voted for this replica, unless its log holds an
+    /// entry of the current term.
+    ///
+    /// Such an entry was pulled from a voter, and proves that the term already has a leader. That
+    /// leader may have removed so many voters that the votes for this losing candidate form a
+    /// quorum of the smaller configuration.
     fn tally(&mut self, effects: &mut Effects<Self>) {
         if let Role::Candidate { votes, .. } = self.role
             && self.log.end().term < self.term

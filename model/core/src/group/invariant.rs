@@ -1,8 +1,8 @@
 //! Raft's invariants as executable predicates.
 //!
-//! Those about one replica run in the checker and in the server's debug build. Those about the
-//! group need every replica and the history of commits, so they run in the checker and the
-//! simulator.
+//! The predicates about a single replica run in the model checker and in the server's debug build.
+//! The predicates about the whole group need every replica and the history of commits, so they run
+//! in the model checker and the simulator.
 //!
 //! | predicate | name | source |
 //! |---|---|---|
@@ -34,7 +34,7 @@ pub struct Committed<C> {
 ///
 /// # Errors
 ///
-/// The name of the broken invariant.
+/// Returns the name of the violated invariant.
 pub fn replica_is_sound<C: Clone + Debug + Eq + Ord + Hash>(
     replica: &Group<C>,
 ) -> Result<(), &'static str> {
@@ -55,12 +55,15 @@ pub fn replica_is_sound<C: Clone + Debug + Eq + Ord + Hash>(
     checks.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, name)| Err(name))
 }
 
-/// While a snapshot is installed the log begins beyond the state.
+/// Checks that only durable entries are applied. A replica that is installing a snapshot is exempt,
+/// because its log starts beyond its state.
 fn applied_is_durable<C: Clone + Debug + Eq + Ord + Hash>(replica: &Group<C>) -> bool {
     replica.is_installing() || replica.applying <= replica.durable_end()
 }
 
-/// While a snapshot is installed the log is ahead of the state.
+/// Checks that only the payloads of applied entries are released. Log replicas are exempt because
+/// they apply nothing. So is a replica that is installing a snapshot, because its log is ahead of
+/// its state.
 fn released_is_applied<C: Clone + Debug + Eq + Ord + Hash>(replica: &Group<C>) -> bool {
     let has_no_state = replica.is_installing() || replica.is_log_replica();
     has_no_state || replica.log.released() <= replica.applying
@@ -86,19 +89,20 @@ fn progress_is_within_log<C: Clone>(replica: &Group<C>) -> bool {
     }
 }
 
-/// `MEMBER-1`, of a leader that knows what is committed.
+/// Checks `MEMBER-1`: a leader that has committed an entry of its own term has at most one
+/// uncommitted configuration.
 fn one_change_at_a_time<C: Clone + Debug + Eq + Ord + Hash>(replica: &Group<C>) -> bool {
     let knows = || replica.log.term_at(replica.commit) == Some(replica.term);
     !(replica.is_leader() && knows()) || replica.log.configurations_after(replica.commit) <= 1
 }
 
-/// `PULL-1` and `PULL-2`.
+/// Checks `PULL-1` and `PULL-2`: a log replica is always a follower and applies nothing.
 fn log_replica_only_votes<C: Clone + Debug + Eq + Ord + Hash>(replica: &Group<C>) -> bool {
     let follows = matches!(replica.role, Role::Follower { .. });
     !replica.is_log_replica() || follows && replica.applying == LogIndex::ZERO
 }
 
-/// `MEMBER-4`.
+/// Checks `MEMBER-4`: a leader steps down once its own removal is committed.
 fn leader_takes_part<C: Clone + Debug + Eq + Ord + Hash>(replica: &Group<C>) -> bool {
     let outside = || !replica.voters().contains(replica.config.id);
     !(replica.is_leader() && outside() && replica.members_are_committed())
@@ -112,7 +116,7 @@ pub fn at_most_one_leader_per_term<C: Clone + Debug + Eq + Ord + Hash>(
     no_term_is_led_twice(group.iter().filter(|it| it.is_leader()).map(|leader| leader.term))
 }
 
-/// `ELECTION-1`, given the term of each leader.
+/// Checks `ELECTION-1`: no term occurs twice in `led`, which yields the term of each leader.
 #[must_use]
 pub fn no_term_is_led_twice(mut led: impl Iterator<Item = Term> + Clone) -> bool {
     core::iter::from_fn(|| Some((led.next()?, led.clone())))
@@ -163,8 +167,9 @@ pub fn logs_match<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> bool {
 /// `COMMIT-1`: a commit quorum durably holds every committed entry, and the other voters cannot elect a
 /// leader.
 ///
-/// The first half shares its definition of a quorum with the code that it checks. The second half follows from
-/// the first only if the quorums intersect, so it catches a wrong definition.
+/// The first condition uses the same definition of a quorum as the code under test. The second
+/// condition follows from the first only if the quorums intersect, so it catches a wrong
+/// definition.
 #[must_use]
 pub fn committed_are_durable<C: Clone + Eq, L: Borrow<Log<C>>>(
     committed: &[Committed<C>],
@@ -188,7 +193,8 @@ pub fn leader_is_complete<C: Clone + Eq>(
     holds(log, &committed[..earlier])
 }
 
-/// `COMMIT-3`: the entries that a replica considers committed are the ones that were committed.
+/// `COMMIT-3`: the entries that a replica considers committed match the group's history of
+/// committed entries.
 #[must_use]
 pub fn commits_agree<C: Clone + Eq>(
     committed: &[Committed<C>],

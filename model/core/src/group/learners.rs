@@ -1,8 +1,10 @@
-//! Lasting learners: replicas that receive the log for as long as the driver wishes, and never vote.
+//! Lasting learners: permanent non-voting replicas, which receive the log for as long as the driver
+//! lists them.
 //!
-//! They are in no configuration, so elections and commits do not depend on them. The driver keeps the list in its
-//! replicated state, and gives it to each new leader. To the leader, a lasting learner is a peer that is neither a voter
-//! nor being added. [`Change::Add`](super::Change::Add) promotes one like any other learner.
+//! Lasting learners are not part of any configuration, so elections and commits do not depend on
+//! them. The driver keeps their list in its replicated state, and gives it to each new leader. To
+//! the leader, a lasting learner is a peer that is neither a voter nor being added.
+//! [`Change::Add`](super::Change::Add) promotes a lasting learner like any other learner.
 //!
 //! Source: Ongaro's dissertation (2014), section 4.2.1, which uses non-voting members only to catch up.
 //!
@@ -21,7 +23,8 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// The replicas that receive this leader's log and are not about to vote.
+    /// Returns the replicas that receive this leader's log and are neither voters nor being added
+    /// as voters.
     #[must_use]
     pub fn lasting_learners(&self) -> ReplicaSet {
         let Role::Leader(leader) = &self.role else { return ReplicaSet::default() };
@@ -30,9 +33,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         peers.filter(|&peer| !voters.contains(peer) && promoted != Some(peer)).collect()
     }
 
-    /// Has this leader replicate to exactly these lasting learners, and returns whether that changed anything. Voters
-    /// and the replica that is being added are ignored. A replica that does not lead does nothing, so the driver
-    /// repeats the call after each election.
+    /// Sets the lasting learners that this leader replicates to, and returns whether the set
+    /// changed. Voters and the replica that is being added are ignored in `wanted`. The call does
+    /// nothing on a replica that is not the leader, so the driver repeats it after each election.
     pub fn set_lasting_learners(
         &mut self,
         wanted: ReplicaSet,
@@ -57,7 +60,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         true
     }
 
-    /// Whether this replica is a voter, or would be one again if the latest configuration were undone.
+    /// Returns whether this replica is a voter, or would become one again if the latest
+    /// configuration, still uncommitted, were rolled back.
     #[must_use]
     pub fn may_be_voter(&self) -> bool {
         let before = self.log.members_at(self.members_index().previous());
@@ -66,8 +70,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.voters().contains(self.config.id) || is_undecided
     }
 
-    /// The entry after which this leader keeps its log for a lasting learner (`LEARNER-2`). It keeps nothing for a
-    /// learner that has not answered yet, or that needs entries which are trimmed already.
+    /// Returns the index after which this leader keeps its log for a lasting learner (`LEARNER-2`).
+    /// Returns `None` if the learner has not answered yet, or needs entries that are already
+    /// trimmed.
     #[must_use]
     pub fn log_reserved_for(&self, learner: ReplicaId) -> Option<LogIndex> {
         let needed = self.progress(learner)?.needs_log_after();

@@ -1,19 +1,21 @@
 //! Leader leases and check-quorum. A lease lets the leader serve reads without a read-index round.
 //!
-//! A replica that confirms a round promises to withhold its vote for a while, by its own clock. Once a
-//! commit quorum has confirmed, the leader holds a lease for a shorter while, by *its* clock, counted from
-//! when it *sent* the round, which was before any of the promises. Clocks need not agree. Only their
+//! A replica that confirms a round promises to withhold its vote for a fixed time, measured on its
+//! own clock. Once a commit quorum has confirmed the round, the leader holds a lease for a shorter
+//! time, measured on the leader's clock. The lease is counted from when the leader *sent* the
+//! round, which was before any of the promises were made. The clocks need not agree. Only their
 //! drift must be bounded: see [`super::Lease::wait`].
 //!
-//! A new leader needs the votes of an election quorum, and so of a replica that has waited. Every earlier
-//! lease has therefore expired when it is elected. The promise is not persisted: a replica that restarts
-//! waits as if it had just made one.
+//! A new leader needs the votes of an election quorum, and that quorum includes a replica that has
+//! waited out its promise. Every earlier lease has therefore expired by the time a new leader is
+//! elected. The promise is not persisted: a replica that restarts waits as if it had just made a
+//! promise.
 //!
 //! Source: Ongaro's dissertation, section 6.4.1; Gray & Cheriton 1989 (leases); `DynamoDB` 2022,
 //! section 4 (a leader renews its lease; a new one waits until the old has expired).
 //!
-//! Differences from the source: the voters wait, not the new leader. A waiting replica ignores a vote
-//! request without adopting its term.
+//! Differences from the source: the voters, and not the new leader, wait for the old lease to
+//! expire. A waiting replica ignores a vote request without adopting its term.
 //!
 //! * `LEASE-1` while a lease holds, no replica leads a later term.
 //! * `LEASE-2` a lease is checked against a clock reading taken after the read arrived.
@@ -34,9 +36,10 @@ use core::hash::Hash;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Tenure {
-    /// The leader serves reads locally until then.
+    /// The end of the lease. Until then the leader serves reads locally.
     pub(super) lease_until: Deadline,
-    /// A `TimeoutNow` was sent, so there is no lease for the rest of this term.
+    /// Whether the leader has sent a `TimeoutNow`. If so, it holds no lease for the rest of this
+    /// term.
     pub(super) lease_given_up: bool,
     /// The peers that have answered since the check-quorum timer was last reset.
     pub(super) heard: ReplicaSet,
@@ -86,15 +89,16 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         lease.map_or(Deadline::OVER, |lease| Deadline::after(self.time.now, lease.span))
     }
 
-    /// A commit quorum has confirmed a round.
+    /// Extends the lease to `until`, after a commit quorum has confirmed a round.
     pub(super) fn extend_lease(&mut self, until: Deadline) {
         if let Role::Leader(leader) = &mut self.role {
             leader.tenure.lease_until = leader.tenure.lease_until.max(until);
         }
     }
 
-    /// Ends the lease at a configuration change. The new quorum has promised nothing yet, and
-    /// after a further change it may be disjoint from the one that did (`LEASE-3`).
+    /// Ends the lease at a configuration change. The quorum of the new configuration has not
+    /// promised anything yet, and after a further change it may share no member with the quorum
+    /// that granted the lease (`LEASE-3`).
     pub(super) fn end_lease(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
             leader.tenure.lease_until = Deadline::OVER;
@@ -112,7 +116,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Whether this replica alone is less than a commit quorum.
+    /// Returns whether a commit quorum needs at least one replica other than this one.
     #[must_use]
     pub fn needs_peers_to_commit(&self) -> bool {
         !Quorum::Commit.is_met(ReplicaSet::default().with(self.config.id), self.voters())
@@ -141,8 +145,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Check-quorum: a leader that has not heard from a commit quorum steps down. Its clients stop
-    /// waiting, and the peers that still receive its heartbeats are free to elect another.
+    /// Steps down if this leader has not heard from a commit quorum in time (check-quorum). Its
+    /// clients then stop waiting, and peers that could still receive its heartbeats become free to
+    /// elect another leader.
     pub(super) fn on_quorum_timeout(&mut self, effects: &mut Effects<Self>) {
         if self.is_leader() {
             self.follow(None, effects);

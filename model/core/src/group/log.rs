@@ -1,8 +1,10 @@
-//! The Raft log in memory: its whole *shape*, and only the payloads that are still needed.
+//! The Raft log in memory. It holds the *shape* of the whole log, but only the payloads that are
+//! still needed.
 //!
-//! The shape is the runs of equal terms, a few numbers however long the log is. It decides votes
-//! and conflicts. Payloads are kept from the first entry that this replica has not applied;
-//! older ones are in the state machine, and on disk for peers that lag.
+//! The shape is the list of runs of entries with the same term. It takes only a few numbers however
+//! long the log is, and is enough to decide votes and to detect conflicts. Payloads are kept from
+//! the first entry that this replica has not applied. Older payloads are *released*: the state
+//! machine has applied them, and lagging peers are served from the disk.
 //!
 //! ```text
 //! index      1   2   3   4   5   6   7
@@ -27,17 +29,17 @@ use crate::ids::{LogEnd, LogIndex, ReplicaId, Term};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-/// One entry: the term of the leader that appended it, and what it carries.
+/// A log entry: a payload, and the term of the leader that appended it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entry<C> {
-    /// The term in which a leader created it.
+    /// The term in which a leader created the entry.
     pub term: Term,
-    /// What it carries.
+    /// The content of the entry.
     pub payload: Payload<C>,
 }
 
-/// What an entry carries.
+/// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Payload<C> {
@@ -67,7 +69,7 @@ impl<C> Entry<C> {
     }
 }
 
-/// A stretch of entries of one term.
+/// A maximal sequence of consecutive entries with the same term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Run {
@@ -83,7 +85,7 @@ struct Run {
 pub struct Log<C> {
     /// The last trimmed entry. The state covers the log up to it.
     start: LogEnd,
-    /// Invariant: `LOG-2`.
+    /// The runs of the untrimmed entries, in order. Invariant: `LOG-2`.
     runs: Vec<Run>,
     /// Payloads up to and including this index are not held.
     released: LogIndex,
@@ -214,13 +216,15 @@ impl<C: Clone> Log<C> {
         Some(Entry { term: self.run_at(index).term, payload })
     }
 
-    /// The entries after `after`, at most `count_max` of them. All must be held.
+    /// Returns up to `count_max` entries that follow `after`. Their payloads must not have been
+    /// released.
     #[must_use]
     pub fn entries_after(&self, after: LogIndex, count_max: u64) -> Vec<Entry<C>> {
         self.iter_after(after, count_max).collect()
     }
 
-    /// The same, one by one.
+    /// Iterates over up to `count_max` entries that follow `after`. Their payloads must not have
+    /// been released.
     pub(super) fn iter_after(
         &self,
         after: LogIndex,
@@ -230,13 +234,14 @@ impl<C: Clone> Log<C> {
         (after.0 + 1..=last.0).filter_map(|index| self.entry(LogIndex(index)))
     }
 
-    /// The newest configuration among the entries, and where it is.
+    /// Returns the newest configuration in the log, with its index.
     #[must_use]
     pub fn members(&self) -> Option<(LogIndex, Membership)> {
         self.members.last().copied()
     }
 
-    /// The configuration in effect at `index` and its own index, if it came from this log.
+    /// Returns the configuration in effect at `index`, with the index of its entry, or `None` if
+    /// the log has no configuration up to there.
     #[must_use]
     pub fn members_at(&self, index: LogIndex) -> Option<(LogIndex, Membership)> {
         let upto = self.members.partition_point(|(at, _)| *at <= index);
@@ -253,7 +258,7 @@ impl<C: Clone> Log<C> {
     ///
     /// # Panics
     ///
-    /// If its term is below that of the last entry (`LOG-1`).
+    /// Panics if the entry's term is below that of the last entry (`LOG-1`).
     pub fn append(&mut self, entry: Entry<C>) {
         let end = self.end();
         assert!(end.term <= entry.term, "LOG-1: term {} after {}", entry.term.0, end.term.0);
@@ -271,7 +276,8 @@ impl<C: Clone> Log<C> {
     ///
     /// # Panics
     ///
-    /// If that would remove an entry whose payload is no longer held: such entries are applied.
+    /// Panics if an entry to be removed has a released payload, because such an entry is already
+    /// applied.
     pub fn truncate(&mut self, after: LogIndex) {
         assert!(after >= self.released, "LOG-3: entry {} is applied", after.0 + 1);
         if after >= self.last() {
@@ -297,12 +303,12 @@ impl<C: Clone> Log<C> {
         }
     }
 
-    /// Forgets the entries up to and including `upto`, their shape too. The configuration in effect
-    /// there stays.
+    /// Removes the entries up to and including `upto`, including their part of the shape. The
+    /// configuration in effect at `upto` is kept.
     ///
     /// # Panics
     ///
-    /// If their payloads are still held, or they are not in the log.
+    /// Panics if the payload at `upto` has not been released, or if `upto` is not in the log.
     pub fn trim(&mut self, upto: LogIndex) {
         assert!(upto <= self.released, "LOG-3: trimming {} of {}", upto.0, self.released.0);
         let term = self.term_at(upto).expect("LOG-2: what is trimmed is in the log");

@@ -1,13 +1,14 @@
 //! Log replicas (witnesses): voters that hold a log and no state (`DynamoDB` 2022, section 5; the
 //! acceptors of Paxos).
 //!
-//! A log replica makes a group durable again within seconds, because it copies no tree. It votes, and
-//! its durable copies count, but it never leads and never answers a read.
+//! A log replica restores a group's redundancy within seconds, because it does not have to copy the
+//! stored data. It votes, and its durable entries count toward a commit, but it never leads and
+//! never answers a read.
 //!
-//! That alone could deadlock: the most up-to-date log may be on a log replica, which cannot lead
-//! and will not vote for any other. So a candidate that is refused because its log is behind
-//! *pulls* the missing entries from the voter that refused, and campaigns again when its timer
-//! fires.
+//! Without a further rule, such a group could deadlock: the most up-to-date log may be on a log
+//! replica, which cannot lead and will not vote for a candidate with an older log. So a candidate
+//! that is refused because its log is behind *pulls* the missing entries from the voter that
+//! refused, and campaigns again when its timer fires.
 //!
 //! ```text
 //! candidate (log 1 2)      RequestVote   -->   log replica (log 1 2 3)
@@ -18,18 +19,21 @@
 //!                          <--   Vote
 //! ```
 //!
-//! Pulling is safe under six conditions, each of which a mutant breaks:
-//! 1. It goes only towards a log that is *later*, by last term and then length.
-//! 2. It begins at an entry that both hold with one term: the last one known to be committed. (The
-//!    candidate's last entry would not do, because no other log may hold it.)
+//! Pulling is safe under six conditions. For each condition, a mutant of the code breaks it to show
+//! that it is needed.
+//! 1. A candidate pulls only from a log that is more up to date than its own, by last term and then
+//!    length.
+//! 2. The pull starts at an entry that both logs hold with the same term: the last entry that the
+//!    candidate knows to be committed. (The candidate's last entry would not do, because it may be
+//!    in no other log.)
 //! 3. Conflicting entries are truncated in the same I/O, and matching entries are kept.
-//! 4. Pulled entries keep their terms, and are never acknowledged to a leader of those.
+//! 4. Pulled entries keep their terms, and are never acknowledged to a leader of those terms.
 //! 5. Votes compare the log as it is in memory, pulled entries included.
 //! 6. A candidate that has pulled an entry of its own term does not lead that term.
 //!
 //! Source: Ongaro & Ousterhout 2014, section 5.4.1, for the comparison of logs; Lamport 1998, for
-//! taking over what the promise quorum holds. Differences from both: entries are pulled before the
-//! election and not within it, so a leader still never changes its own log.
+//! adopting the values that the promise quorum holds. Unlike in both sources, entries are pulled
+//! before the election that the candidate wins, so a leader still never overwrites its own log.
 //!
 //! Invariants:
 //! * `PULL-1` a log replica never leads or campaigns.
@@ -49,7 +53,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.config.log_replicas.contains(self.config.id)
     }
 
-    /// Up to where this replica may be told [`super::Told::Applied`].
+    /// Returns the highest index that the driver may report in [`super::Told::Applied`].
     #[must_use]
     pub fn releasable(&self) -> LogIndex {
         if self.is_log_replica() { self.commit.min(self.disk.end()) } else { self.applying }
@@ -70,8 +74,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         end > self.log.end()
     }
 
-    /// If the voter that refused has a more up-to-date log, pulls the entries after our commit
-    /// index. Every log that holds all committed entries holds that one.
+    /// Handles a refused vote. If the voter has a more up-to-date log, pulls the entries after our
+    /// commit index. The entry at that index is a safe starting point, because every log that holds
+    /// all committed entries holds it.
     pub(super) fn on_refused(
         &mut self,
         from: ReplicaId,
@@ -79,8 +84,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects: &mut Effects<Self>,
     ) {
         if self.is_asking() && self.is_later_than_ours(log_end) {
-            // Only candidates pull. Do not wait for a majority: the missing entries may change the
-            // members.
+            // Only a candidate may pull, so end the pre-vote and campaign at once. Do not wait for
+            // a majority of pre-votes, because the missing entries may change the membership.
             return self.campaign(Campaign::Timeout, effects);
         }
         if matches!(self.role, Role::Candidate { .. })
@@ -92,8 +97,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     }
 
     /// Sends a candidate the entries that follow `after`, if our log holds that entry. If our log
-    /// starts later, sends from its start: the candidate may hold that entry without knowing that
-    /// it is committed.
+    /// starts later, sends the entries from its start, because the candidate may hold our start
+    /// entry without knowing that it is committed.
     pub(super) fn on_pull(&mut self, from: ReplicaId, after: LogEnd, effects: &mut Effects<Self>) {
         let prev = if after.index < self.log.start().index { self.log.start() } else { after };
         if self.log.term_at(prev.index) != Some(prev.term) || prev.index == self.log.last() {
@@ -103,7 +108,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if prev.index < self.log.released() {
             let last = LogIndex(prev.index.0.saturating_add(count)).min(self.log.released());
             let last = self.log_end_at(last);
-            // A storage replica that is this far ahead can simply become leader itself.
+            // The entries must be read from disk. Only a log replica does that, because a storage
+            // replica that is this far ahead can simply become leader itself.
             if self.is_log_replica() {
                 effects.push(Effect::Ask(Ask::SendPulled { to: from, term, prev, last, log_end }));
             }
@@ -112,18 +118,18 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         let entries = self.log.entries_after(prev.index, count);
         // Entries that fit in our memory fit in the candidate's, so it need not apply them yet.
         let pulled = Message::Pulled { term, prev, entries, log_end, commit: LogIndex::ZERO };
-        // This is no acknowledgement, so it need not wait for our disk. The candidate syncs its
-        // own.
+        // This message acknowledges nothing, so it need not wait for our disk. The candidate syncs
+        // the entries to its own disk.
         effects.send(from, pulled, IoNumber::NONE);
     }
 
-    /// Takes pulled entries if the voter's whole log, which ends at `log_end`, is more up to date
-    /// than ours. If more follow, requests them and extends the election. Applies what is
-    /// committed, because the log may not fit in memory.
+    /// Appends pulled entries if the voter's whole log, which ends at `log_end`, is more up to date
+    /// than ours. If more entries follow, requests them and resets the election timer. Committed
+    /// entries are applied right away, because the whole log may not fit in memory.
     ///
-    /// Between two such messages our log may be less up to date than before. That is safe: the
-    /// voter's log holds every committed entry, so an entry that conflicts with it is not committed
-    /// and never will be.
+    /// Between two `Pulled` messages, our log may be less up to date than it was before the pull.
+    /// That is safe: the voter's log holds every committed entry, so an entry that conflicts with
+    /// it is not committed and never will be.
     pub(super) fn on_pulled(
         &mut self,
         from: ReplicaId,
@@ -149,7 +155,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Requests more entries once the earlier ones are durable, which provides backpressure.
+    /// Requests more entries. The request is sent only once the earlier entries are durable, which
+    /// provides backpressure.
     fn pull(&self, from: ReplicaId, after: LogEnd, effects: &mut Effects<Self>) {
         effects.send(from, Message::Pull { term: self.term, after }, self.disk.everything());
     }

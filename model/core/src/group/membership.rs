@@ -4,24 +4,28 @@
 //! is undone if the entry is truncated. Two configurations that differ by one replica have quorums
 //! that intersect (`QUORUM-1`), so no joint consensus is needed.
 //!
-//! * A new replica is first a *learner*: it receives the log but does not count. It is promoted to a
-//!   voter once its durable log holds every committed entry. Only the leader knows of the learner.
-//! * Removing the learner cancels the add. Repeating the add waits for the one in progress.
-//! * A leader starts no change before it has committed an entry of its own term and the current
-//!   configuration. Without the first condition two leaders may build on the same old configuration,
-//!   and their quorums need not overlap (Ongaro, "bug in single-server membership changes",
-//!   raft-dev, 10 July 2015).
-//! * A leader that removes itself leads until that is committed, without counting itself.
-//! * A replica outside its own latest configuration campaigns only while that configuration may still
-//!   be undone (section 4.2.2, figure 4.6).
+//! * A new replica starts as a *learner*: it receives the log but does not count toward any quorum.
+//!   It is promoted to a voter once its durable log holds every committed entry. Only the leader
+//!   keeps track of the learner.
+//! * Removing the learner cancels the add. A repeated request for the same add waits for the add in
+//!   progress.
+//! * A leader starts a change only after it has committed both an entry of its own term and the
+//!   current configuration. Without the first condition, two leaders could make different changes
+//!   to the same old configuration, and their quorums might not overlap (Ongaro, "bug in
+//!   single-server membership changes", raft-dev, 10 July 2015).
+//! * A leader that removes itself keeps leading until the removal is committed, but does not count
+//!   itself in quorums.
+//! * A replica that is not in its own latest configuration campaigns only while that configuration
+//!   may still be rolled back (section 4.2.2, figure 4.6).
 //!
 //! Differences from the source:
-//! * No clock keeps a removed replica from disrupting the group (section 4.2.3). A replica that holds
-//!   the entry that removed it ignores its vote requests, because its log is shorter.
-//! * The learner must hold every committed entry, not just be close. Likewise, no replica is removed
-//!   while too few of the others hold them. Under steady writes that moment may never come by itself,
-//!   so a driver pauses writes briefly.
-//! * The id of a removed replica is not reused while any log names it. The driver must ensure that.
+//! * Protection against a disruptive removed replica (section 4.2.3) does not rely on a clock. A
+//!   replica that holds the removal entry ignores the removed replica's vote requests, because the
+//!   removed replica's log is shorter.
+//! * The learner must hold every committed entry; being nearly caught up is not enough. Likewise, a
+//!   replica is not removed while too few of the remaining voters hold every committed entry. Under
+//!   a steady write load these conditions may never be met, so the driver pauses writes briefly.
+//! * The driver must not reuse the id of a removed replica while any log still contains that id.
 //!
 //! Invariants:
 //! * `MEMBER-1` a leader has at most one uncommitted configuration.
@@ -44,7 +48,7 @@ use core::hash::Hash;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Membership {
-    /// The replicas that vote and count towards commits.
+    /// The replicas that vote and count toward commits.
     pub voters: ReplicaSet,
     /// The voters that hold only a log (witnesses).
     pub log_replicas: ReplicaSet,
@@ -58,13 +62,13 @@ pub enum Change {
     Add(ReplicaId),
     /// Adds a log replica. It is a learner until it holds the leader's log.
     AddLog(ReplicaId),
-    /// Removes a voter. Naming the learner cancels its add.
+    /// Removes a voter. If the id is that of the learner, cancels the add instead.
     Remove(ReplicaId),
 }
 
 impl Change {
-    /// The configuration after this change. `None` if it changes nothing or leaves no storage
-    /// replica.
+    /// Returns the configuration after this change, or `None` if the change has no effect or would
+    /// leave no storage replica.
     #[must_use]
     pub fn applied_to(self, members: Membership) -> Option<Membership> {
         let Membership { voters, log_replicas } = members;
@@ -78,7 +82,8 @@ impl Change {
                 Membership { voters: voters.without(id), log_replicas: log_replicas.without(id) }
             }
         };
-        // Some member must be able to lead, and a replica never changes its kind.
+        // At least one voter must be able to lead. Adding an existing voter is refused, because a
+        // replica never changes its kind.
         let known = |id| voters.contains(id);
         let same_kind = match self {
             Self::Add(id) | Self::AddLog(id) => !known(id),
@@ -96,7 +101,8 @@ pub enum ChangeRefusal {
     NothingCommitted,
     /// Another change is in progress. Retry.
     AnotherChange,
-    /// The group is that way already, no storage replica would be left, or the add was cancelled.
+    /// The change has no effect on the configuration, it would leave no storage replica, or the add
+    /// was canceled.
     NoChange,
     /// Too few of the remaining voters hold every committed entry. Retry.
     TooFewCopies,
@@ -106,7 +112,7 @@ pub enum ChangeRefusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Learner {
-    /// The request that ends when its promotion is applied.
+    /// The request to answer when the learner's promotion is applied.
     pub(super) id: RequestId,
     /// The requested change.
     pub(super) change: Change,
@@ -115,7 +121,7 @@ pub(super) struct Learner {
 }
 
 impl Membership {
-    /// The voters that hold a state as well as a log.
+    /// Returns the storage replicas: the voters that hold the state as well as the log.
     #[must_use]
     pub fn storage_voters(self) -> ReplicaSet {
         self.log_replicas.iter().fold(self.voters, ReplicaSet::without)
@@ -154,7 +160,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.log.members().map_or_else(|| self.config.first_members(), |(_, members)| members)
     }
 
-    /// The voters that hold a state as well as a log.
+    /// Returns the storage replicas: the voters that hold the state as well as the log.
     pub(super) fn storage_voters(&self) -> ReplicaSet {
         self.members().storage_voters()
     }
@@ -184,7 +190,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         takes_part && !self.is_log_replica()
     }
 
-    /// The same as [`Group::learner`].
+    /// Returns the replica that this leader is adding. This is an alias of [`Group::learner`].
     #[must_use]
     pub fn newcomer(&self) -> Option<ReplicaId> {
         self.learner()
@@ -199,8 +205,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Whether to handle a message at all. A sender outside our configuration may be legitimate,
-    /// because its log may hold a configuration that ours lacks.
+    /// Returns whether `message` should be handled at all. A sender outside our configuration may
+    /// be legitimate, because its log may hold a configuration that ours lacks.
     pub(super) fn listens_to(&self, from: ReplicaId, message: &Message<C>) -> bool {
         if from == self.config.id || from.0 >= ReplicaSet::IDS {
             return false; // Not from a correct peer.
@@ -236,8 +242,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Handles a request for a membership change.
     pub(super) fn on_change(&mut self, id: RequestId, change: Change, effects: &mut Effects<Self>) {
-        // A change is refused like a write during a leadership transfer, because its entry would
-        // leave the target behind (`TRANSFER-1`).
+        // During a leadership transfer, refuse a change just like a write. The new entry would make
+        // the target's log fall behind again (`TRANSFER-1`).
         if let Some(target) = self.gives_way_to() {
             let answer = Answer::NotLeader { leader: Some(target) };
             effects.push(Effect::Answer { id, answer, after: IoNumber::NONE });
@@ -245,7 +251,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         if let Role::Leader(Leader { learner: Some(learner), .. }) = &mut self.role {
             if change == learner.change {
-                // The add goes on, and its outcome is reported to the latest request.
+                // The add continues. Its outcome goes to the new request, and the earlier request
+                // is answered as unknown.
                 let id = core::mem::replace(&mut learner.id, id);
                 effects.push(Effect::Answer { id, answer: Answer::Unknown, after: IoNumber::NONE });
                 return;
@@ -271,8 +278,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.is_leader() && self.refuses(change) == Some(ChangeRefusal::TooFewCopies)
     }
 
-    /// Drops the learner (`MEMBER-5`). The request `id` ends like any other change, when an entry with
-    /// the resulting configuration is applied. That configuration is the current one.
+    /// Cancels the add in progress and drops its learner (`MEMBER-5`). Appends the current
+    /// configuration again, so that the request `id` is answered like any other change, when its
+    /// entry is applied.
     fn cancel_add(&mut self, id: RequestId, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(learner) = leader.learner.take() else { return };
@@ -284,7 +292,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.trim_all(effects);
     }
 
-    /// Why this leader would refuse `change` now, if it would.
+    /// Returns the reason why this leader would refuse `change` now, or `None` if it would accept
+    /// the change.
     fn refuses(&self, change: Change) -> Option<ChangeRefusal> {
         if self.log.term_at(self.commit) != Some(self.term) {
             Some(ChangeRefusal::NothingCommitted)
@@ -301,15 +310,16 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Whether `members` hold enough copies without any other replica. A log replica acknowledges
-    /// the entries before the start of its log without holding them, so the storage replicas must
-    /// also suffice on their own.
+    /// Returns whether `members` would still hold enough copies of the committed entries after a
+    /// removal. The storage replicas must also hold enough copies on their own, because a log
+    /// replica acknowledges the entries before the start of its log without holding them.
     fn may_be_left(&self, members: Membership) -> bool {
         let storage = Membership { voters: members.storage_voters(), ..members };
         self.holds_enough(members) && self.holds_enough(storage)
     }
 
-    /// Whether a commit quorum of this configuration durably holds what is committed (`MEMBER-2`).
+    /// Returns whether a commit quorum of `members` durably holds every committed entry
+    /// (`MEMBER-2`).
     fn holds_enough(&self, members: Membership) -> bool {
         let own = self.disk.end();
         let Role::Leader(leader) = &self.role else { return false };
@@ -338,8 +348,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Promotes the learner once it, and a commit quorum of the new configuration, hold every committed
-    /// entry. The promotion waits during a leadership transfer (`TRANSFER-1`).
+    /// Promotes the learner once both the learner and a commit quorum of the new configuration hold
+    /// every committed entry. The promotion is postponed during a leadership transfer
+    /// (`TRANSFER-1`).
     pub(super) fn promote_learner(&mut self, effects: &mut Effects<Self>) {
         if self.gives_way_to().is_some() {
             return;

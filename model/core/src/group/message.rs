@@ -16,14 +16,15 @@ pub enum Message<C> {
     RequestVote {
         /// The candidate's term.
         term: Term,
-        /// Where the candidate's log ends.
+        /// The index and term of the candidate's last entry.
         log_end: LogEnd,
-        /// The election is part of a leadership transfer, so the old leader has given up its lease.
+        /// Whether the election is part of a leadership transfer, in which case the old leader has
+        /// given up its lease.
         by_transfer: bool,
     },
     /// A granted vote.
     Vote {
-        /// The term voted in.
+        /// The term in which the vote is cast.
         term: Term,
     },
     /// Raft's `AppendEntries`: the leader's log continues with `entries` after `prev`.
@@ -32,7 +33,7 @@ pub enum Message<C> {
         term: Term,
         /// The entry before the first of `entries`.
         prev: LogEnd,
-        /// Empty in a heartbeat or a probe.
+        /// The entries to append. The list is empty in a heartbeat, and may be empty in a probe.
         entries: Vec<Entry<C>>,
         /// The leader's commit index.
         commit: LogIndex,
@@ -42,7 +43,7 @@ pub enum Message<C> {
     Appended {
         /// The leader's term.
         term: Term,
-        /// The last entry that the append verified.
+        /// The last index at which the append showed the two logs to match.
         matched: LogIndex,
     },
     /// The rejection of an append: the sender does not hold the entry `prev`.
@@ -51,7 +52,7 @@ pub enum Message<C> {
         term: Term,
         /// The `prev.index` of the rejected append.
         prev: LogIndex,
-        /// Below `prev`: the latest entry that may match.
+        /// The latest index at which the two logs may still match. It is below `prev`.
         hint: LogIndex,
     },
     /// A read-index or lease round: the leader asks whether it still leads.
@@ -59,32 +60,33 @@ pub enum Message<C> {
     Confirm {
         /// The leader's term.
         term: Term,
-        /// Counts the leader's rounds in its term, from 1.
+        /// The number of the round, counted from 1 in each term.
         round: u64,
     },
-    /// The answer to [`Message::Confirm`]: when it arrived, the sender knew of no term above
-    /// `term`.
+    /// The answer to [`Message::Confirm`]. It states that the sender had seen no term above `term`
+    /// when the request arrived.
     Confirmed {
         /// The leader's term.
         term: Term,
-        /// The round.
+        /// The number of the round that is confirmed.
         round: u64,
     },
-    /// A pre-vote request: the sender has lost the leader of `term` and asks whether it could win
-    /// an election.
+    /// A pre-vote request: the sender has stopped hearing from the leader of `term`, and asks
+    /// whether it could win an election.
     RequestPreVote {
         /// The sender's term.
         term: Term,
-        /// Counts the sender's pre-votes in its term, from 1.
+        /// The number of the pre-vote, counted from 1 in each term.
         poll: u64,
         /// Where the sender's log ends.
         log_end: LogEnd,
     },
-    /// A granted pre-vote: the sender has lost the leader too, and would vote for the requester.
+    /// A granted pre-vote: the sender has also stopped hearing from the leader, and would vote for
+    /// the requester.
     PreVote {
-        /// The term of both.
+        /// The current term of both the sender and the requester.
         term: Term,
-        /// The poll.
+        /// The number of the pre-vote that is granted.
         poll: u64,
     },
     /// Raft's `TimeoutNow`, which ends a leadership transfer: the receiver holds the whole log and
@@ -99,18 +101,18 @@ pub enum Message<C> {
         /// The sender's term.
         term: Term,
     },
-    /// A follower's storage durably holds the state up to `index`.
+    /// A follower's report that its storage durably holds the state up to `index`.
     Checkpointed {
         /// The leader's term.
         term: Term,
-        /// The last entry in the state.
+        /// The last entry that the checkpoint includes.
         index: LogIndex,
     },
     /// Log compaction: enough storage voters have checkpointed `end`, so logs may be trimmed up to it.
     Trim {
         /// The leader's term.
         term: Term,
-        /// The last entry that logs need not hold.
+        /// The last entry that may be trimmed.
         end: LogEnd,
     },
     /// One chunk of Raft's `InstallSnapshot`, for a peer whose next entry was trimmed.
@@ -118,22 +120,22 @@ pub enum Message<C> {
     SnapshotPart {
         /// The leader's term.
         term: Term,
-        /// Which state.
+        /// The snapshot that the part belongs to.
         mark: SnapshotMark,
-        /// Counts the parts from 0.
+        /// The number of the part, counted from 0.
         part: u32,
-        /// Whether it is the last one.
+        /// Whether this is the last part of the snapshot.
         last: bool,
-        /// What it holds, in the state machine's own form.
+        /// The data of the part, in a format that the state machine defines.
         content: Vec<C>,
     },
     /// The acknowledgement of a snapshot part: the sender has staged the first `parts` parts.
     Staged {
         /// The leader's term.
         term: Term,
-        /// The last entry in that state.
+        /// The last entry that the snapshot includes.
         end: LogIndex,
-        /// How many parts, from the first on.
+        /// The number of consecutive parts that are staged, starting with the first.
         parts: u32,
     },
     /// A refused vote or pre-vote, in a group with log replicas. The candidate may pull from the
@@ -148,21 +150,22 @@ pub enum Message<C> {
     Pull {
         /// The candidate's term.
         term: Term,
-        /// An entry that both must hold: the last one that the candidate knows to be committed, or
-        /// that it was given.
+        /// An entry that both logs must hold: the last entry that the candidate knows to be
+        /// committed, or the last entry that it has pulled.
         after: LogEnd,
     },
-    /// The answer to [`Message::Pull`]. The sender is no leader, and the entries keep their terms.
+    /// The answer to [`Message::Pull`]. Unlike an append, it does not make the sender the leader.
+    /// The entries keep their terms.
     Pulled {
         /// The candidate's term.
         term: Term,
         /// The entry before the first of `entries`.
         prev: LogEnd,
-        /// Not empty, and no more than an append may carry.
+        /// The pulled entries: at least one, and no more than an append may carry.
         entries: Vec<Entry<C>>,
-        /// Where the whole log ends.
+        /// The index and term of the last entry in the sender's whole log.
         log_end: LogEnd,
-        /// It is committed at least up to here.
+        /// An index up to which the sender's log is known to be committed.
         commit: LogIndex,
     },
 }
@@ -193,12 +196,13 @@ impl<C> Message<C> {
         }
     }
 
-    /// Whether it can be sent in term 0, before any election.
+    /// Returns whether this message can be sent in term 0, before any election.
     pub(super) fn may_precede_campaigns(&self) -> bool {
         matches!(self, Self::RequestPreVote { .. } | Self::PreVote { .. })
     }
 
-    /// Whether it is a follower's reply to its leader, which counts for check-quorum.
+    /// Returns whether this message is a follower's reply to its leader. Such replies count for
+    /// check-quorum.
     pub(super) fn answers_a_leader(&self) -> bool {
         matches!(self, Self::Appended { .. } | Self::Rejected { .. } | Self::Confirmed { .. })
     }
@@ -208,34 +212,35 @@ impl<C> Message<C> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Request<C> {
-    /// Append this command, and answer with what applying it returns ([`Ask::AnswerFrom`]).
+    /// Appends a command. The answer is the result of applying it ([`Ask::AnswerFrom`]).
     Write(C),
-    /// Append these commands in order, as one I/O and one append to each peer. The request's id is
-    /// that of the first; the others have the ids that follow it, and each is answered as if it
-    /// had come alone.
+    /// Appends several commands in order, with one I/O and one append to each peer. The first
+    /// command has the request's id, and the others have the consecutive ids after it. Each command
+    /// is answered as if it had been sent alone.
     WriteAll(Vec<C>),
-    /// A linearizable read: [`Ask::ReadReady`] follows once the state machine shows every write
-    /// that was answered earlier.
+    /// A linearizable read. The replica issues [`Ask::ReadReady`] with an index that covers every
+    /// write answered before the read arrived.
     Read,
     /// An eventually consistent read, on any replica. [`Ask::ReadReady`] follows at once. The state
     /// is committed but may be stale.
     ReadEventual,
-    /// A leadership transfer to this peer. It has started if the answer is [`Answer::GivesWay`].
+    /// A leadership transfer to a peer. The answer [`Answer::GivesWay`] means that the transfer has
+    /// started.
     Transfer {
-        /// Who is to lead.
+        /// The peer that should become leader.
         to: ReplicaId,
     },
     /// A membership change. It is answered when its configuration entry is applied
     /// ([`Ask::AnswerFrom`]).
     Change(Change),
-    /// Like [`Request::ReadEventual`], but only once this entry is applied here. A client that
-    /// passes the last entry that it wrote or saw, its *session token*, gets read-your-writes and
-    /// monotonic reads on any replica (Terry et al. 1994). The host decides how long to wait for a
-    /// lagging replica.
+    /// Like [`Request::ReadEventual`], but served only once this replica has applied the given
+    /// index. A client that passes the last index that it wrote or read, its *session token*, gets
+    /// read-your-writes and monotonic reads on any replica (Terry et al. 1994). The host decides
+    /// how long to wait for a lagging replica.
     ReadAfter(LogIndex),
 }
 
-/// The outcome of a request that the state machine does not answer.
+/// The outcome of a request that Raft answers itself, without the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Answer {
@@ -244,15 +249,15 @@ pub enum Answer {
         /// The leader, if this replica knows it.
         leader: Option<ReplicaId>,
     },
-    /// The request may or may not take effect: its leader was deposed, or a repeated add took its
-    /// place.
+    /// The request may or may not take effect. Either the leader was deposed, or the request was an
+    /// add and a repeated request has replaced it.
     Unknown,
     /// A leadership transfer has started: the leader accepts no more writes, and sends `TimeoutNow`
     /// once the peer holds its whole log.
     #[doc(alias = "TransferStarted")]
     GivesWay,
-    /// The target of a transfer is no peer, another transfer is in progress, or this replica has no
-    /// state to read.
+    /// The request is refused: the target of a transfer is not a peer, another transfer is in
+    /// progress, or a read reached a replica that holds no state.
     Refused,
     /// The leader refuses the membership change. The request has no effect.
     ChangeRefused(ChangeRefusal),
@@ -281,17 +286,17 @@ pub enum Write<C> {
     Ballot {
         /// The highest term seen.
         term: Term,
-        /// The replica that got this one's vote in `term`.
+        /// The candidate that this replica voted for in `term`.
         vote: Option<ReplicaId>,
     },
     /// Truncates the log after `after` and appends `entries`, as one atomic I/O.
     Append {
-        /// The last entry that stays.
+        /// The last entry that is kept.
         after: LogIndex,
-        /// What follows it.
+        /// The entries to append after it.
         entries: Vec<Entry<C>>,
     },
-    /// Trims the front of the log. Storage holds the state up to there.
+    /// Trims the front of the log. The state machine's storage already covers the trimmed entries.
     Trim {
         /// The last entry to trim.
         upto: LogIndex,
@@ -299,18 +304,18 @@ pub enum Write<C> {
     /// Replaces the log by an empty one that starts after a snapshot. The snapshot is already
     /// staged durably, beside the state that it will replace.
     Install {
-        /// Which snapshot.
+        /// The snapshot after which the new log starts.
         mark: SnapshotMark,
     },
 }
 
-/// What the disk of a replica holds.
+/// The persistent state of a replica: its hard state and its log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Durable<C> {
     /// The highest term seen.
     pub term: Term,
-    /// The replica that got this one's vote in `term`.
+    /// The candidate that this replica voted for in `term`.
     pub vote: Option<ReplicaId>,
     /// The log. A driver may release payloads that its state machine has durably applied.
     pub log: Log<C>,
@@ -326,30 +331,30 @@ impl<C> Default for Durable<C> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[doc(alias = "HostRequest")]
 pub enum Ask<C> {
-    /// Apply the entries up to here in order, then report [`Told::Applied`]. They are committed and
-    /// durable in this replica's log.
+    /// Apply the entries up to `upto` in order, then report [`Told::Applied`]. The entries are
+    /// committed, and durable in this replica's log.
     Apply {
         /// The last entry to apply.
         upto: LogIndex,
     },
-    /// Answer the request with what applying the entry at `index` returns. Comes before the
-    /// [`Ask::Apply`] that covers `index`.
+    /// Answer the request with the result of applying the entry at `index`. This is issued before
+    /// the [`Ask::Apply`] that covers `index`.
     AnswerFrom {
         /// The request.
         id: RequestId,
-        /// Where its command is.
+        /// The index of the request's entry.
         index: LogIndex,
     },
-    /// Answer this read from the state machine, as soon as that has applied `index`.
+    /// Answer this read from the state machine, as soon as the state machine has applied `index`.
     ReadReady {
         /// The request.
         id: RequestId,
-        /// What must be applied first.
+        /// The index that must be applied before the read is served.
         index: LogIndex,
     },
-    /// Send a [`Message::Append`] whose entries this replica no longer holds in memory: read the
-    /// entries after `prev` up to `last` from the log. If the log no longer holds `prev` and
-    /// `last` with these terms, send nothing: the leader asks again.
+    /// Send a [`Message::Append`] with entries that this replica no longer holds in memory. Read
+    /// the entries after `prev`, up to `last`, from the log on disk. If that log no longer holds
+    /// `prev` and `last` with these terms, send nothing; the leader will retry.
     SendRange {
         /// The receiver.
         to: ReplicaId,
@@ -369,42 +374,43 @@ pub enum Ask<C> {
         to: ReplicaId,
         /// The leader's term.
         term: Term,
-        /// Which state.
+        /// The snapshot to send.
         mark: SnapshotMark,
-        /// Which part of it, counted from 0.
+        /// The number of the part to send, counted from 0.
         part: u32,
     },
-    /// Stage this part of a snapshot after the earlier ones; part 0 starts over. After the last
-    /// part, sync all of them and report [`Told::Staged`] or [`Told::Failed`]. The state in use
-    /// does not change.
+    /// Stage this part of a snapshot after the earlier parts. Part 0 discards anything staged
+    /// before. After the last part, sync all parts and report [`Told::Staged`] or [`Told::Failed`].
+    /// The state in use does not change.
     Stage {
-        /// Which snapshot.
+        /// The snapshot that the part belongs to.
         mark: SnapshotMark,
-        /// Which part, counted from 0.
+        /// The number of the part, counted from 0.
         part: u32,
-        /// What it holds.
+        /// The data of the part.
         content: Vec<C>,
-        /// Whether it is the last one.
+        /// Whether this is the last part of the snapshot.
         last: bool,
     },
     /// Durably replace the state by the staged snapshot, then report [`Told::Installed`]. This may
     /// be requested again after a crash.
     Install {
-        /// Which snapshot.
+        /// The snapshot to install.
         mark: SnapshotMark,
     },
-    /// As [`Ask::SendRange`], for a [`Message::Pulled`] that is committed up to `last`. It may carry only
-    /// the first of these entries. Only a log replica asks it.
+    /// Send a [`Message::Pulled`] with entries read from disk, as [`Ask::SendRange`] does for an
+    /// append. The entries are committed up to `last`. The driver may send only a prefix of them.
+    /// Only a log replica issues this request.
     SendPulled {
         /// The candidate.
         to: ReplicaId,
-        /// Its term.
+        /// The candidate's term.
         term: Term,
         /// The entry before the first to send.
         prev: LogEnd,
         /// The last entry to send.
         last: LogEnd,
-        /// Where the whole log ends.
+        /// The index and term of the last entry in this replica's whole log.
         log_end: LogEnd,
     },
 }
@@ -414,8 +420,9 @@ pub enum Ask<C> {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias = "HostResponse")]
 pub enum Told {
-    /// The state machine has applied every entry up to here. A log replica has no state machine: it
-    /// gets this for committed, durable entries, and then keeps them on disk only.
+    /// The state machine has applied every entry up to this index. A log replica has no state
+    /// machine, so its driver reports this for entries that are committed and durable. The log
+    /// replica then keeps those entries on disk only.
     Applied(LogIndex),
     /// The state machine's storage durably holds the state up to here.
     Checkpointed(LogIndex),
@@ -423,10 +430,11 @@ pub enum Told {
     Staged(SnapshotMark),
     /// Staging the snapshot failed.
     Failed(SnapshotMark),
-    /// The snapshot that ends here has replaced the state.
+    /// The snapshot that ends at this index has replaced the state.
     Installed(LogIndex),
-    /// The host no longer keeps the entries or the snapshot that this peer needs. A host also says
-    /// this of a stalled learner or voter to bound its disk: the leader then trims past that peer.
+    /// The host no longer keeps the entries or the snapshot that this peer needs. To limit its disk
+    /// usage, a host may also report this for a stalled learner or voter. The leader then trims its
+    /// log without waiting for that peer.
     Gone(ReplicaId),
 }
 

@@ -1,10 +1,10 @@
 //! Raft: one replica of a replication group.
 //!
-//! One replica leads a term. It appends commands to its log and sends them to its peers while it
-//! writes them itself; an entry is *committed* once a commit quorum holds it durably, and
-//! committed entries survive every later election. Reads are answered by the leader after a
-//! commit quorum confirmed that it still leads. [`crate::quorum::Quorum`] defines the quorums of elections and
-//! of commits. Both are majorities.
+//! Each term has at most one leader. The leader appends commands to its log and sends them to its
+//! peers while it writes them to its own disk. An entry is *committed* once a commit quorum holds
+//! it durably, and committed entries survive every later election. The leader answers a read after
+//! a commit quorum has confirmed that it is still the leader. [`crate::quorum::Quorum`] defines the
+//! election quorum and the commit quorum. Both are majorities.
 //!
 //! Source: Ongaro & Ousterhout, USENIX ATC'14, sections 5.1-5.4, and Ongaro's dissertation (2014),
 //! section 6.4 (read-index) and 10.2.1 (writing to the leader's disk in parallel).
@@ -21,8 +21,8 @@
 //!   answered by [`Message::NewerTerm`].
 //! * Read-index rounds are their own pair of messages, and answered without waiting for a disk.
 //!
-//! Sessions are functions of the applied state ([`session`]) and no part of the machine. A
-//! deposed leader answers *unknown* for writes whose fate it does not know.
+//! Client sessions ([`session`]) are computed from the applied state and are not part of this state
+//! machine. A deposed leader answers *unknown* to every write whose outcome it does not know.
 //!
 //! Invariants (checked by [`invariant`], in the model and in the server's debug build):
 //! * `ELECTION-1` at most one leader per term.
@@ -57,7 +57,8 @@ mod pre_vote;
 mod read_index;
 mod repair;
 mod replication;
-// For the check that Raft refines its proved protocol. It is no part of the stable interface.
+// Public only for the check that this implementation refines the proved protocol. The module is not
+// part of the stable interface.
 #[doc(hidden)]
 pub mod script;
 pub mod session;
@@ -94,8 +95,9 @@ use snapshot::{Checkpoints, Incoming, Snapshots};
 use snapshot_sender::Probes;
 use timing::{Deadline, Time};
 
-/// Higher terms are ignored, so that a corrupt one cannot exhaust the range. One election per
-/// millisecond would take thousands of years to get here.
+/// The highest accepted term. Messages with a higher term are ignored, so that a corrupt message
+/// cannot exhaust the range. At one election per millisecond, reaching this term would take
+/// thousands of years.
 const TERM_MAX: Term = Term(1 << 48);
 
 /// A replica's role in its current term.
@@ -103,7 +105,7 @@ const TERM_MAX: Term = Term(1 << 48);
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[expect(clippy::large_enum_variant, reason = "a replica has one, and the leader is the hot path")]
 enum Role {
-    /// Accepts a leader's entries; campaigns when it hears from none.
+    /// Accepts entries from the leader, and campaigns when it stops hearing from a leader.
     Follower {
         /// The leader of this term, if known.
         leader: Option<ReplicaId>,
@@ -115,9 +117,9 @@ enum Role {
         /// The replicas that granted the pre-vote, including this one.
         agreed: ReplicaSet,
     },
-    /// Campaigning.
+    /// Has started an election and is collecting votes.
     Candidate {
-        /// The votes received. The candidate's own counts only once it is durable.
+        /// The votes received. The candidate's own vote counts only once it is durable.
         votes: ReplicaSet,
         /// The I/O that holds our own vote.
         vote_io: IoNumber,
@@ -130,14 +132,14 @@ enum Role {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Leader {
-    /// How far each peer is.
+    /// The replication progress of each peer.
     peers: BTreeMap<ReplicaId, Progress>,
     /// Writes that were appended in this term and not yet handed to the state machine, in log
     /// order.
     writes: VecDeque<(LogIndex, RequestId)>,
     /// Reads, and the rounds that confirm leadership for them.
     reads: Reads,
-    /// How long it leads.
+    /// The lease, check-quorum and leadership transfer state.
     tenure: Tenure,
     /// The replica that is being added. Invariant: it is not a voter.
     learner: Option<Learner>,
@@ -155,7 +157,7 @@ pub struct Group<C> {
     config: Config,
     /// The highest term seen.
     term: Term,
-    /// The replica that got this one's vote in `term`.
+    /// The candidate that this replica voted for in `term`.
     vote: Option<ReplicaId>,
     log: Log<C>,
     disk: Durability,
@@ -204,8 +206,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
 
     /// # Panics
     ///
-    /// If the configuration does not fit together, or the disk lacks entries that the state
-    /// machine has applied: the driver wired the replica wrongly.
+    /// Panics if the configuration is inconsistent, or if the disk lacks entries that the state
+    /// machine has applied. Either is a bug in the driver.
     fn recover(
         config: &Config,
         disk: Recovered<Durable<C>>,
@@ -249,7 +251,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
             halted: disk.wiped,
         };
         if disk.wiped {
-            // It has forgotten its votes and what it acknowledged (`DISK-1`).
+            // The replica has lost its votes and the entries that it acknowledged, so it must not
+            // take part (`DISK-1`).
             effects.push(Effect::Halt { invariant: "DISK-1: its disk was wiped" });
             return replica;
         }
@@ -313,8 +316,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// Handles a message in the enum's order, after the term rules of section 5.1: a newer term
-    /// is adopted, durably, before anything else; an older one is answered with ours.
+    /// Applies the term rules of section 5.1, then dispatches the message. A newer term is first
+    /// adopted and persisted. A request with an older term is answered with our term.
     fn on_message(&mut self, from: ReplicaId, message: Message<C>, effects: &mut Effects<Self>) {
         let term = message.term();
         let campaigned = term > Term(0) || message.may_precede_campaigns();
@@ -402,7 +405,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.members().voters
     }
 
-    /// The replicas that this one sends to: the other voters and, on a leader, all learners.
+    /// Returns the replicas that this replica sends to: the other voters and, on a leader, all
+    /// learners.
     fn peers(&self) -> impl Iterator<Item = ReplicaId> + use<C> {
         let mut all = self.voters();
         if let Role::Leader(leader) = &self.role {
@@ -423,7 +427,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects.push(Effect::Halt { invariant });
     }
 
-    /// Who this replica is.
+    /// Returns this replica's id.
     #[must_use]
     pub fn id(&self) -> ReplicaId {
         self.config.id
@@ -435,7 +439,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.term
     }
 
-    /// The replica that got this one's vote in the current term.
+    /// Returns the candidate that this replica voted for in the current term.
     #[must_use]
     pub fn vote(&self) -> Option<ReplicaId> {
         self.vote
@@ -465,7 +469,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.disk.end()
     }
 
-    /// Whether this replica leads its term, as far as it knows.
+    /// Returns whether this replica is the leader of its term. A later term may already have
+    /// another leader.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
@@ -477,7 +482,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         matches!(self.role, Role::Candidate { .. })
     }
 
-    /// Whether an invariant broke on this replica.
+    /// Returns whether this replica has halted because an invariant was violated.
     #[must_use]
     pub fn is_halted(&self) -> bool {
         self.halted

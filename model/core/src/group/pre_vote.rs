@@ -1,23 +1,26 @@
 //! Pre-vote: a replica asks whether it could win before it starts an election.
 //!
-//! A replica that alone has lost the leader, through a network partition, a pause or a restart, must
-//! not depose it. So a follower whose election timer fires first polls its peers in its *current* term,
-//! and campaigns only if an election quorum agrees.
+//! A replica that is the only one to lose contact with the leader, because of a network partition,
+//! a pause or a restart, must not depose the leader. So a follower whose election timer fires first
+//! polls its peers in its *current* term, and campaigns only if an election quorum agrees.
 //!
-//! A peer refuses within the *pre-vote window* after it last heard from the leader, by its own clock.
-//! The window expires, so a dead leader is always replaced. Safety depends on none of this: any replica
-//! may campaign at any time.
+//! A peer refuses a pre-vote during the *pre-vote window*, a fixed time on its own clock after it
+//! last heard from the leader. The window expires, so a dead leader is always replaced. Safety does
+//! not depend on pre-votes: it holds even if any replica campaigns at any time.
 //!
 //! Source: Ongaro's dissertation, section 9.6 (pre-vote) and section 4.2.3 (peers that hear a
 //! leader refuse); `DynamoDB` 2022, section 5 (replicas ask each other before a failover).
 //!
 //! Differences from the source:
-//! * Pre-votes are numbered within a term, and only grants of the latest count.
-//! * A refusal is silent, since it would be treated like a lost message. Only a log replica sends one.
+//! * Pre-votes are numbered within a term, and only grants for the latest pre-vote count.
+//! * A refusal is normally not sent, since it would have the same effect as a lost message. Only a
+//!   log replica sends refusals.
 //!
-//! * `PREVOTE-1` a replica that grants a pre-vote is no leader and is outside the pre-vote window.
-//! * `PREVOTE-2` an election starts with the pre-votes of an election quorum, unless it is part of a
-//!   leadership transfer or serves to pull from a log replica that has lost the leader too.
+//! * `PREVOTE-1` a replica that grants a pre-vote is not the leader and is outside the pre-vote
+//!   window.
+//! * `PREVOTE-2` an election starts only with the pre-votes of an election quorum. There are two
+//!   exceptions: a leadership transfer, and an election that is held in order to pull from a log
+//!   replica that has also lost the leader.
 
 use super::{Campaign, Group, Message, Role};
 use crate::ids::{IoNumber, LogEnd, ReplicaId, Tick};
@@ -46,8 +49,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.time.polls
     }
 
-    /// Restarts the numbering of pre-votes, so that a model has finitely many states. A grant that is
-    /// still in flight may then count for a later pre-vote, which safety does not depend on.
+    /// Restarts the numbering of pre-votes, so that a model has finitely many states. A grant that
+    /// is still in flight may then count for a later pre-vote. That does not affect safety.
     pub fn reset_polls(&mut self) {
         self.time.polls = 0;
         if let Role::PreCandidate { poll, .. } = &mut self.role {
@@ -78,9 +81,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.count_pre_votes(effects);
     }
 
-    /// Grants a pre-vote if we have lost the leader too and would vote for this log. A log replica
-    /// with a more up-to-date log refuses explicitly: it cannot lead, so the requester has to pull
-    /// from it.
+    /// Grants a pre-vote if we have also stopped hearing from the leader, and would vote for a log
+    /// that ends at `log_end`. A log replica with a more up-to-date log refuses explicitly: it
+    /// cannot lead, so the requester has to pull from it.
     pub(super) fn on_request_pre_vote(
         &mut self,
         from: ReplicaId,

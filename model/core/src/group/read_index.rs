@@ -1,5 +1,6 @@
-//! Read-index: linearizable reads without a log entry (Ongaro's dissertation, section 6.4). The leader
-//! has a commit quorum confirm that it still leads, then answers from the commit index that it had before.
+//! Read-index: linearizable reads without a log entry (Ongaro's dissertation, section 6.4). The
+//! leader notes its commit index and starts a *round*, in which a commit quorum confirms that it is
+//! still the leader. It then answers the read from a state that includes the noted index.
 //!
 //! Only a round that started *after* a read arrived can serve it, so reads that arrive during a round
 //! wait for the next. One round serves all waiting reads.
@@ -12,15 +13,15 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// The reads of one leader.
+/// A leader's pending reads and read-index rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Reads {
     /// Number of the last round started in this term.
     last_round: u64,
-    /// The round on its way.
+    /// The round in flight, if any.
     round: Option<Round>,
-    /// Reads that arrived since that round was started.
+    /// The reads that wait for the next round.
     waiting: Vec<RequestId>,
 }
 
@@ -28,13 +29,13 @@ pub(super) struct Reads {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Round {
-    /// The commit index when it was started.
+    /// The commit index when the round was started.
     index: LogIndex,
     /// The end of the lease that the round grants, counted from when it was sent.
     lease_until: Deadline,
     /// The replicas that have confirmed, including the leader.
     confirmed: ReplicaSet,
-    /// The reads that it serves.
+    /// The reads that the round serves.
     reads: Vec<RequestId>,
 }
 
@@ -64,7 +65,7 @@ impl Reads {
         self.last_round
     }
 
-    /// Counts time from `origin` on.
+    /// Shifts the stored deadline so that time is counted from `origin`.
     pub(super) fn rebase(&mut self, origin: Tick) {
         if let Some(round) = &mut self.round {
             round.lease_until.rebase(origin);
@@ -78,7 +79,8 @@ impl Reads {
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// A read from the host.
+    /// Handles a linearizable read. A leader serves it at once under a lease, and otherwise queues
+    /// it for a round.
     pub(super) fn on_read(&mut self, id: RequestId, effects: &mut Effects<Self>) {
         if self.holds_lease(self.time.now) {
             effects.push(Effect::Ask(Ask::ReadReady { id, index: self.commit }));
@@ -108,8 +110,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects.push(Effect::Ask(Ask::ReadReady { id, index: token }));
     }
 
-    /// Whether the commit index covers all that any earlier leader has answered: it does once an
-    /// entry of our own term is committed.
+    /// Returns whether the commit index covers every write that an earlier leader may have
+    /// answered. This is the case once an entry of our own term is committed.
     pub(super) fn knows_commit(&self) -> bool {
         self.log.term_at(self.commit) == Some(self.term)
     }
@@ -122,8 +124,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Starts a round. A leader that has not yet committed in its own term does not know what is
-    /// committed, and starts none.
+    /// Starts a round. Does nothing if the leader has not yet committed an entry of its own term,
+    /// because its commit index may be out of date until then.
     pub(super) fn open_round(&mut self, effects: &mut Effects<Self>) {
         let (index, lease_until) = (self.commit, self.lease_of_a_round());
         let knows_commit = self.knows_commit();
@@ -152,8 +154,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Confirms a round. The answer does not wait for the disk: it reports the current term, and a
-    /// leader of a later term needs an election quorum that has persisted that term.
+    /// Confirms a leader's round. The reply need not wait for the disk: it only reports the current
+    /// term, and a leader of a later term needs an election quorum that has persisted that later
+    /// term.
     pub(super) fn on_confirm(&mut self, from: ReplicaId, round: u64, effects: &mut Effects<Self>) {
         if self.is_leader() {
             self.halt("ELECTION-1: another replica leads our term", effects);
@@ -181,8 +184,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Ends the round if a commit quorum has confirmed it. That quorum meets every election quorum, so
-    /// no later leader was elected before the round began.
+    /// Ends the round and serves its reads if a commit quorum has confirmed it. That quorum
+    /// intersects every election quorum, so no later leader was elected before the round began.
     pub(super) fn finish_round(&mut self, effects: &mut Effects<Self>) {
         let voters = self.voters();
         let Role::Leader(leader) = &mut self.role else { return };

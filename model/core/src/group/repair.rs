@@ -1,9 +1,10 @@
 //! Repair: a replica whose disk is damaged or lost rejoins under its old id, from a snapshot of the
 //! leader.
 //!
-//! The replica has forgotten its votes and acknowledgements, so it must stay silent (`DISK-1`). A
-//! snapshot repairs it only if it includes an entry that was appended *after* the replica fell
-//! silent.
+//! The damaged replica has lost its votes and the entries that it acknowledged, so it must send no
+//! Raft messages (`DISK-1`). A snapshot can repair it only if the snapshot includes an entry that
+//! was appended *after* the replica stopped. To find such an entry, the leader records a *fence*:
+//! its term and the end of its log at a moment when the replica has already stopped.
 //!
 //! ```text
 //! silent replica                 leader
@@ -13,13 +14,14 @@
 //!   starts from them
 //! ```
 //!
-//! A commit quorum without the silent replica took that entry, in the term of the fence. So no replica led a
-//! later term before, and all that the replica acknowledged is in the copy or was overwritten. And every
-//! candidate that it voted for lacks the entry, so that none can still win: its votes need no repair.
+//! This is safe because a commit quorum without the damaged replica accepted that entry, in the
+//! term of the fence. So no later term had a leader before then, and every entry that the replica
+//! acknowledged is either in the snapshot or was overwritten. Also, every candidate that the
+//! replica voted for lacks the entry and can no longer win, so the lost votes need not be restored.
 //!
-//! Source: the problem is that of Michael et al., DISC 2017, and Alagappan et al., FAST 2018.
-//! Differences: one commit takes the place of a poll of the peers; the whole state is copied, not
-//! what is damaged; a quorum must be healthy.
+//! Source: the problem is described by Michael et al., DISC 2017, and Alagappan et al., FAST 2018.
+//! Differences from the sources: one commit replaces a poll of the peers, the whole state is copied
+//! and not only the damaged part, and a quorum must be healthy.
 //!
 //! * `REPAIR-1` a repaired replica counts like any other: `COMMIT-1` holds with it among the
 //!   voters. Like a learner's, its log begins with a snapshot: if it becomes leader, it sends a
@@ -30,7 +32,8 @@ use crate::ids::{LogIndex, Term};
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// The end of a leader's log at some moment. Every later entry of that term was appended after it.
+/// A leader's term and last index at some moment. Any entry of that term with a higher index was
+/// appended after that moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fence {
     term: Term,
@@ -38,7 +41,7 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// The term of the leader that set it.
+    /// Returns the term of the leader that set the fence.
     #[must_use]
     pub fn term(self) -> Term {
         self.term
@@ -46,19 +49,20 @@ impl Fence {
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// A fence for a replica that has stopped and stays stopped until it is repaired. `None` unless
-    /// this replica is the leader, because only the leader knows every entry of its term.
+    /// Returns a fence for repairing another replica, which must already be stopped and must stay
+    /// stopped until it is repaired. Returns `None` unless this replica is the leader, because only
+    /// the leader knows every entry of its term.
     #[must_use]
     pub fn fence(&self) -> Option<Fence> {
         self.is_leader().then(|| Fence { term: self.term, last: self.log.last() })
     }
 
-    /// The snapshot of this replica's state at `applied`, if it is recent enough to repair the
-    /// replica for which `fence` was set.
+    /// Returns the mark of a snapshot of this replica's state at `applied`, if that snapshot is
+    /// recent enough to repair the replica for which `fence` was set.
     ///
     /// # Panics
     ///
-    /// If that entry was not handed to the state machine.
+    /// Panics if the entry at `applied` has not been handed to the state machine.
     #[must_use]
     pub fn repair_mark(&self, fence: Fence, applied: LogIndex) -> Option<SnapshotMark> {
         assert!(applied <= self.applying, "APPLY-1: a copy of {} unapplied", applied.0);
@@ -66,15 +70,17 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         (mark.end.term == fence.term && mark.end.index > fence.last).then_some(mark)
     }
 
-    /// Whether a mark alone can repair a log replica. That replica will count as holding the
-    /// earlier entries without holding any, so every storage replica must hold them.
+    /// Returns whether a log replica can be repaired with only a snapshot mark and no data. The
+    /// repaired replica will count as holding the entries before the mark although it holds none of
+    /// them, so every storage replica must hold the entries up to the fence.
     #[must_use]
     pub fn may_repair_a_log(&self, fence: Fence) -> bool {
         let mut others = self.storage_voters().without(self.config.id).iter();
         others.all(|peer| self.progress(peer).is_some_and(|it| it.matched >= fence.last))
     }
 
-    /// The whole log of a repaired replica, to be stored beside the state at `mark`.
+    /// Returns the writes that create the hard state and the log of a repaired replica. The driver
+    /// stores them beside the state at `mark`.
     #[must_use]
     pub fn repair_writes(mark: SnapshotMark) -> [Write<C>; 2] {
         [Write::Ballot { term: mark.end.term, vote: None }, Write::Install { mark }]

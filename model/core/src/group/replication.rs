@@ -29,7 +29,8 @@ use core::hash::Hash;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Progress {
-    /// The peer's durable log equals ours up to here. Never decreases within a term.
+    /// The index up to which the peer's durable log is known to match ours. It never decreases
+    /// within a term.
     pub matched: LogIndex,
     /// The next entry to send. Invariant: above `matched`.
     pub next: LogIndex,
@@ -43,15 +44,15 @@ pub struct Progress {
 pub enum Flow {
     /// Entries are pipelined: they are sent as they are appended, and `next` advances on sending.
     Stream,
-    /// One append at `next` is in flight. Nothing more is sent until it is answered or a heartbeat
-    /// repeats it. Invariant: acknowledging it advances `matched`, because it carries entries or
-    /// names one above `matched`.
+    /// One append that starts at `next` is in flight. Nothing more is sent until the peer answers
+    /// or a heartbeat repeats the append. Invariant: an acknowledgement of the probe advances
+    /// `matched`, because the probe either carries entries or has a `prev` above `matched`.
     Probe,
     /// The entry before `next` was trimmed, so a snapshot is sent, part by part.
     Snapshot {
-        /// The last entry in that state.
+        /// The last entry that the snapshot includes.
         end: LogIndex,
-        /// How many parts the peer has.
+        /// The number of parts that the peer has acknowledged.
         parts: u32,
     },
 }
@@ -63,8 +64,8 @@ impl Progress {
         Self { matched: LogIndex::ZERO, next: last.next(), flow }
     }
 
-    /// The entry after which the peer needs the leader's log: the end of the snapshot that it is
-    /// receiving, or else the last entry that it holds.
+    /// Returns the index after which the peer needs the leader's log: the end of the snapshot that
+    /// the peer is receiving, or else the last entry that the peer is known to hold.
     #[must_use]
     pub fn needs_log_after(&self) -> LogIndex {
         match self.flow {
@@ -88,12 +89,13 @@ impl Progress {
     }
 }
 
-/// Vectors that are kept for reuse: a step needs one for its write and one for each peer.
+/// The maximum number of entry vectors kept for reuse. A step needs one vector for its disk write
+/// and one for each peer.
 const SPARE_MAX: usize = 8;
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Effects<Group<C>> {
     /// Takes back the entry vector of a finished write or append, so that steps in the steady state
-    /// do not allocate. Calling it is optional and does not change behaviour.
+    /// do not allocate. Calling this is optional and does not change behavior.
     pub fn recycle(&mut self, mut entries: Vec<Entry<C>>) {
         if self.spare.len() < SPARE_MAX {
             entries.clear();
@@ -151,7 +153,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.write_entries(self.log.last(), vec![entry], effects);
     }
 
-    /// Replaces what follows `after` by `entries`, in memory at once, on disk as one I/O.
+    /// Replaces the entries after `after` with `entries`. The log in memory changes at once, and
+    /// the change goes to disk as one I/O.
     fn write_entries(
         &mut self,
         after: LogIndex,
@@ -168,8 +171,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects.push(Effect::Write { io, write: Write::Append { after, entries } });
     }
 
-    /// Sends what a streaming peer has not been sent, as far as the bound on unacknowledged
-    /// entries allows.
+    /// Sends a streaming peer the entries that it has not been sent yet, up to the limit on
+    /// unacknowledged entries.
     pub(super) fn send_entries(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
         let last = self.log.last();
         while let Role::Leader(leader) = &mut self.role
@@ -188,7 +191,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Sends one append of the entries from `next` on, and returns the last entry it names.
+    /// Sends one append with the entries from the peer's `next` on, and returns the last index that
+    /// the append covers. Sends a snapshot instead if those entries are trimmed.
     fn send_append(&mut self, to: ReplicaId, effects: &mut Effects<Self>) -> LogIndex {
         let next = self.progress(to).map_or(self.log.last().next(), |peer| peer.next);
         if next.previous() < self.log.start().index {
@@ -215,8 +219,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         LogEnd { term, index }
     }
 
-    /// Sends every peer an empty append with the last entry sent and the commit index. A probe in
-    /// flight is repeated instead.
+    /// Sends every peer a heartbeat: an empty append that carries the commit index and names the
+    /// last entry sent. A peer that is being probed gets its probe again instead.
     pub(super) fn announce(&mut self, effects: &mut Effects<Self>) {
         for peer in self.peers() {
             self.announce_one(peer, effects);
@@ -225,7 +229,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     pub(super) fn announce_one(&mut self, peer: ReplicaId, effects: &mut Effects<Self>) {
         match self.progress(peer) {
-            // If the last entry sent was trimmed, the last arm starts a snapshot.
+            // If the last entry sent has been trimmed, this guard fails and the last match arm
+            // starts a snapshot.
             Some(progress)
                 if progress.flow == Flow::Stream
                     && progress.next.previous() >= self.log.start().index =>
@@ -235,7 +240,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 let append = Message::Append { term, prev, entries: Vec::new(), commit };
                 effects.send(peer, append, IoNumber::NONE);
             }
-            // Heartbeats probe a snapshot receiver, and it has no use for the commit index yet.
+            // A peer that is receiving a snapshot is probed separately at each heartbeat, and does
+            // not need the commit index yet.
             Some(Progress { flow: Flow::Snapshot { .. }, .. }) | None => {}
             Some(_) => {
                 self.send_append(peer, effects);
@@ -243,7 +249,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Starts replication to every peer: with a probe, or with entries if the logs must match.
+    /// Starts replication to every peer. A peer gets a probe first, unless its log is already known
+    /// to match.
     pub(super) fn start_peers(&mut self, effects: &mut Effects<Self>) {
         for peer in self.peers() {
             self.start_peer(peer, effects);
@@ -315,8 +322,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.apply_committed(effects);
     }
 
-    /// Skips the entries of an append that precede the start of our log. They are committed and in
-    /// our state. An append that ends before the start is treated as ending there.
+    /// Drops the entries of an append that lie at or before the start of our log, because they are
+    /// committed and already in our state. An append that ends before the start is treated as
+    /// ending at the start.
     fn beyond_start(
         &self,
         prev: LogEnd,
@@ -338,17 +346,20 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         Ok((start, entries))
     }
 
-    /// Whether a log with this entry cannot also hold the committed entry at which our log starts. Terms never fall
-    /// along a log, so this also shows for earlier entries, whose terms we have forgotten.
+    /// Returns whether `entry` conflicts with the committed entry at which our log starts, so that
+    /// no log could hold both. Terms never decrease along a log, so an earlier entry with a higher
+    /// term is a conflict too, even though we no longer know the terms of trimmed entries.
     pub(super) fn contradicts_start(&self, entry: LogEnd) -> bool {
         let start = self.log.start();
         entry.index == start.index && entry.term != start.term
             || entry.index < start.index && entry.term > start.term
     }
 
-    /// Appends those of `entries` that are new. Matching entries stay: the append may be stale, and
-    /// truncating at its end would undo later acknowledgements. Returns false if the entries
-    /// contradict a committed one.
+    /// Appends the entries that our log does not hold yet. Returns false, and halts, if they
+    /// contradict a committed entry.
+    ///
+    /// The log is truncated only at a conflict. The append may be stale, and truncating at its end
+    /// would remove entries that we have acknowledged since.
     pub(super) fn take_entries(
         &mut self,
         prev: LogIndex,
@@ -371,9 +382,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         true
     }
 
-    /// Returns whether our log has this entry at this index. Equal terms would suffice by `LOG-4`. But a majority that
-    /// starts from old copies of its disks can elect a second leader of a term, so an uncommitted entry must also have
-    /// the same payload.
+    /// Returns whether our log has `entry` at `index`. By `LOG-4`, comparing the terms should be
+    /// enough. But if a majority restarts from old copies of its disks, it can elect a second
+    /// leader in the same term. So the payload of an uncommitted entry is compared too.
     fn holds(&self, index: LogIndex, entry: &Entry<C>) -> bool {
         self.log.term_at(index) == Some(entry.term)
             && (index <= self.commit
@@ -390,7 +401,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects.send(to, rejected, IoNumber::NONE);
     }
 
-    /// A peer's durable log equals ours up to `matched`.
+    /// Handles a peer's acknowledgement that its durable log matches ours up to `matched`.
     pub(super) fn on_appended(
         &mut self,
         from: ReplicaId,
@@ -400,8 +411,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         let last = self.log.last();
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(peer) = leader.peers.get_mut(&from) else { return };
-        // A correct peer cannot acknowledge beyond our log, and a stale acknowledgement says
-        // nothing.
+        // A correct peer cannot acknowledge beyond our log, and a stale acknowledgement adds no
+        // information.
         if matched > last || matched <= peer.matched {
             return;
         }
@@ -418,7 +429,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.advance_transfer(effects);
     }
 
-    /// Moves `next` back to where the peer's log may match.
+    /// Handles a rejected append: moves `next` back to where the peer's log may match, and probes
+    /// there.
     pub(super) fn on_rejected(
         &mut self,
         from: ReplicaId,
@@ -435,22 +447,22 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             }
             return;
         }
-        // A rejection is stale if it names an entry up to `matched`, or one that `next` has already
-        // moved back to.
+        // A rejection is stale if `prev` is already known to match, or if `next` has already moved
+        // back to `prev` or below.
         if prev <= peer.matched || prev >= peer.next {
             return;
         }
-        // This makes the rejections of all later appends in flight stale, since they name entries
-        // from `next` on. So one loss causes one retransmission.
+        // Moving `next` back makes the rejections of all later appends in flight stale, since their
+        // `prev` is at or above `next`. So one lost message causes only one retransmission.
         peer.next = hint.min(prev.previous()).max(peer.matched).next();
         peer.flow = Flow::Probe;
         peer.assert_valid(last);
         self.send_append(from, effects);
     }
 
-    /// Commits what a commit quorum holds durably, if the last such entry is of the current term. An
-    /// entry of an earlier term may still be replaced, however many replicas hold it (section
-    /// 5.4.2, figure 8).
+    /// Advances the commit index to the last entry that a commit quorum holds durably, provided
+    /// that the entry is of the current term. An entry of an earlier term may still be replaced,
+    /// however many replicas hold it (section 5.4.2, figure 8).
     pub(super) fn advance_commit(&mut self, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &self.role else { return };
         let own = self.disk.end();
@@ -468,8 +480,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.leave_if_removed(effects);
     }
 
-    /// Hands to the state machine what is committed and durable here (`APPLY-1`), and says which
-    /// of it answers a request.
+    /// Hands the entries that are committed and locally durable to the state machine (`APPLY-1`). A
+    /// leader first tells the driver which of these entries answer client requests.
     pub(super) fn apply_committed(&mut self, effects: &mut Effects<Self>) {
         let upto = self.commit.min(self.disk.end());
         // A log replica has no state (`PULL-2`).
@@ -501,8 +513,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     }
 }
 
-/// Whether a correct leader could have sent this append: terms never decrease, and none is above
-/// `term`.
+/// Returns whether a correct leader could have sent this append: the terms of its entries never
+/// decrease, and none is above `term`.
 pub(super) fn is_well_formed<C>(term: Term, prev: LogEnd, entries: &[Entry<C>]) -> bool {
     let terms = || core::iter::once(prev.term).chain(entries.iter().map(|entry| entry.term));
     (prev.index == LogIndex::ZERO) == (prev.term == Term(0))

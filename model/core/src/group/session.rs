@@ -1,8 +1,8 @@
 //! Client sessions: a retried command takes effect once (Ongaro's dissertation, section 6.3).
 //!
-//! A client opens a session with a log entry and numbers its commands. The state machine keeps, per
-//! session, the highest number it has executed and what that returned. An attempt that arrives
-//! twice is executed once and answered twice.
+//! A client opens a session with a log entry, and numbers its commands. For each session, the state
+//! machine keeps the highest number that it has executed and the result of that command. A command
+//! that arrives twice is executed once and answered twice.
 //!
 //! ```text
 //! entry 4   open                      session 4
@@ -13,17 +13,17 @@
 //! entry 10  session 4, number 1: x    unknown, and not executed
 //! ```
 //!
-//! Sessions are part of the applied state and of snapshots: every replica judges an entry alike. So
-//! expiry is an entry too, and no clock decides.
+//! Sessions are part of the applied state and of snapshots, so that every replica treats an entry
+//! in the same way. For the same reason, sessions are expired by a log entry and not by a clock.
 //!
 //! Differences from the source:
-//! * A session that expired is not opened again by an attempt: it may have been executed before, so
-//!   it is answered *unknown* and not executed.
-//! * A number below the highest is answered *unknown*, not from memory: its sender has gone on, and
-//!   only the last answer is kept.
+//! * A command for an expired session does not reopen it. The command may have been executed
+//!   before, so it is answered *unknown* and not executed.
+//! * A command with a number below the highest is answered *unknown*. Only the last result is kept,
+//!   and the client has already moved on to a later command.
 //!
 //! * `SESSION-1` no attempt is executed twice.
-//! * `SESSION-2` what is answered *unknown* is not executed by that entry.
+//! * `SESSION-2` an entry that is answered *unknown* does not execute its command.
 
 use crate::ids::LogIndex;
 use alloc::collections::BTreeMap;
@@ -38,24 +38,25 @@ pub struct SessionId(pub LogIndex);
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Attempt(pub u64);
 
-/// What is kept of one session.
+/// The stored state of one session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Session<A> {
     /// The last executed command and its result.
     last: Option<(Attempt, A)>,
-    /// The last entry that named this session.
+    /// The index of the last entry that used this session.
     used: LogIndex,
 }
 
-/// What to do with an attempt.
+/// The decision on how to treat a command in a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement<'a, A> {
-    /// Execute it, then call [`Sessions::executed`].
+    /// The command is new. Execute it, then call [`Sessions::executed`].
     Execute,
-    /// It was executed: this is what it returned.
+    /// The command was already executed, with this result.
     Repeat(&'a A),
-    /// Whether it was executed is no longer known. Do not execute it, and answer *unknown*.
+    /// The command may or may not have been executed before. Do not execute it, and answer
+    /// *unknown*.
     Unknown,
 }
 
@@ -71,14 +72,15 @@ impl<A> Default for Sessions<A> {
 }
 
 impl<A> Sessions<A> {
-    /// The entry at `index` opens a session.
+    /// Opens a session for the entry at `index`, and returns its id.
     pub fn open(&mut self, index: LogIndex) -> SessionId {
         let id = SessionId(index);
         self.0.insert(id, Session { last: None, used: index });
         id
     }
 
-    /// What to do with an attempt.
+    /// Decides whether the command numbered `attempt` in session `id` is new, a repeat, or of
+    /// unknown outcome.
     #[must_use]
     pub fn judge(&self, id: SessionId, attempt: Attempt) -> Judgement<'_, A> {
         match self.0.get(&id).map(|session| &session.last) {
@@ -89,11 +91,12 @@ impl<A> Sessions<A> {
         }
     }
 
-    /// The entry at `index` was judged [`Judgement::Execute`], and returned this.
+    /// Records that the entry at `index` executed its command and returned `answer`. The command
+    /// must have been judged [`Judgement::Execute`].
     ///
     /// # Panics
     ///
-    /// If that is not what [`Sessions::judge`] says.
+    /// Panics if [`Sessions::judge`] does not allow the command to be executed.
     pub fn executed(&mut self, index: LogIndex, id: SessionId, attempt: Attempt, answer: A) {
         let may = matches!(self.judge(id, attempt), Judgement::Execute);
         assert!(may, "SESSION-1: attempt {} of session {} again", attempt.0, id.0.0);
@@ -118,7 +121,8 @@ impl<A> Sessions<A> {
         self.0.contains_key(&id)
     }
 
-    /// The number of open sessions. The caller bounds it with entries that expire sessions.
+    /// Returns the number of open sessions. The caller limits it by appending entries that expire
+    /// sessions.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()
@@ -133,7 +137,7 @@ mod tests {
 
     const AT: fn(u64) -> LogIndex = LogIndex;
 
-    /// The drawing in the module's documentation.
+    /// Replays the example in the module's documentation.
     #[test]
     fn an_attempt_that_comes_twice_is_executed_once() {
         let mut sessions = Sessions::default();
@@ -170,8 +174,9 @@ mod tests {
         sessions.executed(AT(3), id, Attempt(1), 'x');
     }
 
-    /// Every log of six entries over two clients, each with two attempts that may come any number of
-    /// times, in any order, and with expiry anywhere: against a twin that remembers everything.
+    /// Checks every log of six entries against a reference that remembers all executed commands.
+    /// There are two clients with two commands each. A command may arrive any number of times and
+    /// in any order, and an expiry may come at any point.
     #[test]
     fn no_log_executes_an_attempt_twice() {
         let (mut logs, mut repeated, mut unknown) = (0, 0, 0);

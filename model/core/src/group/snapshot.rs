@@ -1,14 +1,15 @@
 //! Log trimming, and the receiving side of a snapshot transfer (Ongaro & Ousterhout 2014, section 7).
 //!
-//! A log is trimmed only up to the *checkpointed* index of every storage voter. That index is what
-//! the state machine's storage holds durably, not what is merely applied. So a voter can catch up
-//! from the log of any other, unless that log begins with a snapshot (after an add or a repair).
-//! The sending side is in `snapshot_sender`.
+//! A log is trimmed only up to the lowest *checkpointed* index of the storage voters. A replica's
+//! checkpointed index is how far its state machine's storage is durable, which may be behind what
+//! it has applied. So a voter can catch up from the log of any other voter, unless that log begins
+//! with a snapshot (after an add or a repair). The sending side of a snapshot transfer is in
+//! `snapshot_sender`.
 //!
-//! An absent voter would keep every log from being trimmed. So when the driver gives up on it
-//! ([`super::Told::Gone`]), the leader trims past it once, and the voter returns by snapshot. A log
-//! replica can send no snapshot, so every election quorum must still include a storage voter that has
-//! checkpointed the trimmed entries.
+//! A voter that stays down would keep every log from being trimmed. So when the driver gives up on
+//! such a voter ([`super::Told::Gone`]), the leader trims past it once, and the voter later catches
+//! up from a snapshot. A log replica cannot send a snapshot, so every election quorum must still
+//! include a storage voter that has checkpointed the trimmed entries.
 //!
 //! ```text
 //! leader                                    learner
@@ -26,9 +27,11 @@
 //!
 //! Differences from the source:
 //! * The group agrees on where logs begin: the leader collects checkpoints and announces the index.
-//! * A replica whose log holds the snapshot's last entry only learns that this entry is committed.
-//!   So an installed snapshot always starts an empty log, without a suffix.
-//! * The leader's driver reads the snapshot; the machine only names it.
+//! * A replica whose log already holds the snapshot's last entry does not install the snapshot, and
+//!   only learns that this entry is committed. So installing a snapshot always leaves an empty log,
+//!   never a suffix of the old one.
+//! * The leader's driver reads the snapshot's data. This state machine only says which snapshot to
+//!   send.
 //!
 //! Invariants:
 //! * `SNAPSHOT-1` a log begins no later than the end of the replica's own storage, or of a snapshot
@@ -49,24 +52,25 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// Snapshots beyond this index are ignored, so that a corrupt one cannot exhaust the range. A
-/// million entries a second would take eight years to get here.
+/// The highest accepted snapshot index. Snapshots beyond it are ignored, so that a corrupt message
+/// cannot exhaust the range. At a million entries per second, reaching this index would take eight
+/// years.
 const INDEX_MAX: LogIndex = LogIndex(1 << 48);
 
 /// Snapshot metadata: the last included entry and the configuration in effect there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SnapshotMark {
-    /// The last entry that is in the state.
+    /// The last entry that the snapshot includes.
     pub end: LogEnd,
-    /// Where the configuration in effect at `end` is; 0 for the first one.
+    /// The index of the configuration in effect at `end`, or 0 for the initial configuration.
     pub members_index: LogIndex,
-    /// That configuration.
+    /// The configuration in effect at `end`.
     pub members: Membership,
 }
 
 impl SnapshotMark {
-    /// Whether a correct leader of `term` could have sent this.
+    /// Returns whether a correct leader of `term` could have sent this mark.
     #[must_use]
     pub fn is_well_formed(&self, term: Term) -> bool {
         let LogEnd { term: of_end, index } = self.end;
@@ -83,7 +87,7 @@ impl Rename for SnapshotMark {
     }
 }
 
-/// Where logs may begin.
+/// The policy for trimming old entries from the front of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Trim {
@@ -98,25 +102,26 @@ pub enum Trim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) enum Incoming {
-    /// So many parts of it are staged.
+    /// The snapshot is being received, and its parts are being staged.
     Staging {
         /// The snapshot.
         mark: SnapshotMark,
-        /// How many.
+        /// The number of parts received so far.
         parts: u32,
-        /// Whether these are all.
+        /// Whether the last part has been received.
         complete: bool,
     },
-    /// The log in memory starts with it. The state is swapped once the I/O is durable.
+    /// The log in memory already starts with the snapshot. The state is swapped once that change to
+    /// the log is durable.
     Installing {
         /// The snapshot.
         mark: SnapshotMark,
-        /// The I/O, or `NONE` once it is durable.
+        /// The I/O that writes the new start of the log, or `NONE` once it is durable.
         io: IoNumber,
     },
 }
 
-/// What a replica knows about checkpoints and snapshots.
+/// A replica's checkpoint and incoming snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Snapshots {
@@ -132,14 +137,14 @@ impl Snapshots {
         matches!(self.incoming, Some(Incoming::Installing { .. }))
     }
 
-    /// Counts I/Os from `origin` on.
+    /// Renumbers the stored I/O so that I/Os are counted from `origin`.
     pub(super) fn rebase(&mut self, origin: IoNumber) {
         if let Some(Incoming::Installing { io, .. }) = &mut self.incoming {
             io.0 = io.0.saturating_sub(origin.0);
         }
     }
 
-    /// The same with every replica renamed.
+    /// Returns a copy with every replica renamed.
     pub(super) fn rename(&self, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Self {
         let mut renamed = self.clone();
         match &mut renamed.incoming {
@@ -156,7 +161,8 @@ impl Snapshots {
 pub(super) type Checkpoints = BTreeMap<ReplicaId, LogIndex>;
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// Our own storage durably holds the state up to `index`.
+    /// Records that our own storage durably holds the state up to `index`, then reports it or
+    /// trims.
     pub(super) fn on_checkpointed(&mut self, index: LogIndex, effects: &mut Effects<Self>) {
         assert!(index <= self.applying, "APPLY-1: checkpointed {} unapplied", index.0);
         self.snapshots.checkpointed = self.snapshots.checkpointed.max(index);
@@ -209,7 +215,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if id == self.config.id { self.snapshots.checkpointed } else { self.checkpoint_of(id) }
     }
 
-    /// Trims the leader's log past the voters that lag, as far as `SNAPSHOT-8` and the learner allow.
+    /// Trims the leader's log past the voters that lag. It keeps the entries that `SNAPSHOT-8`
+    /// requires and those that a learner needs.
     pub(super) fn trim_past_laggards(&mut self, effects: &mut Effects<Self>) {
         let voters = self.voters();
         let is_in_every_quorum = |index: &LogIndex| {
@@ -247,7 +254,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Tells the peers where logs may begin.
+    /// Tells the peers where the leader's log starts, so that they can trim up to the same entry.
     pub(super) fn announce_trim(&mut self, effects: &mut Effects<Self>) {
         let end = self.log.start();
         if self.is_leader() && end.index > LogIndex::ZERO {
@@ -257,15 +264,17 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Trims as the leader allows. If our log or our checkpoint is not that far yet, nothing
-    /// happens, and the next heartbeat repeats the message.
+    /// Trims the log up to the entry that the leader announced. If our log or our checkpoint has
+    /// not reached that entry yet, nothing happens, and the leader repeats the message at its next
+    /// heartbeat.
     pub(super) fn on_trim(&mut self, end: LogEnd, effects: &mut Effects<Self>) {
         if self.config.trim == Trim::BelowEveryCheckpoint {
             self.trim_to(end, effects);
         }
     }
 
-    /// Trims the log up to `end`, if it is there and no longer needed. Returns whether it was.
+    /// Trims the log up to `end`, if the log holds that entry and no longer needs it. Returns
+    /// whether the log was trimmed.
     fn trim_to(&mut self, end: LogEnd, effects: &mut Effects<Self>) -> bool {
         let held =
             end.index > self.log.start().index && self.log.term_at(end.index) == Some(end.term);
@@ -290,7 +299,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.snapshots.checkpointed.min(self.log.released())
     }
 
-    /// The metadata of a snapshot at `index`, if the log knows that entry.
+    /// Returns the metadata of a snapshot at `index`, or `None` if that index is outside the log.
     pub(super) fn own_mark(&self, index: LogIndex) -> Option<SnapshotMark> {
         let term = self.log.term_at(index)?;
         let (members_index, members) = self
@@ -300,7 +309,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         Some(SnapshotMark { end: LogEnd { term, index }, members_index, members })
     }
 
-    /// A part of the leader's snapshot.
+    /// Handles a part of the leader's snapshot.
     pub(super) fn on_snapshot_part(
         &mut self,
         from: ReplicaId,
@@ -332,7 +341,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         let staged = match self.snapshots.incoming {
             Some(Incoming::Installing { .. }) => return,
-            // It is being synced, and will be acknowledged after that.
+            // The complete snapshot is being synced, and will be acknowledged after that.
             Some(Incoming::Staging { mark: known, complete: true, .. }) if known == mark => return,
             Some(Incoming::Staging { mark: known, parts, .. }) if known == mark => parts,
             Some(Incoming::Staging { .. }) | None => 0,
@@ -349,14 +358,15 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         let complete = part == staged && last;
         self.snapshots.incoming = Some(Incoming::Staging { mark, parts, complete });
-        // The last part is answered when all of it is durable.
+        // The last part is acknowledged only once the whole snapshot is durable.
         if !complete {
             let message = Message::Staged { term: self.term, end: mark.end.index, parts };
             effects.send(from, message, IoNumber::NONE);
         }
     }
 
-    /// The log already holds the snapshot's last entry, so only the commit index advances.
+    /// Acknowledges a snapshot without installing it, because the log already covers its last
+    /// entry. Only the commit index advances.
     fn skip_snapshot(&mut self, from: ReplicaId, mark: SnapshotMark, effects: &mut Effects<Self>) {
         self.commit = self.commit.max(mark.end.index);
         if matches!(self.snapshots.incoming, Some(Incoming::Staging { .. })) {
@@ -368,8 +378,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.apply_committed(effects);
     }
 
-    /// Restarts the log after a snapshot that is now staged durably. One write records the
-    /// snapshot, its configuration and the start of the log.
+    /// Replaces the log with an empty one that starts after the snapshot, which is now durably
+    /// staged. A single write records the snapshot, its configuration and the start of the log.
     pub(super) fn on_staged(&mut self, mark: SnapshotMark, effects: &mut Effects<Self>) {
         let wanted = match self.snapshots.incoming {
             Some(Incoming::Staging { mark: known, complete, .. }) => known == mark && complete,
@@ -400,7 +410,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// The state may be swapped as soon as the log durably begins with the snapshot.
+    /// Asks the driver to swap in the snapshot's state, once the log on disk begins with the
+    /// snapshot.
     pub(super) fn swap_if_durable(&mut self, effects: &mut Effects<Self>) {
         if let Some(Incoming::Installing { mark, io }) = &mut self.snapshots.incoming
             && *io != IoNumber::NONE
@@ -412,7 +423,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// The snapshot has durably replaced the state.
+    /// Finishes an installation after the snapshot has durably replaced the state.
     pub(super) fn on_installed(&mut self, index: LogIndex, effects: &mut Effects<Self>) {
         if let Some(Incoming::Installing { mark, io: IoNumber::NONE }) = self.snapshots.incoming
             && mark.end.index == index

@@ -1,17 +1,19 @@
 //! The leader's side of a snapshot transfer: flow control, retransmission, and the log that it
 //! reserves for a learner.
 //!
-//! One part is in flight at a time, and only an acknowledgement of progress sends the next. A
-//! heartbeat never repeats a part, which may be large and still on the link. It sends a *probe*: an
-//! empty append after the snapshot's last entry. A receiver that has installed the snapshot accepts
-//! the probe, and any other rejects it. When two successive probes were rejected without progress,
-//! the receiver is reachable and the part or its acknowledgement was lost, so the part is sent again.
-//! Probes that queued behind a slow part are answered in one burst, which counts once.
+//! One part is in flight at a time, and the next part is sent only when an acknowledgement shows
+//! progress. A heartbeat never repeats a part, because the part may be large and still in transit.
+//! The heartbeat sends a *probe* instead: an empty append after the snapshot's last entry. A
+//! receiver that has installed the snapshot accepts the probe, and any other receiver rejects it.
 //!
-//! A snapshot is useful only while the log still holds the entries after it. So the leader does not
-//! trim what its learner needs next. The machine knows no sizes, so it is the driver that bounds the
-//! disk: on [`super::Told::Gone`] the leader trims regardless, and the learner starts over from the
-//! latest checkpoint.
+//! If two successive probes are rejected without progress, the receiver is reachable, so the part
+//! or its acknowledgement must have been lost. The leader then sends the part again. Probes that
+//! were queued behind a slow part are rejected in one burst, which counts as one rejection.
+//!
+//! A snapshot is useful only while the log still holds the entries after it, so the leader does not
+//! trim the entries that its learner needs next. This state machine does not know the size of
+//! entries, so the driver has to limit disk usage. When the driver reports [`super::Told::Gone`],
+//! the leader trims anyway, and the learner starts over from the latest checkpoint.
 //!
 //! Invariants:
 //! * `SNAPSHOT-5` neither a heartbeat nor an acknowledgement without progress repeats a part.
@@ -26,10 +28,10 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// For each snapshot receiver that was probed since its last part was sent, how that went.
+/// The probing state of each snapshot receiver that has been probed since its last part was sent.
 pub(super) type Probes = BTreeMap<ReplicaId, Probing>;
 
-/// The steps from sending a part to sending it again.
+/// The progress of the two probes that must be rejected before a snapshot part is sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) enum Probing {
@@ -47,8 +49,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         lasting.chain(added).min()
     }
 
-    /// Sends the next snapshot part to a peer whose next entry is no longer in the log. Starts over
-    /// with the latest checkpoint if the log no longer continues the snapshot in transfer.
+    /// Sends the next snapshot part to a peer whose next entry is no longer in the log. If the log
+    /// has been trimmed past the end of the snapshot in transfer, starts over with the latest
+    /// checkpoint.
     pub(super) fn send_snapshot(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
         let newest = self.snapshots.checkpointed;
         let start = self.log.start().index;
@@ -85,10 +88,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.members().log_replicas.contains(replica) || coming == Some(Change::AddLog(replica))
     }
 
-    /// A peer has staged `parts` parts of the snapshot that ends at `end`.
+    /// Records that a peer has staged `parts` parts of the snapshot that ends at `end`, and sends
+    /// the next part if that is progress.
     ///
-    /// A count that went down is recorded but sends nothing. Either the peer has restarted, and the
-    /// probes will find that out, or the message is stale, and the next one corrects it.
+    /// A lower count than before is recorded, but nothing is sent. Either the peer has restarted,
+    /// which the probes will reveal, or the message is stale, and the next acknowledgement corrects
+    /// the count.
     pub(super) fn on_peer_staged(
         &mut self,
         from: ReplicaId,
@@ -129,7 +134,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A snapshot receiver has rejected a probe: it is reachable and still lacks the snapshot.
+    /// Handles a rejected probe, which shows that the receiver is reachable and still lacks the
+    /// snapshot. Sends the part again after the second such rejection.
     pub(super) fn on_probe_rejected(&mut self, from: ReplicaId, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &mut self.role else { return };
         match leader.probes.get_mut(&from) {
@@ -139,8 +145,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// The driver no longer keeps what `to` needs: entries that were trimmed, or the snapshot of an
-    /// earlier checkpoint.
+    /// Handles the driver's report that it no longer keeps what `to` needs: either old log entries,
+    /// or the snapshot of an earlier checkpoint.
     pub(super) fn on_gone(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
         if self.lasting_learners().contains(to) {
             return self.give_up_on_learner(to, effects);
@@ -158,7 +164,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 peer.flow = Flow::Snapshot { end: newest, parts: 0 };
                 self.send_snapshot(to, effects);
             }
-            // The probes lead to another attempt.
+            // There is no newer checkpoint. The rejected probes will trigger another attempt.
             Flow::Snapshot { .. } => {}
             Flow::Stream | Flow::Probe => {
                 peer.next = peer.matched.next();

@@ -1,6 +1,7 @@
-//! Symmetry: renaming the replicas in a state and in its messages gives a state that behaves the same
-//! under the new names. The model checker uses this to visit one state of each orbit. No rule depends on
-//! the order of ids, which a test of the checker confirms by counting states both ways.
+//! Symmetry: renaming the replicas in a state and in its messages gives a state that behaves the
+//! same under the new names. The model checker uses this to visit only one of the states that
+//! differ by a renaming. No protocol rule depends on the order of ids. A test of the checker
+//! confirms this by counting states with and without the reduction.
 
 use super::membership::Learner;
 use super::{Config, Durable, Entry, Group, Leader, Message, Payload, Role, Tenure, Write};
@@ -145,14 +146,14 @@ impl<C: Clone> Rename for Group<C> {
 }
 
 impl<C> Group<C> {
-    /// For model checkers: sets the vote to this replica itself. When no vote can be requested in
-    /// this term any more, that merges equivalent states.
+    /// Sets the vote to this replica itself. Model checkers use this to merge equivalent states
+    /// once no vote can be requested in this term any more.
     pub fn use_up_vote(&mut self) {
         self.vote = Some(self.config.id);
     }
 
-    /// Forgets the known leader. Model checkers use it to merge states where that is never
-    /// observed.
+    /// Forgets the known leader. Model checkers use this to merge states in models that never
+    /// observe the known leader.
     pub fn forget_leader(&mut self) {
         if let Role::Follower { leader } = &mut self.role {
             *leader = None;

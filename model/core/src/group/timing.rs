@@ -1,8 +1,9 @@
 //! Time in a group: the pre-vote window, check-quorum, leases and the bound on clock drift.
 //!
-//! Clocks are read, never compared: each replica judges by its own, and only *rates* are bounded
-//! (Liskov 1991; Ongaro's dissertation, section 6.4.1). A deadline is relative to the clock of the
-//! replica that set it, and one that has passed is 0, so that re-basing forgets how long ago.
+//! The clocks of different replicas are never compared. Each replica uses only its own clock, and
+//! only the *rates* of the clocks must be bounded (Liskov 1991; Ongaro's dissertation, section
+//! 6.4.1). A deadline refers to the clock of the replica that set it. Rebasing sets an expired
+//! deadline to 0, so the state does not record how long ago it expired.
 
 use crate::ids::Tick;
 
@@ -11,8 +12,9 @@ use crate::ids::Tick;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Timing {
-    /// The pre-vote window: enables pre-vote, which a replica refuses for this long after it has
-    /// heard from the leader. With `None`, a follower campaigns as soon as its timer fires.
+    /// The pre-vote window. Setting it enables pre-vote, and a replica refuses pre-votes for this
+    /// long after it has heard from the leader. With `None`, a follower campaigns as soon as its
+    /// timer fires.
     #[doc(alias = "pre_vote_window")]
     pub evidence: Option<Tick>,
     /// Check-quorum: a leader that has not heard from a commit quorum for this long steps down. With
@@ -22,9 +24,10 @@ pub struct Timing {
     /// The leader's lease, within which it serves reads locally. With `None`, every read takes a
     /// read-index round.
     pub lease: Option<Lease>,
-    /// A replica that confirms a round withholds its vote for at least this long, whatever its own
-    /// `lease`. If replicas may be configured differently, this must be the longest [`Lease::wait`]
-    /// of any. With `None`, all replicas must always have the same `lease`.
+    /// The minimum time for which a replica withholds its vote after it confirms a round,
+    /// regardless of its own `lease`. If replicas may have different leases, this must be the
+    /// longest [`Lease::wait`] among them. With `None`, all replicas must always have the same
+    /// `lease`.
     pub promise: Option<Tick>,
 }
 
@@ -32,27 +35,30 @@ pub struct Timing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Lease {
-    /// The duration, from when the confirming round was *sent*, by the leader's clock.
+    /// The length of the lease, measured on the leader's clock from when the confirming round was
+    /// *sent*.
     pub span: Tick,
     /// The bound on clock drift.
     pub drift: Drift,
 }
 
-/// The largest error of a clock's rate, as a fraction `parts / of`: 200 ppm is 200 / 1,000,000.
-/// Between two readings a true second apart a clock advances by `1 - parts/of` to `1 + parts/of`.
+/// The largest error of a clock's rate, as the fraction `parts / of`. For example, 200 ppm is 200 /
+/// 1,000,000. In one true second, a clock advances by between `1 - parts/of` and `1 + parts/of`
+/// seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Drift {
-    /// The numerator. Below `of`.
+    /// The numerator, which must be less than `of`.
     pub parts: u64,
     /// The denominator.
     pub of: u64,
 }
 
 impl Lease {
-    /// How long a replica that confirmed a round withholds its vote, by its own clock: `span * (1 +
-    /// rho) / (1 - rho)`, rounded up. The leader's clock may be the slowest allowed and the voter's
-    /// the fastest.
+    /// Returns how long a replica must withhold its vote, on its own clock, after it confirms a
+    /// round. This is `span * (1 + rho) / (1 - rho)` rounded up, where `rho` is the drift. It
+    /// covers the worst case, in which the leader has the slowest allowed clock and the voter the
+    /// fastest.
     ///
     /// # Panics
     ///
@@ -66,26 +72,26 @@ impl Lease {
     }
 }
 
-/// A moment on one replica's clock until which something holds.
+/// An expiry time on one replica's clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Deadline(Tick);
 
 impl Deadline {
-    /// In the past, whatever the time.
+    /// A deadline that has passed at every clock reading.
     pub(super) const OVER: Self = Self(Tick(0));
 
-    /// `span` from `now` on.
+    /// Returns the deadline that lies `span` after `now`.
     pub(super) fn after(now: Tick, span: Tick) -> Self {
         Self(Tick(now.0.saturating_add(span.0)))
     }
 
-    /// Whether the moment has come.
+    /// Returns whether the deadline has been reached at `now`.
     pub(super) fn is_over(self, now: Tick) -> bool {
         now >= self.0
     }
 
-    /// Counts time from `origin` on.
+    /// Shifts the deadline so that time is counted from `origin`.
     pub(super) fn rebase(&mut self, origin: Tick) {
         self.0.0 = self.0.0.saturating_sub(origin.0);
     }
@@ -106,7 +112,7 @@ pub(super) struct Time {
 }
 
 impl Time {
-    /// Counts time from `origin` on.
+    /// Shifts the clock reading and the deadlines so that time is counted from `origin`.
     pub(super) fn rebase(&mut self, origin: Tick) {
         self.now.0 = self.now.0.saturating_sub(origin.0);
         self.heard_until.rebase(origin);
@@ -118,7 +124,8 @@ impl Time {
 mod tests {
     use super::*;
 
-    /// The factors that the decision on clocks names, and the model's.
+    /// Checks the wait for the drift bounds of the model and of realistic clocks, and that it
+    /// saturates.
     #[test]
     fn a_wait_covers_the_slowest_holder_and_the_fastest_waiter() {
         for (span, parts, of, wait) in [

@@ -1,17 +1,19 @@
 //! Leadership transfer (Ongaro's dissertation, section 3.10).
 //!
 //! The leader stops accepting writes, waits until the target holds its whole log and every write is
-//! answered, and then sends `TimeoutNow` ([`Message::TakeOver`]). The target's vote requests are marked
-//! as a transfer, so voters need not wait for the old lease. That is safe because the leader gives up
-//! its lease before it sends the message, and takes no other in that term even if the transfer fails.
+//! answered, and then sends `TimeoutNow` ([`Message::TakeOver`]). The target's vote requests are
+//! marked as a transfer, so voters need not wait for the old lease. That is safe because the leader
+//! gives up its lease before it sends the message, and takes no new lease in that term even if the
+//! transfer fails.
 //!
-//! Differences from the source: it does not combine a transfer with leases, and it does not wait for
-//! answers. Without that wait, clients would get unknown outcomes although nothing failed.
+//! Differences from the source: the dissertation does not combine a transfer with leases, and does
+//! not wait until all writes are answered. Without that wait, clients would get unknown outcomes
+//! although nothing failed.
 //!
-//! * `TRANSFER-1` `TimeoutNow` is sent only to a peer that holds the leader's whole log, and a leader
-//!   appends nothing during a transfer: it refuses writes and membership changes, and promotes no
-//!   learner.
-//! * `TRANSFER-2` it is not sent before every client write is answered.
+//! * `TRANSFER-1` `TimeoutNow` is sent only to a peer that holds the leader's whole log, and a
+//!   leader appends nothing during a transfer: it refuses writes and membership changes, and
+//!   promotes no learner.
+//! * `TRANSFER-2` `TimeoutNow` is not sent before every client write is answered.
 
 use super::{Answer, Campaign, Group, Message, Rename, Role, Timer};
 use crate::ids::{IoNumber, ReplicaId, RequestId, Tick};
@@ -23,9 +25,9 @@ use core::hash::Hash;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Transfer {
-    /// Who is to lead.
+    /// The peer that should become leader.
     pub(super) to: ReplicaId,
-    /// Whether it was sent `TakeOver`.
+    /// Whether `TakeOver` has been sent to that peer.
     pub(super) told: bool,
 }
 
@@ -77,7 +79,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Whether writes of this leader's clients wait to be committed and durable here.
+    /// Returns whether this leader has client writes that are not yet committed and locally
+    /// durable, and so are unanswered.
     #[must_use]
     pub fn owes_answers(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if !leader.writes.is_empty())
@@ -101,7 +104,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.send_timeout_now(effects);
     }
 
-    /// Says it (again).
+    /// Sends or resends `TimeoutNow` to the target, if the transfer has reached that stage.
     pub(super) fn send_timeout_now(&mut self, effects: &mut Effects<Self>) {
         if let Some(Transfer { to, told: true }) = self.transfer() {
             effects.send(to, Message::TakeOver { term: self.term }, IoNumber::NONE);

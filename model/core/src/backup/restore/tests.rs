@@ -1,4 +1,5 @@
-//! The cases that the model `restore-time` leaves out: several clusters, reused names, and archives of early releases.
+//! Tests of the cases that the model `restore-time` leaves out: several clusters, reused names, and
+//! archives of early releases.
 
 use super::{Kind, Note, Plan, Refusal, Selection, Source, Time, Wanted, Writer};
 use crate::backup::common_time::NAMED_MAX;

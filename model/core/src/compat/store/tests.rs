@@ -1,4 +1,5 @@
-//! The store still splits a partition on today's Raft. Each group has one replica.
+//! Tests that the store can split a partition with the current Raft implementation. Each group has
+//! one replica.
 
 use super::*;
 use crate::group::Timing;
@@ -52,7 +53,7 @@ impl Node {
         self.note(effects);
     }
 
-    /// All writes on their way become durable, one after another.
+    /// Makes all pending writes durable, one after another.
     fn flush(&mut self) {
         while !self.writing.is_empty() {
             let io = self.writing.remove(0);
@@ -92,7 +93,7 @@ fn children_go_on_where_their_parent_ended() {
     assert_eq!(node.put(PARENT, 500, 5), Answer::Value(Some(5)));
     assert_eq!(node.put(PARENT, 501, 6), Answer::Value(Some(6)));
     assert_eq!(node.split(500), Answer::Children(CHILDREN));
-    // The parent knows who is to be asked, and nothing else.
+    // After the split, the parent answers every request by naming its children.
     assert_eq!(node.put(PARENT, 500, 7), Answer::Children(CHILDREN));
     assert_eq!(node.get(PARENT, 500), Answer::Children(CHILDREN));
     assert_eq!(node.split(200), Answer::Children(CHILDREN));

@@ -8,7 +8,8 @@ fn members(count: u8) -> Membership {
     Membership { voters: ReplicaSet::first(count), ..Membership::default() }
 }
 
-/// Entries 2 to 5 of terms 1 1 2 2, of which 4 and 5 are held; 1 was trimmed.
+/// Returns a log with entries 2 to 5, whose terms are 1, 1, 2 and 2. Entry 1 is trimmed, and only
+/// entries 4 and 5 still have their payloads.
 fn sound() -> Log<char> {
     let mut log = Log::default();
     let payloads =
@@ -34,10 +35,10 @@ fn a_log_that_was_written_by_us_is_sound() {
     assert!(log.is_sound() && log.term_at(LogIndex(6)) == Some(Term(2)));
 }
 
-/// A damage to a log that was sound.
+/// A function that corrupts a valid log.
 type Change<'a> = &'a dyn Fn(&mut Log<char>);
 
-/// Each change breaks one relation and leaves the others as they are.
+/// Each change violates exactly one of the conditions that a valid log must meet.
 #[test]
 fn a_log_whose_parts_do_not_fit_is_none() {
     let run = |first, term| Run { first: LogIndex(first), term: Term(term) };
@@ -67,7 +68,7 @@ fn a_log_whose_parts_do_not_fit_is_none() {
     }
 }
 
-/// A configuration that is cut off is not in effect any more; the one before it is.
+/// When a configuration entry is truncated, the previous configuration takes effect again.
 #[test]
 fn configurations_are_truncated_with_their_entries() {
     let mut log = sound();

@@ -1,4 +1,5 @@
-//! The language of the stories: one command per line, and a transcript of what comes of it.
+//! The interpreter for *stories*, which are scripted Raft scenarios. A story has one command per
+//! line, and running it produces a transcript of what each command caused.
 //!
 //! ```text
 //! option L       before all else: append L | in-flight L | wait | at-once | trim | replicas N
@@ -26,7 +27,8 @@
 //! status N       what N knows
 //! ```
 //!
-//! The functions that run a `World<char>` are `#[inline]`, so that only the programs that tell stories compile one.
+//! The functions that run a `World<char>` are `#[inline]`, so that this code is generated only in
+//! the programs that run stories.
 #![expect(
     clippy::unwrap_used,
     reason = "a story is a test, and one that cannot be told fails by panicking"
@@ -53,7 +55,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use world::{Event, World, config, disk};
 
-/// A story that is being told.
+/// The interpreter's state while it runs one story.
 #[non_exhaustive]
 pub struct Stage {
     config: Config,
@@ -61,7 +63,7 @@ pub struct Stage {
     logs: BTreeMap<u8, Vec<u64>>,
     world: Option<World<char>>,
     learners: u8,
-    /// What the client calls each request; requests are numbered as they come.
+    /// The name that the story gave each request, indexed by request id. Ids are assigned in order.
     names: Vec<String>,
 }
 
@@ -72,22 +74,24 @@ impl Default for Stage {
 }
 
 impl Stage {
-    /// The stage before a story's first command.
+    /// Returns the state before a story's first command.
     #[must_use]
     pub fn new() -> Self {
         let (terms, logs) = (BTreeMap::new(), BTreeMap::new());
         Self { config: config(), terms, logs, world: None, learners: 0, names: Vec::new() }
     }
 
-    /// Takes the turns that the replicas have had since the last call. The first are the starts of all replicas.
+    /// Removes and returns the turns recorded since the last call. The first turns of a story
+    /// record the start of each replica.
     #[inline]
     pub fn take_turns(&mut self) -> Vec<Turn<char>> {
         let turns = self.world.as_mut().and_then(|world| world.turns.as_mut());
         turns.map(core::mem::take).unwrap_or_default()
     }
 
-    /// Whether the message, the write, the timer or the snapshot that a command needs is there. After a change of the
-    /// protocol, a story may take another course.
+    /// Returns whether the command can run, that is, whether the message, write, timer or snapshot
+    /// that it needs exists. After a change to the protocol, a story may reach a command that
+    /// cannot run.
     ///
     /// # Panics
     ///
@@ -106,7 +110,7 @@ impl Stage {
         }
     }
 
-    /// Carries out one command, and says what came of it.
+    /// Runs one command, and returns the lines that it adds to the transcript.
     ///
     /// # Panics
     ///
@@ -318,7 +322,8 @@ fn open(
     .keeping_turns()
 }
 
-/// What an entry carries that was there before the story began.
+/// Returns the command of an entry that a story's initial log has in `term`: `a` for term 1, `b`
+/// for term 2, and so on.
 fn letter(term: u64) -> char {
     char::from(b'a' + u8::try_from(term).unwrap() - 1)
 }

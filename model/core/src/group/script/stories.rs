@@ -1,5 +1,6 @@
-//! The list of the stories in `../tests/stories`. The tests compare their transcripts, and `cargo prove` holds their
-//! steps against the proved protocol.
+//! The list of the stories (scripted scenarios) in `../tests/stories`. The tests compare their
+//! transcripts with the stored ones, and `cargo prove` checks their steps against the proved
+//! protocol.
 
 /// Calls a macro with the names of all stories.
 macro_rules! with_every_story {

@@ -1,4 +1,5 @@
-//! What a driver reports to a check that follows its replicas.
+//! The record of a replica's steps, which a driver hands to a checker that follows the replicas
+//! step by step.
 
 use crate::group::{Durable, Group, Message};
 use crate::ids::{ReplicaId, Tick};
@@ -7,33 +8,33 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// One event at one replica, and all that follows from it there without delay.
+/// One event at one replica, together with its immediate consequences at that replica.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Turn<C: Clone + Debug + Eq + Ord + Hash> {
-    /// What has happened.
+    /// The event that started the turn.
     pub cause: Cause<C>,
-    /// The replica afterwards.
+    /// The replica's state after the event.
     pub replica: Group<C>,
-    /// What its clock shows.
+    /// The reading of the replica's clock.
     pub now: Tick,
-    /// What it has asked its driver for.
+    /// The effects that the replica emitted.
     pub effects: Vec<Effect<Group<C>>>,
-    /// The messages that have left, with their receivers.
+    /// The messages that were handed to the network, with their receivers.
     pub sent: Vec<(ReplicaId, Message<C>)>,
 }
 
-/// What begins a [`Turn`].
+/// The event that starts a [`Turn`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Cause<C: Clone + Debug + Eq + Ord + Hash> {
     /// The replica starts from this disk, for the first time or after a crash.
     Start(Durable<C>),
-    /// So many of its pending writes become durable.
+    /// This number of the replica's pending writes become durable.
     Sync(usize),
-    /// It gets any other input.
+    /// The replica receives any other input.
     Input(Input<Group<C>>),
-    /// Its clock advances.
+    /// The replica's clock advances.
     Time,
 }
 

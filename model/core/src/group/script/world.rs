@@ -1,5 +1,6 @@
-//! A few replicas with their disks, a network and state machines: a driver that keeps every
-//! promise of [`crate::machine`], and carries out only what it is told to, when it is told to.
+//! A test driver for a few replicas, with their disks, their state machines and a network. It
+//! honors the whole driver contract of [`crate::machine`], and completes an I/O, delivers a message
+//! or fires a timer only when the test asks for it.
 
 use super::{Cause, Turn};
 use crate::group::invariant::{promise_is_durable, replica_is_sound};
@@ -16,7 +17,8 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use core::mem::take;
 
-/// A three-replica group's first member, with limits that no test reaches by accident.
+/// Returns the configuration of the first replica in a group of three, with limits that no test
+/// reaches by accident.
 pub(in crate::group) fn config() -> Config {
     Config {
         id: ReplicaId(0),
@@ -33,7 +35,8 @@ pub(in crate::group) fn config() -> Config {
     }
 }
 
-/// What a log of these terms holds, and the disk of a replica whose term is `term`.
+/// Returns the disk of a replica in term `term`, whose log holds `entries` as pairs of term and
+/// command.
 pub(in crate::group) fn disk<C: Clone>(term: u64, entries: &[(u64, C)]) -> Durable<C> {
     let mut durable = Durable { term: Term(term), ..Durable::default() };
     for (of_entry, command) in entries {
@@ -43,29 +46,29 @@ pub(in crate::group) fn disk<C: Clone>(term: u64, entries: &[(u64, C)]) -> Durab
     durable
 }
 
-/// What happened, in order.
+/// Something observable that a replica or its driver did. The world records events in order.
 #[derive(Clone, Debug)]
 pub(in crate::group) enum Event<C> {
     Writes(IoNumber, Write<C>),
-    /// A send that its I/O holds back.
+    /// A message is held back until this I/O is durable.
     Holds(IoNumber, ReplicaId, Message<C>),
     Sends(ReplicaId, Message<C>),
     Refuses(RequestId, Answer),
     Applies(LogIndex, Payload<C>),
-    /// A write's answer comes out of applying this entry.
+    /// A write is answered with the result of applying this entry.
     Answers(RequestId, LogIndex),
-    /// A read's answer is the state after this entry, or a later one.
+    /// A read is answered from a state that includes at least this entry.
     Reads(RequestId, LogIndex),
     SendsRange(ReplicaId, LogEnd, LogEnd),
-    /// Sets aside a part of a snapshot.
+    /// A part of a snapshot is staged.
     Stages(SnapshotMark, u32),
-    /// The state is that of a snapshot from now on.
+    /// A snapshot replaces the state.
     Installs(SnapshotMark),
     Leads(Term),
     Halts(&'static str),
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub(in crate::group) struct Envelope<C> {
     pub(in crate::group) from: ReplicaId,
@@ -79,33 +82,35 @@ enum Outgoing<C> {
     Refuse(RequestId, Answer),
 }
 
-/// One replica and everything around it.
+/// One replica with its disk, timers, clock and state machine.
 pub(in crate::group) struct Node<C: Clone + Debug + Eq + Ord + Hash> {
     config: Config,
     pub(in crate::group) replica: Group<C>,
-    /// What a crash leaves.
+    /// The durable state, which survives a crash.
     pub(in crate::group) disk: Durable<C>,
-    /// The log with every write that was issued, never released: a twin of the replica's.
+    /// A reference copy of the replica's log. It includes every write that was issued, and never
+    /// releases payloads.
     pub(in crate::group) memory: Log<C>,
     pending: VecDeque<(IoNumber, Write<C>)>,
     persisted: IoNumber,
     held: Vec<(IoNumber, Outgoing<C>)>,
     armed: BTreeSet<Timer>,
-    /// What its clock shows.
+    /// The reading of the replica's clock.
     pub(in crate::group) clock: Tick,
-    /// The state machine: all that was applied.
+    /// The state machine, which is the list of all applied payloads.
     pub(in crate::group) applied: Vec<Payload<C>>,
-    /// How much of it survives a crash.
+    /// The index up to which the applied state survives a crash.
     checkpointed: LogIndex,
-    /// Writes that applying an entry will answer.
+    /// The client writes that await an answer, by the index of their entry.
     promised: BTreeMap<LogIndex, RequestId>,
     /// Reads that wait until an entry is applied.
     reads: Vec<(LogIndex, RequestId)>,
-    /// A snapshot that is set aside: a part for each entry.
+    /// The staged parts of a snapshot. Each part is one command.
     staged: Vec<C>,
-    /// Which snapshot that is.
+    /// The snapshot that the staged parts belong to.
     pub(super) last_staged: Option<SnapshotMark>,
-    /// A swap that a crash prevented, asked for again at the start.
+    /// A snapshot whose installation was interrupted by a crash, and which recovery has requested
+    /// again.
     swap: Option<SnapshotMark>,
 }
 
@@ -114,20 +119,20 @@ pub(in crate::group) struct World<C: Clone + Debug + Eq + Ord + Hash> {
     pub(in crate::group) nodes: Vec<Node<C>>,
     pub(in crate::group) network: Vec<Envelope<C>>,
     pub(in crate::group) events: Vec<(ReplicaId, Event<C>)>,
-    /// How often a write replaced entries.
+    /// The number of writes that replaced existing log entries.
     pub(in crate::group) overwrites: u32,
-    /// The replicas' turns, if they are being kept.
+    /// The recorded turns of the replicas, or `None` if recording is off.
     pub(super) turns: Option<Vec<Turn<C>>>,
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
-    /// Replicas with empty disks, all configured like `config` but for their id.
+    /// Creates replicas with empty disks, each configured like `config` except for its id.
     #[cfg(test)]
     pub(in crate::group) fn new(config: &Config) -> Self {
         Self::with_disks(config, |_| Durable::default())
     }
 
-    /// Replicas that start from these disks.
+    /// Creates one replica per voter, each starting from the disk that `disk` returns for it.
     #[cfg(test)]
     pub(in crate::group) fn with_disks(
         config: &Config,
@@ -136,7 +141,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         Self::with_nodes(config, u8::try_from(config.voters.size()).unwrap(), disk)
     }
 
-    /// So many replicas, members or not, that start from these disks.
+    /// Creates `nodes` replicas, which need not all be members. Each starts from the disk that
+    /// `disk` returns for it.
     pub(in crate::group) fn with_nodes(
         config: &Config,
         nodes: u8,
@@ -148,13 +154,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         Self { nodes: nodes.collect(), network, events, overwrites: 0, turns: None }
     }
 
-    /// Begins to keep the turns of a world that has just started.
+    /// Turns on the recording of turns in a world that has just started.
     pub(super) fn keeping_turns(self) -> Self {
         let start = |it: &Node<C>| Turn::new(Cause::Start(it.disk.clone()), &it.replica, it.clock);
         Self { turns: Some(self.nodes.iter().map(start).collect()), ..self }
     }
 
-    /// Notes a turn that has left a replica as it is now. The messages that leave from now on belong to that turn.
+    /// Records a turn that ended in the replica's current state. Messages that are sent from now on
+    /// are added to that turn.
     fn note(&mut self, id: ReplicaId, cause: Cause<C>, effects: &[Effect<Group<C>>]) {
         let node = &self.nodes[usize::from(id.0)];
         if let Some(turns) = &mut self.turns {
@@ -171,31 +178,31 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         self.nodes[usize::from(id.0)].armed.contains(&timer)
     }
 
-    /// An armed timer fires.
+    /// Fires a timer, which must be armed.
     pub(in crate::group) fn fire(&mut self, id: ReplicaId, timer: Timer) {
         assert!(self.node(id).armed.remove(&timer), "{timer:?} of {id:?} is not armed");
         self.step(id, Input::Timer(timer));
     }
 
-    /// Time passes on one clock.
+    /// Advances the clock of one replica.
     pub(in crate::group) fn pass(&mut self, id: ReplicaId, ticks: u64) {
         self.node(id).clock.0 += ticks;
         self.note(id, Cause::Time, &[]);
     }
 
-    /// A client asks.
+    /// Submits a client request to a replica.
     pub(in crate::group) fn ask(&mut self, to: ReplicaId, id: RequestId, request: Request<C>) {
         self.step(to, Input::Request { id, request });
     }
 
-    /// The message at this place in the network arrives; a copy may stay.
+    /// Delivers the message at `position` in the network. If `keep` is set, a copy stays in flight.
     pub(in crate::group) fn deliver(&mut self, position: usize, keep: bool) {
         let Envelope { from, to, message } =
             if keep { self.network[position].clone() } else { self.network.remove(position) };
         self.step(to, Input::Receive { from, message });
     }
 
-    /// Where the oldest message between two replicas is.
+    /// Returns the position of the oldest message in flight from `from` to `to`.
     pub(in crate::group) fn oldest(&self, from: ReplicaId, to: ReplicaId) -> Option<usize> {
         self.network.iter().position(|it| it.from == from && it.to == to)
     }
@@ -210,7 +217,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         self.nodes[usize::from(id.0)].pending.iter().map(|&(io, _)| io).collect()
     }
 
-    /// I/Os up to `io` become durable; what waited for them leaves before anything that the replica does next.
+    /// Makes the I/Os up to `io` durable. The messages and answers that waited for them are sent
+    /// before any new effect of the replica.
     pub(in crate::group) fn persist(&mut self, id: ReplicaId, io: IoNumber) {
         let node = self.node(id);
         let done = node.pending.iter().take_while(|&&(number, _)| number <= io).count();
@@ -223,37 +231,37 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         self.take_turn(id, Input::Persisted(io), Cause::Sync(done), ready);
     }
 
-    /// The host says that it has applied what it was asked to.
+    /// Reports to the replica how far its state machine has applied the log.
     pub(in crate::group) fn report_applied(&mut self, id: ReplicaId) {
         let index = LogIndex(self.node(id).applied.len() as u64);
         self.step(id, Input::Told(Told::Applied(index)));
     }
 
-    /// The host says that its storage holds what it has applied.
+    /// Reports the index of the latest checkpoint to the replica.
     pub(in crate::group) fn report_checkpoint(&mut self, id: ReplicaId) {
         let index = self.node(id).checkpointed;
         self.step(id, Input::Told(Told::Checkpointed(index)));
     }
 
-    /// The host says that a snapshot is staged, durably.
+    /// Reports to the replica that its snapshot is durably staged.
     pub(in crate::group) fn report_staged(&mut self, id: ReplicaId) {
         let staged = self.node(id).last_staged.expect("a snapshot is being staged");
         self.step(id, Input::Told(Told::Staged(staged)));
     }
 
-    /// The host says that the state is that of the snapshot.
+    /// Reports to the replica that the snapshot has replaced its state.
     pub(in crate::group) fn report_installed(&mut self, id: ReplicaId) {
         let index = self.node(id).checkpointed;
         self.step(id, Input::Told(Told::Installed(index)));
     }
 
-    /// The state machine makes durable what it has applied.
+    /// Makes the applied state durable, without telling the replica.
     pub(in crate::group) fn checkpoint(&mut self, id: ReplicaId) {
         let node = self.node(id);
         node.checkpointed = LogIndex(node.applied.len() as u64);
     }
 
-    /// The replica loses what is not durable, and starts again.
+    /// Crashes and restarts a replica, which loses everything that is not durable.
     pub(in crate::group) fn crash(&mut self, id: ReplicaId) {
         let node = self.node(id);
         let (disk, checkpointed) = (take(&mut node.disk), node.checkpointed);
@@ -269,7 +277,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         }
     }
 
-    /// Everything that was started ends: I/Os, messages, and what comes of them. No timer fires.
+    /// Completes I/Os and delivers messages until none are left. No timer fires.
     pub(in crate::group) fn settle(&mut self) {
         loop {
             let ids = (0..self.nodes.len()).map(|id| ReplicaId(u8::try_from(id).unwrap()));
@@ -285,12 +293,13 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         }
     }
 
-    /// One input, and all that comes of it.
+    /// Gives a replica one input and carries out the resulting effects.
     pub(in crate::group) fn step(&mut self, id: ReplicaId, input: Input<Group<C>>) {
         self.take_turn(id, input.clone(), Cause::Input(input), Vec::new());
     }
 
-    /// Gives a replica an input. What is `ready` has waited for the disk, and leaves before the input's own effects.
+    /// Gives a replica an input. `ready` holds the messages and answers whose I/O has just
+    /// completed, and they are sent before the input's own effects.
     fn take_turn(
         &mut self,
         id: ReplicaId,
@@ -364,7 +373,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         }
     }
 
-    /// Hands to the network, or to the client, what waits for nothing any more.
+    /// Hands a message to the network, or an answer to the client, once it has no I/O left to wait
+    /// for.
     fn release(&mut self, from: ReplicaId, outgoing: Outgoing<C>) {
         match outgoing {
             Outgoing::Send(to, message) => {
@@ -409,7 +419,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         }
     }
 
-    /// A part of a snapshot is one entry; whole ones only, of entries that hold commands.
+    /// Carries out a snapshot request. Each part of a snapshot is one applied command, and entries
+    /// without a command are left out.
     fn snapshot(&mut self, id: ReplicaId, ask: &Ask<C>) {
         let node = &mut self.nodes[usize::from(id.0)];
         match ask {
@@ -431,7 +442,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
                 self.events.push((id, Event::Stages(*mark, *part)));
             }
             Ask::Install { mark } => {
-                // What is not a command leaves no trace in a state.
+                // The snapshot holds only commands, so pad the state with no-ops for the other
+                // entries.
                 let others = usize::try_from(mark.end.index.0).unwrap() - node.staged.len();
                 let no_ops = (0..others).map(|_| Payload::NoOp);
                 node.applied = no_ops.chain(node.staged.drain(..).map(Payload::Command)).collect();
@@ -446,7 +458,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
         }
     }
 
-    /// The state machine applies at once; that the replica hears of it is another matter.
+    /// Applies the entries up to `upto` immediately. The replica is told separately, by
+    /// `report_applied`.
     fn apply(&mut self, id: ReplicaId, upto: LogIndex) {
         let node = &mut self.nodes[usize::from(id.0)];
         assert!(upto <= node.disk.log.last(), "APPLY-1: {upto:?} of {id:?} is not durable");

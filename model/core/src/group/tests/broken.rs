@@ -1,4 +1,4 @@
-//! [`replica_is_sound`] tells a sound replica from each kind of broken one.
+//! Tests that [`replica_is_sound`] accepts a valid replica and detects each kind of invalid one.
 
 use crate::group::invariant::replica_is_sound;
 use crate::group::script::world::{World, config};
@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 type Replica = Group<char>;
 
-/// The leader of term 1 and a follower; their one entry is committed, and applied.
+/// Returns the leader of term 1 and a follower. Their only entry is committed and applied.
 fn leader_and_follower() -> [Replica; 2] {
     let mut world = World::<char>::new(&config());
     world.fire(ReplicaId(0), Timer::Election);
@@ -30,7 +30,7 @@ fn said(result: Result<(), &'static str>) -> &'static str {
     result.err().map_or("sound", |name| name.split(':').next().unwrap_or(name))
 }
 
-/// A change of the group that leaves these members, at the end of the log.
+/// Appends a configuration with these voters to the replica's log.
 fn configure(replica: &mut Replica, voters: &[u8]) {
     let voters = voters.iter().copied().map(ReplicaId).collect();
     let members = Membership { voters, ..Membership::default() };
@@ -53,7 +53,8 @@ fn what_is_committed_applied_and_held_is_in_order() {
         assert_eq!(said(broken(replica, released)), "LOG-3");
         assert_eq!(said(broken(replica, |it| it.term = Term(0))), "ELECTION");
     }
-    // An entry in memory only: committed it may be, by others; applied it must not.
+    // An entry that is only in memory may be committed by the other replicas, but must not be
+    // applied here.
     let unflushed = |it: &mut Replica| {
         it.log.append(Entry { term: Term(1), payload: Payload::NoOp });
         it.commit = LogIndex(2);
@@ -90,11 +91,11 @@ fn progress_is_within_the_leaders_log() {
         with(0, 1, Flow::Stream),
         with(0, 1, Flow::Probe),
         with(0, 2, Flow::Probe),
-        // Nothing is above what matched, or there is no such entry.
+        // `next` is not above `matched`, or is beyond the end of the log.
         with(1, 1, Flow::Stream),
         with(2, 2, Flow::Stream),
         with(1, 3, Flow::Stream),
-        // An answer to that probe would say nothing new.
+        // The peer already matches the whole log, so a probe could reveal nothing.
         with(1, 2, Flow::Probe),
     ];
     assert_eq!(named, ["sound", "sound", "sound", "sound", "LOG", "LOG", "LOG", "LOG"]);
@@ -111,7 +112,7 @@ fn members_change_one_at_a_time_and_who_left_leads_no_more() {
     assert_eq!(said(broken(&leader, one)), "sound");
     assert_eq!(said(broken(&leader, two)), "MEMBER-1");
     assert_eq!(said(broken(&follower, two)), "sound");
-    // A leader that has committed nothing in its term may have found both.
+    // A leader that has committed nothing in its term may have inherited both configurations.
     let of_old = |it: &mut Replica| {
         two(it);
         it.term = Term(2);
@@ -143,7 +144,8 @@ fn a_log_replica_only_votes() {
     assert_eq!(named.into_iter().collect::<Vec<_>>(), ["sound", "PULL-1", "PULL-1"]);
 }
 
-/// A committed entry is contradicted: this replica says so, and nothing any more.
+/// A replica that receives an append contradicting a committed entry halts, and then ignores all
+/// input.
 #[test]
 fn who_is_contradicted_stops() {
     let [_, mut follower] = leader_and_follower();
@@ -162,7 +164,8 @@ fn who_is_contradicted_stops() {
     assert!(effects.as_slice().is_empty());
 }
 
-/// The other two replicas have gone back to old disks, and have elected another leader of term 1.
+/// The other two replicas have restarted from old copies of their disks, and have elected a second
+/// leader of term 1.
 #[test]
 fn an_entry_of_a_lost_leader_of_the_same_term_is_replaced() {
     let [_, mut follower] = leader_and_follower();

@@ -14,7 +14,8 @@ fn log(entries: &[(u64, char)]) -> Log<char> {
     disk(0, entries).log
 }
 
-/// Entries, the first of them committed in term 1, the next in term 2, and so on.
+/// Returns a commit history in which the first entry was committed in term 1, the second in term 2,
+/// and so on.
 fn committed(entries: &[(u64, char)]) -> Vec<Committed<char>> {
     let committed = |(&(term, command), in_term)| Committed {
         entry: Entry { term: Term(term), payload: Payload::Command(command) },
@@ -30,8 +31,8 @@ fn logs_that_match() {
         (&[(1, 'x')], &[(1, 'x'), (1, 'y')], true),
         (&[(1, 'x'), (2, 'y')], &[(1, 'x'), (3, 'z')], true),
         (&[(1, 'x')], &[(1, 'y')], false),
-        // Nothing forbids different entries below an index with different terms; but above them
-        // the terms must never agree again.
+        // Two logs may have different terms at an index, but then their terms must differ at every
+        // later index too.
         (&[(1, 'x'), (3, 'z')], &[(2, 'y'), (3, 'z')], false),
         (&[(1, 'x'), (3, 'z')], &[(2, 'y'), (4, 'z')], true),
     ] {
@@ -84,7 +85,7 @@ fn committed_entries_that_are_durable() {
     }
 }
 
-/// Half is no majority, and three of five are one.
+/// Two of four is not a majority, and three of five is.
 #[test]
 fn a_majority_of_any_number() {
     let committed = committed(&[(1, 'x')]);
@@ -143,7 +144,7 @@ fn leaders_of_one_term() {
     assert!(!at_most_one_leader_per_term(&[&a, &b]));
 }
 
-/// Where a log begins later, what it does not hold any more is not held against it.
+/// A trimmed log counts as holding the entries that it has trimmed.
 #[test]
 fn trimmed_logs_hold_what_they_held() {
     let committed = committed(&[(1, 'x'), (2, 'y'), (2, 'z')]);
@@ -167,14 +168,14 @@ fn trimmed_logs_hold_what_they_held() {
     }
 }
 
-/// What a replica shows of its promises, for worlds to compare with its disk.
+/// Checks the accessors for the vote and the leader, which models compare with a replica's disk.
 #[test]
 fn what_a_replica_shows() {
     let mut world = World::<char>::new(&config());
     assert_eq!(world.node(ReplicaId(0)).replica.vote(), None);
     world.fire(ReplicaId(1), Timer::Election);
     let candidate = &world.node(ReplicaId(1)).replica;
-    // Its own vote counts once it is durable.
+    // The candidate's own vote does not count until it is durable.
     assert_eq!(
         (candidate.vote(), candidate.votes()),
         (Some(ReplicaId(1)), Some(ReplicaSet::default()))

@@ -1,4 +1,4 @@
-//! A replica's accessors, and which senders it ignores.
+//! Tests of a replica's accessors, and of the messages and senders that it ignores.
 
 use super::paper::{One, append, appended, end, request_vote};
 use crate::group::script::world::{config, disk};
@@ -73,7 +73,8 @@ fn only_a_peer_can_take_over() {
     }
 }
 
-/// Terms count campaigns: no replica leads term 0 or reaches the last one.
+/// Messages that no correct peer could send are ignored. For example, each election raises the term
+/// by one, so no replica leads term 0 or exceeds `TERM_MAX`.
 #[test]
 fn what_no_correct_peer_says_is_not_heard() {
     let vote = |term: Term| request_vote(term.0, end(0, 0));
@@ -83,7 +84,8 @@ fn what_no_correct_peer_says_is_not_heard() {
         (1, vote(TERM_MAX.next()), false),
         (1, vote(Term(0)), false),
         (1, append(0, end(0, 0), &[], 0), false),
-        // Its term is one; that it speaks of entries of term 0 shows later.
+        // The message's term is valid, so it is adopted. The invalid entry of term 0 is dropped
+        // afterward.
         (1, append(1, end(0, 0), &[0], 0), true),
         (0, vote(Term(1)), false),
         (ReplicaSet::IDS, vote(Term(1)), false),
@@ -122,7 +124,8 @@ fn a_change_must_change_something_and_leave_somebody() {
     assert_eq!(one.replica.first_members(), of(&[0, 1, 2], &[]));
 }
 
-/// The group never looks into a command, so that its type may change on the way.
+/// The group never inspects a command, so converting commands to another type and back changes
+/// nothing.
 #[test]
 fn words_keep_their_meaning_with_other_commands() {
     let durable = disk(3, &[(1, 'a'), (2, 'b')]);
@@ -135,7 +138,7 @@ fn words_keep_their_meaning_with_other_commands() {
     assert_eq!(numbered.map(&mut { back }), message);
 }
 
-/// The next leader gets one `TakeOver`; a heartbeat repeats it.
+/// The target of a transfer gets one `TakeOver`, which is repeated only at a heartbeat.
 #[test]
 fn who_is_to_lead_is_told_once() {
     let mut one = One::leads(2, &[1]);
@@ -184,7 +187,8 @@ fn a_copy_repairs_once_it_holds_an_entry_beyond_the_fence() {
     let copy =
         |one: &One, upto| one.replica.repair_mark(fence, LogIndex(upto)).map(|it| it.end.index.0);
     assert_eq!([0, 1, 2].map(|upto| copy(&one, upto)), [None, None, Some(2)]);
-    // A later leader may have appended its entry before the fence was set.
+    // An entry of a later term does not qualify, because it may have been appended before the fence
+    // was set.
     let mut later = One::leads_with(&config(), 2, &[1]);
     later.persist();
     later.hears(1, appended(2, 2));

@@ -1,5 +1,6 @@
-//! Laws that hold for every sequence of inputs, however absurd: `step` is total, re-basing and
-//! renaming commute with it. The driver keeps its promises; peers and clients need not.
+//! Properties that hold for every sequence of inputs, however absurd: `step` never panics, and it
+//! commutes with rebasing and with renaming. The generated driver honors its contract, but peers
+//! and clients may send anything.
 
 use crate::group::invariant::replica_is_sound;
 use crate::group::script::world::config;
@@ -17,7 +18,8 @@ use proptest::prelude::*;
 
 type Replica = Group<u8>;
 
-/// A number near one that means something to the replica, or any number at all.
+/// A generated number: either a small offset from a value in the replica's state, or an arbitrary
+/// number.
 #[derive(Clone, Copy, Debug)]
 enum Number {
     Near(i8),
@@ -33,21 +35,22 @@ impl Number {
     }
 }
 
-/// What a peer says, before it is fitted to what the replica knows.
+/// A generated message from a peer. `fit` turns it into a real message, relative to the replica's
+/// state.
 #[derive(Clone, Debug)]
 struct Said {
     from: u8,
     kind: u8,
     term: Number,
     index: Number,
-    /// Terms of entries are those a correct peer might name.
+    /// Whether the terms of the entries are limited to those that a correct peer might send.
     honest: bool,
     of_term: Number,
     entries: Vec<Number>,
     other: Number,
 }
 
-/// An input, before it is fitted to what the replica knows.
+/// A generated event. `fit` turns it into a real input, relative to the replica's state.
 #[derive(Clone, Debug)]
 enum Stimulus {
     Timer(Timer),
@@ -58,13 +61,13 @@ enum Stimulus {
     Transfer(u8),
     /// Adds or removes a replica.
     Change(bool, u8),
-    /// So many of the I/Os on their way become durable, in 255ths.
+    /// This fraction of the I/Os in flight becomes durable, in units of 1/255.
     Persist(u8),
-    /// So much of what was asked for is applied, in 255ths.
+    /// This fraction of the entries handed to the state machine is applied, in units of 1/255.
     Apply(u8),
-    /// So much of what was applied is in storage, in 255ths.
+    /// This fraction of the applied entries is checkpointed, in units of 1/255.
     Checkpoint(u8),
-    /// What was asked for about snapshots, if anything was: done, or failed.
+    /// The pending snapshot request, if there is one, succeeds or fails.
     Snapshot(bool),
 }
 
@@ -119,7 +122,8 @@ fn stimulus() -> impl Strategy<Value = Stimulus> {
     ]
 }
 
-/// Arbitrary stimuli; often the replica leads before they begin, and has committed.
+/// Generates arbitrary events. They often follow a prologue in which the replica becomes leader and
+/// commits an entry.
 fn stimuli() -> impl Strategy<Value = Vec<Stimulus>> {
     let say = |kind| Said {
         from: 1,
@@ -140,10 +144,10 @@ fn stimuli() -> impl Strategy<Value = Vec<Stimulus>> {
     )
 }
 
-/// How far clocks get from one input to the next.
+/// The number of ticks that the clock advances between two inputs.
 const PACE: u64 = 7;
 
-/// Rules about time with spans of a few inputs, or none.
+/// Generates timing settings, each of which is either off or lasts for a few inputs.
 fn timing() -> impl Strategy<Value = Timing> {
     let span = || prop::option::of((0_u64..60).prop_map(Tick));
     (span(), span(), span()).prop_map(|(evidence, quorum_timeout, lease)| {
@@ -172,7 +176,8 @@ fn start() -> impl Strategy<Value = (Config, Recovered<Durable<u8>>)> {
                 announce_commit: [AnnounceCommit::WithNextAppend, AnnounceCommit::AtOnce]
                     [usize::from(at_once)],
                 timing,
-                // One in three groups has a log replica, in some of them this one.
+                // About a third of the groups have a log replica, which is sometimes the replica
+                // under test.
                 log_replicas: match (ahead, wait) {
                     (2, true) => ReplicaSet::default().with(ReplicaId(0)),
                     (2, false) => ReplicaSet::default().with(ReplicaId(2)),
@@ -202,16 +207,16 @@ fn share(whole: u64, of_255: u8) -> u64 {
     whole * u64::from(of_255) / 255
 }
 
-/// What a correct driver must know: how far I/Os are.
+/// The I/O progress that a correct driver has to track.
 #[derive(Clone, Copy, Default)]
 struct Disk {
     issued: IoNumber,
     persisted: IoNumber,
-    /// What it was asked about snapshots last.
+    /// The replica's latest snapshot request.
     asked: Option<Asked>,
 }
 
-/// Something about a snapshot.
+/// A snapshot request from the replica to its driver.
 #[derive(Clone, Copy)]
 enum Asked {
     Stage(SnapshotMark),
@@ -219,7 +224,7 @@ enum Asked {
 }
 
 impl Stimulus {
-    /// Fits it to what the replica and its driver know.
+    /// Turns this event into an input that is based on the state of the replica and its driver.
     fn fit(&self, replica: &Replica, disk: &mut Disk, id: u64) -> Input<Replica> {
         let id = RequestId(id);
         match self {
@@ -325,7 +330,8 @@ impl Said {
                 *of_entry = (*of_entry).max(prev.term.0).min(term.0);
             }
         }
-        // Some of them are configurations: without this replica, with a stranger, or with itself.
+        // Some entries are configurations. They may omit this replica, include it, or include an
+        // unknown replica.
         let payload = |of_entry: u64| match (self.from, of_entry % 5) {
             (0..4, 1) => Payload::Members(Membership {
                 voters: ReplicaSet::first(4).without(ReplicaId(self.kind % 4)),
@@ -348,7 +354,8 @@ fn recover(config: &Config, disk: Recovered<Durable<u8>>) -> Replica {
     Replica::recover(config, disk, Tick(0), &mut Effects::new())
 }
 
-/// Feeds all stimuli; `check` sees the replica before and after each input, and the effects.
+/// Feeds all events to a new replica. For each input, calls `check` with the replica before and
+/// after it, and with the effects.
 fn run(
     (config, disk): (Config, Recovered<Durable<u8>>),
     stimuli: &[Stimulus],
@@ -377,8 +384,8 @@ fn run(
 }
 
 proptest! {
-    /// No input panics, breaks a relation between the fields, takes a promise back, or makes an
-    /// effect wait for an I/O that does not exist.
+    /// No input causes a panic, violates an invariant between the fields, reverts a term, vote or
+    /// commit, or makes an effect wait for an I/O that does not exist.
     #[test]
     fn step_is_total(start in start(), stimuli in stimuli()) {
         run(start, &stimuli, |before, _, effects, after, disk| {
@@ -402,7 +409,7 @@ proptest! {
         });
     }
 
-    /// A replica that is re-based again and again does the same as one that never is.
+    /// A replica that is rebased repeatedly behaves like a replica that is never rebased.
     #[test]
     fn rebase_commutes_with_step(
         start in start(),
@@ -461,7 +468,8 @@ proptest! {
             }
             let mut of_twin = step(&mut twin, now, input);
             let mut renamed: Vec<_> = effects.iter().map(|it| under(&name, it.clone())).collect();
-            // Peers are spoken to in the order of their ids; what each is told keeps its order.
+            // Peers are served in the order of their ids, so only the order of the messages to each
+            // peer must match.
             of_twin.sort_by_key(|it| Reverse(receiver(it)));
             renamed.sort_by_key(|it| Reverse(receiver(it)));
             assert_eq!(of_twin, renamed);
@@ -516,7 +524,7 @@ fn under(name: &dyn Fn(ReplicaId) -> ReplicaId, effect: Effect<Replica>) -> Effe
     }
 }
 
-/// What the host says, with every replica renamed.
+/// Returns the host response with every replica renamed.
 fn told_under(name: &dyn Fn(ReplicaId) -> ReplicaId, told: Told) -> Told {
     match told {
         Told::Staged(mark) => Told::Staged(mark.rename(name)),

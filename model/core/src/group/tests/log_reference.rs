@@ -1,5 +1,5 @@
-//! The log, with its runs of terms and released payloads, against a naive reference: a vector of
-//! entries and a number.
+//! Compares the log, with its runs of terms and released payloads, against a naive reference: a
+//! vector of all entries, with counts of the released and trimmed ones.
 
 use crate::group::{Entry, Log, Membership, Payload};
 use crate::ids::{LogEnd, LogIndex, Term};
@@ -10,13 +10,13 @@ use proptest::prelude::*;
 
 #[derive(Clone, Copy, Debug)]
 enum Operation {
-    /// Append an entry whose term is so much later than the last one's.
+    /// Append an entry whose term is higher than the last entry's by this amount.
     Append(u64),
-    /// Truncate so many entries, of those that are held.
+    /// Truncate this many of the entries whose payloads are still held.
     Truncate(u64),
-    /// Release so many payloads.
+    /// Release this many payloads.
     Release(u64),
-    /// Trim so many entries, of those that are released.
+    /// Trim this many of the released entries.
     Trim(u64),
 }
 
@@ -29,7 +29,7 @@ fn operation() -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// What a [`Log`] is, without any cleverness.
+/// The naive reference implementation of a [`Log`].
 #[derive(Default)]
 struct Twin {
     entries: Vec<Entry<u64>>,
@@ -117,7 +117,8 @@ proptest! {
         }
     }
 
-    /// Equal logs are equal however they came about: what was truncated leaves no trace.
+    /// Truncation leaves no trace: two logs with the same entries are equal, however they were
+    /// built.
     #[test]
     fn truncation_leaves_no_trace(terms in vec(0_u64..2, 1..12), keep in 0_usize..12) {
         let build = |terms: &[u64]| {

@@ -1,5 +1,6 @@
-//! Five kinds of tests of the group: golden transcripts, the paper sentence by sentence, laws over
-//! arbitrary inputs, the log against a naive reference, and long random runs.
+//! The group's five kinds of tests: golden transcripts, checks of individual sentences of the Raft
+//! paper, properties over arbitrary inputs, a comparison of the log with a naive reference, and
+//! long random runs.
 
 extern crate std;
 

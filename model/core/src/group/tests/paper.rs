@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 pub(super) type Happened = Vec<Effect<Group<char>>>;
 
-/// Replica 0, alone with the test.
+/// A single replica, by default replica 0. The test plays its peers and its driver.
 pub(super) struct One {
     pub(super) replica: Group<char>,
     issued: IoNumber,
@@ -38,7 +38,7 @@ impl One {
         (Self { replica, issued: IoNumber::NONE }, effects.drain().collect())
     }
 
-    /// A candidate in `term`, its hard state durable.
+    /// Returns a candidate in `term` whose hard state is durable.
     pub(super) fn campaigns(config: &Config, term: u64, log: &[u64]) -> Self {
         let mut one = Self::start(config, term - 1, log).0;
         one.step(Input::Timer(Timer::Election));
@@ -46,7 +46,7 @@ impl One {
         one
     }
 
-    /// The leader of `term` in a group of three; appends nothing by itself.
+    /// Returns the leader of `term` in a group of three. It appends no no-op entry.
     pub(super) fn leads(term: u64, log: &[u64]) -> Self {
         Self::leads_with(&Config { at_election: AtElection::Wait, ..config() }, term, log)
     }
@@ -89,7 +89,7 @@ impl One {
         (1..=log.last().0).map(|index| log.term_at(LogIndex(index)).unwrap().0).collect()
     }
 
-    /// Term, whether it leads, whether it campaigns.
+    /// Returns the replica's term, whether it is the leader, and whether it is a candidate.
     pub(super) fn role(&self) -> (u64, bool, bool) {
         (self.replica.term().0, self.replica.is_leader(), self.replica.is_candidate())
     }
@@ -129,7 +129,7 @@ pub(super) fn rejected(term: u64, prev: u64, hint: u64) -> Message<char> {
     Message::Rejected { term: Term(term), prev: LogIndex(prev), hint: LogIndex(hint) }
 }
 
-/// Everything a peer can say in a term.
+/// Returns one message of each basic kind, all in `term`.
 fn everything_said(term: u64) -> Vec<Message<char>> {
     vec![
         request_vote(term, end(0, 0)),
@@ -163,7 +163,7 @@ fn arms(happened: &Happened, which: Timer) -> bool {
     happened.iter().any(|effect| matches!(effect, Effect::Arm { timer, .. } if *timer == which))
 }
 
-/// Up to where entries are handed to the state machine.
+/// Returns the index up to which the effects hand entries to the state machine.
 fn applied(happened: &Happened) -> Option<u64> {
     happened.iter().find_map(|effect| {
         let Effect::Ask(Ask::Apply { upto }) = effect else { return None };
@@ -190,8 +190,8 @@ fn a_newer_term_makes_everybody_follow() {
     }
 }
 
-/// "If a server receives a request with a stale term number, it rejects the request." Here by
-/// saying which term there is. Stale answers are not answered.
+/// "If a server receives a request with a stale term number, it rejects the request." Here the
+/// rejection is a message with the current term. Stale replies get no answer.
 #[test]
 fn a_stale_request_is_rejected() {
     for message in everything_said(2) {
@@ -224,7 +224,7 @@ fn servers_start_as_followers() {
 }
 
 /// "A server remains in follower state as long as it receives valid RPCs from a leader or
-/// candidate": from a candidate only if it votes for it.
+/// candidate." A candidate's request counts only if the follower grants its vote.
 #[test]
 fn a_valid_request_postpones_the_election() {
     for (message, postpones) in [
@@ -258,7 +258,7 @@ fn a_leader_sends_heartbeats() {
 
 /// "To begin an election, a follower increments its current term and transitions to candidate
 /// state. It then votes for itself and issues `RequestVote` RPCs in parallel to each of the other
-/// servers in the cluster." Here these wait until its own vote is durable.
+/// servers in the cluster." Here the requests wait until the candidate's own vote is durable.
 #[test]
 fn a_follower_begins_an_election() {
     let mut one = One::follows(2, &[1, 2]);
@@ -273,7 +273,8 @@ fn a_follower_begins_an_election() {
 }
 
 /// "A candidate wins an election if it receives votes from a majority of the servers in the full
-/// cluster for the same term." Votes of one server count once, those of strangers not at all.
+/// cluster for the same term." Repeated votes from one server count once, and votes from
+/// non-members do not count.
 #[test]
 fn a_majority_of_votes_wins() {
     for (size, votes, wins) in [
@@ -300,7 +301,7 @@ fn a_majority_of_votes_wins() {
     }
 }
 
-/// Its own vote, too, counts only when it is durable.
+/// Like any other vote, the candidate's own vote counts only once it is durable.
 #[test]
 fn an_own_vote_counts_once_it_is_durable() {
     let config = Config { voters: ReplicaSet::first(4), ..config() };
@@ -314,7 +315,7 @@ fn an_own_vote_counts_once_it_is_durable() {
 }
 
 /// "Each server will vote for at most one candidate in a given term, on a first-come-first-served
-/// basis." The same one may ask again.
+/// basis." The same candidate may ask again, and gets the vote again.
 #[test]
 fn at_most_one_vote_per_term() {
     for (first, second, granted) in [(1, 1, true), (1, 2, false), (2, 1, false), (2, 2, true)] {
@@ -379,7 +380,8 @@ fn a_split_vote_times_out() {
 // Section 5.3: log replication.
 
 /// "The leader appends the command to its log as a new entry, then issues `AppendEntries` RPCs in
-/// parallel to each of the other servers": at once, in parallel with its own disk.
+/// parallel to each of the other servers." Here the leader sends them at once, without waiting for
+/// its own disk.
 #[test]
 fn a_command_is_sent_to_everybody_at_once() {
     let mut one = One::leads(1, &[]);
@@ -406,8 +408,8 @@ fn only_a_leader_takes_commands() {
     assert!(one.terms().is_empty());
 }
 
-/// What arrives together travels together: one I/O, one append to each peer. Each command is still
-/// an entry and a request of its own.
+/// Commands that arrive in one batch share one I/O and one append to each peer. Each command still
+/// has its own entry and its own answer.
 #[test]
 fn commands_that_come_together_share_io_and_appends() {
     let together = || Request::WriteAll(Vec::from(['x', 'y']));
@@ -426,7 +428,7 @@ fn commands_that_come_together_share_io_and_appends() {
     for (id, index) in [(7, 1), (8, 2)] {
         assert!(happened.contains(&Effect::Ask(answer(id, index))), "{happened:?}");
     }
-    // Nothing together is nothing, and who follows refuses each.
+    // An empty batch has no effect, and a follower refuses each command of a batch separately.
     let nothing = Request::WriteAll(Vec::new());
     assert!(one.step(Input::Request { id: RequestId(9), request: nothing }).is_empty());
     let refused =
@@ -438,8 +440,8 @@ fn commands_that_come_together_share_io_and_appends() {
 
 /// "A log entry is committed once the leader that created the entry has replicated it on a majority
 /// of the servers." "When the entry has been safely replicated, the leader applies the entry to its
-/// state machine." Here its own copy counts once durable, is not needed for the majority, but
-/// is needed before it applies.
+/// state machine." Here the leader's own copy counts only once it is durable. A majority can commit
+/// the entry without that copy, but the leader does not apply the entry until its copy is durable.
 #[test]
 fn an_entry_is_committed_by_a_majority_of_durable_copies() {
     for (size, acknowledged, durable, commits, applies) in [
@@ -488,8 +490,8 @@ fn the_commit_index_is_told_to_everybody() {
 }
 
 /// "Once a follower learns that a log entry is committed, it applies the entry to its local state
-/// machine (in log order)." But no entry that this append did not verify (figure 2: "the index of
-/// the last new entry"), and only what is durable.
+/// machine (in log order)." The follower applies only entries that are durable and that this append
+/// has verified (figure 2: "the index of the last new entry").
 #[test]
 fn a_follower_applies_what_is_committed() {
     for (log, prev, entries, commit, at_once, when_durable) in [
@@ -561,8 +563,8 @@ fn conflicting_entries_are_overwritten() {
 
 /// "When a leader first comes to power, it initializes all `nextIndex` values to the index just
 /// after the last one in its log." "After a rejection, the leader decrements `nextIndex` and
-/// retries the `AppendEntries` RPC." Here it goes back as far as the follower says, and retries at
-/// once.
+/// retries the `AppendEntries` RPC." Here the leader goes back to the follower's hint, and retries
+/// at once.
 #[test]
 fn a_leader_probes_backwards() {
     let mut one = One::leads(4, &[1, 1, 3, 3]);

@@ -1,5 +1,5 @@
-//! Pulling, condition by condition, in the order of [`crate::group::log_replica`]. Replica 0 is a
-//! candidate, replica 2 a log replica.
+//! Tests of pulling, one safety condition at a time, in the order of [`crate::group::log_replica`].
+//! Replica 0 is a candidate, and replica 2 is a log replica.
 
 use super::paper::{Happened, One, append, appended, candidate, end, follower, request_vote};
 use crate::group::script::world::config;
@@ -17,7 +17,7 @@ fn with_a_log_replica() -> Config {
     Config { log_replicas: ReplicaSet::default().with(ReplicaId(2)), ..config() }
 }
 
-/// The third member, which holds a log only.
+/// Returns replica 2, the log replica.
 fn log_replica(term: u64, log: &[u64]) -> One {
     One::start(&Config { id: ReplicaId(2), ..with_a_log_replica() }, term, log).0
 }
@@ -31,7 +31,7 @@ fn refused(term: u64, log_end: LogEnd) -> Message<char> {
     Message::Refused { term: Term(term), log_end }
 }
 
-/// All that follows `prev` in a log.
+/// Returns a `Pulled` message with all the entries that follow `prev` in the sender's log.
 fn pulled(term: u64, prev: LogEnd, terms: &[u64]) -> Message<char> {
     let index = LogIndex(prev.index.0.saturating_add(terms.len() as u64));
     let log_end = LogEnd { term: Term(*terms.last().unwrap()), index };
@@ -60,24 +60,26 @@ fn a_later_log_refuses() {
     assert_eq!(said, [(1, refused(3, end(2, 3)), 0)]);
     let mut voter = One::follows(3, &[1, 3]);
     assert_eq!(sent(&voter.hears(1, request_vote(3, end(2, 2)))), []);
-    // Who voted for another says so too; whether its log is of use is for the candidate to say.
+    // A replica that has voted for another candidate also reports its log. The candidate decides
+    // whether to pull from it.
     let mut voter = One::start(&with_a_log_replica(), 3, &[1, 3]).0;
     voter.hears(2, request_vote(3, end(2, 3)));
     assert_eq!(sent(&voter.hears(1, request_vote(3, end(3, 3)))), [(1, refused(3, end(2, 3)), 0)]);
 }
 
-/// The question names the last entry known to be committed: nothing after that is sure to be ours.
+/// The pull request names the last entry known to be committed, because the voter's log may differ
+/// from ours after that entry.
 #[test]
 fn a_candidate_that_is_behind_asks_for_what_follows_its_commit() {
     let mut one = One::campaigns(&with_a_log_replica(), 4, &[1, 2]);
     let asked = sent(&one.hears(2, refused(4, end(2, 3))));
     let after = LogEnd { term: Term(0), index: LogIndex(0) };
     assert_eq!(asked, [(2, Message::Pull { term: Term(4), after }, 0)]);
-    // Condition 1: not from a log that is not later.
+    // Condition 1: do not pull from a log that is not more up to date.
     for equal_or_earlier in [end(2, 2), end(3, 1), end(1, 2)] {
         assert_eq!(sent(&one.hears(2, refused(4, equal_or_earlier))), [], "{equal_or_earlier:?}");
     }
-    // Nor once it is no candidate any more.
+    // A replica that is not a candidate does not pull.
     let mut one = One::start(&with_a_log_replica(), 4, &[1, 2]).0;
     assert_eq!(sent(&one.hears(2, refused(4, end(2, 3)))), []);
 }
@@ -105,7 +107,7 @@ fn whoever_holds_the_entry_gives_what_follows_it() {
     };
     assert_eq!(sent(&voter.hears(0, pull(end(0, 0)))), gives(end(0, 0), own(&[1, 1, 3])));
     assert_eq!(sent(&voter.hears(0, pull(end(2, 1)))), gives(end(2, 1), own(&[3])));
-    // Another entry is there, nothing follows it, or nothing is there.
+    // No answer if the entry has another term, is the last entry, or is beyond the log.
     for after in [end(2, 2), end(3, 3), end(4, 3), end(u64::MAX, 3)] {
         assert_eq!(sent(&voter.hears(0, pull(after))), [], "{after:?}");
     }
@@ -114,7 +116,7 @@ fn whoever_holds_the_entry_gives_what_follows_it() {
     assert_eq!(sent(&voter.hears(0, pull(end(0, 0)))), gives(end(0, 0), own(&[1, 1])));
 }
 
-/// Condition 1, on what arrives.
+/// Condition 1 is checked again when the pulled entries arrive.
 #[test]
 fn only_a_later_log_is_taken() {
     for (terms, taken) in [(&[1, 3][..], true), (&[1, 2, 2], true), (&[1, 2], false), (&[1], false)]
@@ -124,13 +126,14 @@ fn only_a_later_log_is_taken() {
         assert_eq!(one.terms(), if taken { terms } else { &[1, 2] });
         assert_eq!(one.role(), candidate(4));
     }
-    // A follower takes entries of its leader only.
+    // A follower accepts entries only from its leader.
     let mut one = One::start(&with_a_log_replica(), 4, &[1, 2]).0;
     one.hears(2, pulled(4, end(0, 0), &[1, 3]));
     assert_eq!((one.terms(), one.role()), (vec![1, 2], follower(4)));
 }
 
-/// A log that is longer than a message comes in parts, the first of which may bring nothing new.
+/// A log that does not fit in one message is pulled in parts. The first part may contain no new
+/// entries.
 #[test]
 fn what_does_not_fit_is_asked_for() {
     let mut one = One::campaigns(&with_a_log_replica(), 4, &[1, 1, 2]);
@@ -141,7 +144,7 @@ fn what_does_not_fit_is_asked_for() {
         log_end: end(4, 3),
         commit: LogIndex(0),
     };
-    // Each question waits for the write before it.
+    // Each pull request waits for the disk write before it.
     let ask = |after, io| [(2, Message::Pull { term: Term(4), after }, io)];
     assert_eq!(sent(&one.hears(2, part(end(0, 0), &[1, 1]))), ask(end(2, 1), 0));
     assert_eq!(one.terms(), [1, 1, 2]);
@@ -149,11 +152,12 @@ fn what_does_not_fit_is_asked_for() {
     assert_eq!(one.terms(), [1, 1, 1]);
     assert_eq!(sent(&one.hears(2, part(end(3, 1), &[3]))), []);
     assert_eq!(one.terms(), [1, 1, 1, 3]);
-    // What comes again finds us no further behind.
+    // A duplicate part is ignored, because our log is no longer behind.
     assert_eq!(one.hears(2, part(end(2, 1), &[1])), []);
 }
 
-/// Condition 2. What a peer says may be anywhere, even where indexes end.
+/// Condition 2: pulled entries must follow an entry of our log. A peer may send any `prev`, even
+/// one at the end of the index range.
 #[test]
 fn what_is_pulled_follows_an_entry_of_ours() {
     for prev in [end(2, 1), end(3, 2), end(u64::MAX, 2), end(u64::MAX - 1, 3)] {
@@ -163,7 +167,8 @@ fn what_is_pulled_follows_an_entry_of_ours() {
     }
 }
 
-/// Conditions 3 and 4.
+/// Conditions 3 and 4: conflicting entries are replaced in a single write, and pulled entries are
+/// not acknowledged.
 #[test]
 fn what_is_replaced_goes_in_the_same_write_and_nobody_is_told() {
     let mut one = One::campaigns(&with_a_log_replica(), 4, &[1, 2, 2]);
@@ -171,11 +176,12 @@ fn what_is_replaced_goes_in_the_same_write_and_nobody_is_told() {
     let write = Write::Append { after: LogIndex(1), entries: entries(&[3]) };
     assert_eq!(happened, [Effect::Write { io: IoNumber(2), write }]);
     assert_eq!(one.terms(), [1, 3]);
-    // Durable, it is still no promise to any peer.
+    // No acknowledgement is sent even when the entries become durable.
     assert_eq!(sent(&one.persist()), []);
 }
 
-/// Condition 5: what is pulled counts before it is durable, for votes that we give and ask for.
+/// Condition 5: pulled entries count before they are durable, both when we grant a vote and when we
+/// request one.
 #[test]
 fn votes_compare_what_is_in_memory() {
     let mut one = One::campaigns(&with_a_log_replica(), 4, &[1, 2]);
@@ -187,7 +193,7 @@ fn votes_compare_what_is_in_memory() {
     assert_eq!(asked, requests);
 }
 
-/// `PULL-1` and `PULL-2`.
+/// Checks `PULL-1` and `PULL-2`: a log replica never campaigns, and serves no request.
 #[test]
 fn a_log_replica_neither_leads_nor_answers() {
     let mut log_only = log_replica(4, &[1, 3]);
@@ -210,7 +216,8 @@ fn polling(id: u8, log: &[u64]) -> One {
     One::start(&Config { id, voters, timing, ..with_a_log_replica() }, 4, log).0
 }
 
-/// Two of four are no majority, but the entry that is lacking may have removed one.
+/// A pre-candidate that is refused by a log replica with a more up-to-date log campaigns at once.
+/// Two of four are not a majority, but the missing entry may have removed a voter.
 #[test]
 fn whoever_polls_a_log_replica_with_a_later_log_campaigns_to_pull_it() {
     let poll = Message::RequestPreVote { term: Term(4), poll: 1, log_end: end(1, 1) };
@@ -270,7 +277,8 @@ fn a_long_pull_is_applied_as_it_comes_and_keeps_the_campaign_alive() {
     assert!(matches!(happened[1], Effect::Arm { timer: Timer::Election, .. }));
 }
 
-/// Replica 1 lags. Without replica 3 the leader alone might hold what the log replica has skipped.
+/// Replica 1 lags, and the log replica may have acknowledged entries without holding them. Removing
+/// replica 3 could leave the leader with the only copy, so the change is refused.
 #[test]
 fn nobody_is_removed_on_the_word_of_a_log_replica() {
     let config = Config { voters: ReplicaSet::first(4), ..with_a_log_replica() };

@@ -1,8 +1,8 @@
-//! Long runs in a random world: messages are lost, doubled and reordered, disks are slow, replicas
-//! are cut off, crash and lose what they had not flushed. After each step everything that the
-//! group promises is checked; in the end the world heals, and the group has to make progress.
+//! Long randomized runs. Messages are lost, duplicated and reordered, disks are slow, and replicas
+//! are partitioned, or crash and lose their unflushed writes. All of the group's guarantees are
+//! checked after each step. At the end the faults stop, and the group must make progress.
 //!
-//! A failure prints its seed, and the seed is the whole run.
+//! A failure prints its seed, which is enough to reproduce the whole run.
 
 use crate::group::invariant::{
     Committed, at_most_one_leader_per_term, commits_agree, committed_are_durable,
@@ -39,29 +39,29 @@ impl Random {
     }
 }
 
-/// A world, and what an observer that sees everything remembers of it.
+/// A simulated world, with the global history that the checks need.
 struct Run {
     random: Random,
     world: World<u64>,
     voters: ReplicaSet,
     /// The replica that is cut off in both directions.
     cut_off: Option<ReplicaId>,
-    /// What any replica ever took for committed.
+    /// Every entry that any replica has ever considered committed.
     committed: Vec<Committed<u64>>,
-    /// The commit index of each replica's present incarnation.
+    /// The commit index of each replica since its last restart.
     commits: Vec<LogIndex>,
     requests: u64,
     /// The command of each open write; commands are unique.
     writes: BTreeMap<RequestId, u64>,
-    /// For each open read, the last index that was answered before it was asked.
+    /// For each open read, the highest index that had been answered when the read was submitted.
     reads: BTreeMap<RequestId, LogIndex>,
     last_answered: LogIndex,
-    /// Requests that were answered: none is answered twice.
+    /// The requests that were answered, kept to check that none is answered twice.
     ended: BTreeSet<RequestId>,
     seen: Seen,
 }
 
-/// What makes a run worth running.
+/// Counts of interesting events, which show that a run has exercised the protocol.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seen {
     elections: u32,
@@ -72,11 +72,12 @@ struct Seen {
     ranges: u32,
     /// Entries that a later leader replaced.
     overwrites: u32,
-    /// Steps after which some leader could read alone.
+    /// Steps after which some leader held a lease.
     leases: u32,
 }
 
-/// Every rule about time, for clocks of which one may be twice as fast as another.
+/// Returns settings that enable all timing features, for clocks that may run up to twice as fast as
+/// each other.
 fn timing() -> Timing {
     let drift = Drift { parts: 1, of: 3 };
     Timing {
@@ -119,7 +120,7 @@ impl Run {
         }
     }
 
-    /// One random thing happens.
+    /// Performs one random action.
     fn step(&mut self) {
         let id = ReplicaId(u8::try_from(self.random.below(self.world.nodes.len())).unwrap());
         let on_the_way = self.world.network.len();
@@ -129,7 +130,7 @@ impl Run {
         }
         match self.random.below(100) {
             0..50 if on_the_way > 0 => {
-                // Mostly in order, sometimes not; sometimes a copy stays.
+                // Messages usually arrive in order, but are sometimes reordered or duplicated.
                 let position =
                     if self.random.one_in(4) { self.random.below(on_the_way) } else { 0 };
                 let keep = self.random.one_in(20);
@@ -167,7 +168,7 @@ impl Run {
         }
     }
 
-    /// A message arrives, unless its sender or receiver is cut off.
+    /// Delivers a message, or drops it if its sender or receiver is cut off.
     fn deliver(&mut self, position: usize, keep: bool) {
         let envelope = &self.world.network[position];
         if self.cut_off.is_some_and(|id| id == envelope.from || id == envelope.to) {
@@ -177,7 +178,7 @@ impl Run {
         }
     }
 
-    /// The disk gets some way: not always to the end.
+    /// Makes a random prefix of the replica's pending I/Os durable.
     fn persist_some(&mut self, id: ReplicaId) {
         let pending = self.world.pending(id);
         if !pending.is_empty() {
@@ -186,7 +187,7 @@ impl Run {
         }
     }
 
-    /// Clients mostly ask a replica that believes that it leads.
+    /// Picks the replica that a client contacts, which is usually one in the leader role.
     fn contact(&mut self, any: ReplicaId) -> ReplicaId {
         let leads = |id: &ReplicaId| self.world.nodes[usize::from(id.0)].replica.is_leader();
         let leaders: Vec<_> = self.voters.iter().filter(leads).collect();
@@ -287,7 +288,8 @@ impl Run {
         }
     }
 
-    /// The world heals: a leader is elected, what was lost is found, and a write gets through.
+    /// Stops the faults, and checks that a leader is elected, lost messages are made up for, and a
+    /// write succeeds.
     fn heal(&mut self) {
         let ids: Vec<_> = self.voters.iter().collect();
         for &id in ids.iter().cycle().take(8 * ids.len()) {
@@ -318,7 +320,7 @@ impl Run {
         self.observe();
     }
 
-    /// Who leads the latest term.
+    /// Returns the leader with the highest term.
     fn leader(&self) -> Option<ReplicaId> {
         let replica = |id: ReplicaId| &self.world.nodes[usize::from(id.0)].replica;
         let leaders = self.voters.iter().filter(|&id| replica(id).is_leader());
@@ -336,7 +338,7 @@ fn run(seed: u64, replicas: u8) -> Seen {
     Seen { overwrites: run.world.overwrites, ..run.seen }
 }
 
-/// Names the seed of a run that fails.
+/// A guard that prints the seed if the run panics.
 struct Seed(u64);
 
 impl Drop for Seed {
@@ -350,7 +352,7 @@ impl Drop for Seed {
 #[test]
 fn three_replicas_keep_every_promise() {
     let seen: Vec<_> = (0..24).map(Seed).map(|named| run(named.0, 3)).collect();
-    // Runs in which nothing happens would keep every promise, too.
+    // A run in which nothing happens would pass every check, so require a minimum of activity.
     let total = |count: fn(&Seen) -> u32| seen.iter().map(count).sum::<u32>();
     for (what, count, least) in [
         ("elections", total(|it| it.elections), 100),
@@ -366,7 +368,7 @@ fn three_replicas_keep_every_promise() {
     }
 }
 
-/// An even group needs more than half.
+/// In a group with an even number of replicas, a quorum needs more than half of them.
 #[test]
 fn four_replicas_keep_every_promise() {
     for seed in 100..104 {

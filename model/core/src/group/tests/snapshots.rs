@@ -1,4 +1,5 @@
-//! Snapshots, step by step: the leader that sends one, and the learner that gets it.
+//! Step-by-step tests of a snapshot transfer, on the leader that sends it and on the learner that
+//! receives it.
 
 use super::paper::{Happened, One, append, end, rejected};
 use crate::group::script::world::{config, disk};
@@ -23,7 +24,7 @@ fn mark(index: u64, term: u64) -> SnapshotMark {
     SnapshotMark { end: end(index, term), members_index: LogIndex::ZERO, members }
 }
 
-/// What the machine wants of its host.
+/// Returns the host requests among the effects.
 fn asks(happened: &Happened) -> Vec<Ask<char>> {
     let ask = |effect: &Effect<Group<char>>| {
         let Effect::Ask(ask) = effect else { return None };
@@ -40,8 +41,9 @@ fn messages(happened: &Happened) -> Vec<Message<char>> {
     happened.iter().filter_map(message).collect()
 }
 
-/// The leader of term 2 with entries 1 1 2, all committed; every replica's storage holds the first two,
-/// and no log does. A learner lacks everything.
+/// Returns the leader of term 2 with three committed entries, of terms 1, 1 and 2. Every voter has
+/// checkpointed the first two, and they are trimmed. The leader is adding a learner whose log is
+/// empty.
 fn sender(change: Change) -> (One, Happened) {
     let mut one = One::leads_with(&trims(), 2, &[1, 1]);
     one.persist();
@@ -57,7 +59,7 @@ fn sender(change: Change) -> (One, Happened) {
     (one, answered)
 }
 
-/// The storage of all three holds the state up to there.
+/// Reports to the leader that all three voters have checkpointed `index`.
 fn checkpoint(one: &mut One, index: u64) {
     one.step(Input::Told(Told::Checkpointed(LogIndex(index))));
     for peer in [1, 2] {
@@ -81,8 +83,8 @@ fn a_learner_gets_the_state_part_by_part() {
     assert_eq!(flow, Flow::Snapshot { end: LogIndex(2), parts: 1 });
 }
 
-/// The host has moved on: a later state is sent from its beginning. If there is none, the leader
-/// tries again after two rejected probes.
+/// When the host drops the snapshot in transfer, a later checkpoint is sent from its first part. If
+/// there is no later checkpoint, the leader tries again after two rejected probes.
 #[test]
 fn a_state_that_is_gone_is_replaced_by_a_later_one() {
     let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
@@ -95,13 +97,14 @@ fn a_state_that_is_gone_is_replaced_by_a_later_one() {
     assert_eq!(probe(&mut one, 3), sends(mark(3, 2), 0));
 }
 
-/// A heartbeat, which must send no part, and what the learner's rejection of its probe leads to.
+/// Fires a heartbeat, which must not send a part, and has the learner reject the probe. Returns the
+/// resulting host requests.
 fn probe(one: &mut One, end: u64) -> Vec<Ask<char>> {
     assert_eq!(asks(&one.step(Input::Timer(Timer::Heartbeat))), []);
     asks(&one.hears(LEARNER, rejected(2, end, 0)))
 }
 
-/// `SNAPSHOT-5`.
+/// Checks `SNAPSHOT-5`: neither a heartbeat nor an acknowledgement without progress repeats a part.
 #[test]
 fn a_part_is_repeated_only_after_two_successive_probes_were_rejected() {
     let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
@@ -118,7 +121,8 @@ fn a_part_is_repeated_only_after_two_successive_probes_were_rejected() {
     assert_eq!(probe(&mut one, 2), sends(mark(2, 1), 0));
 }
 
-/// `SNAPSHOT-6` and `SNAPSHOT-7`.
+/// Checks `SNAPSHOT-6` and `SNAPSHOT-7`: the leader keeps the entries that its learner needs, until
+/// the driver gives up on the learner.
 #[test]
 fn the_log_after_a_snapshot_is_kept_until_the_driver_gives_up() {
     let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
@@ -129,7 +133,8 @@ fn the_log_after_a_snapshot_is_kept_until_the_driver_gives_up() {
     assert_eq!(asks(&given_up), sends(mark(3, 2), 0));
 }
 
-/// `MEMBER-5`.
+/// Checks `MEMBER-5`: an add can be canceled, and the entries kept for its learner are then
+/// trimmed.
 #[test]
 fn cancelling_an_add_releases_the_log() {
     let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
@@ -141,7 +146,7 @@ fn cancelling_an_add_releases_the_log() {
     assert_eq!(one.replica.voters(), ReplicaSet::first(3));
 }
 
-/// There is no state to send: only where the log begins.
+/// A log replica needs no state, so its snapshot only says where the log begins.
 #[test]
 fn a_log_replica_gets_the_beginning_of_the_log() {
     let (_, answered) = sender(Change::AddLog(ReplicaId(LEARNER)));
@@ -168,7 +173,8 @@ fn staged(parts: u32) -> Vec<Message<char>> {
     vec![Message::Staged { term: Term(2), end: LogIndex(3), parts }]
 }
 
-/// A follower of replica 1 without a log that has set both parts of a state aside, in memory.
+/// Returns a follower of replica 1 with an empty log. It has staged both parts of a snapshot, but
+/// they are not durable yet.
 fn receiver() -> One {
     let mut one = One::start(&trims(), 2, &[]).0;
     let first = one.hears(1, part(mark(3, 2), 0, false));
@@ -195,18 +201,19 @@ fn a_state_is_used_once_the_log_begins_with_it() {
     assert_eq!(one.replica.applying(), LogIndex(3));
 }
 
-/// Another snapshot, or the same after a failure, begins with its first part.
+/// Staging restarts at the first part when a different snapshot arrives, or the same snapshot after
+/// a failure.
 #[test]
 fn what_was_set_aside_is_of_one_snapshot() {
     let mut one = receiver();
     assert_eq!(asks(&one.hears(1, part(mark(5, 2), 0, false))), stages(mark(5, 2), 0, false));
-    // It is not whole yet, and replaced again.
+    // A snapshot that is still incomplete is replaced too.
     assert_eq!(asks(&one.hears(1, part(mark(6, 2), 0, false))), stages(mark(6, 2), 0, false));
     one.step(Input::Told(Told::Failed(mark(6, 2))));
     assert_eq!(asks(&one.hears(1, part(mark(6, 2), 0, false))), stages(mark(6, 2), 0, false));
 }
 
-/// The entries came by another way meanwhile.
+/// A staged snapshot is not installed if appends have delivered its entries in the meantime.
 #[test]
 fn a_log_that_holds_the_entry_needs_no_snapshot() {
     let mut one = receiver();
@@ -240,7 +247,8 @@ fn a_follower_reports_what_its_storage_holds() {
     assert_eq!(reports(&mut one, 1), [Message::Checkpointed { term: Term(2), index: LogIndex(1) }]);
 }
 
-/// `SNAPSHOT-4`: a crash came between the log and the state.
+/// `SNAPSHOT-4`: after a crash between writing the new log and swapping the state, recovery
+/// requests the swap again.
 #[test]
 fn a_restart_asks_for_the_state_again() {
     for (log_replicas, asked) in [(&[][..], 1), (&[ReplicaId(0)], 0)] {
@@ -253,7 +261,7 @@ fn a_restart_asks_for_the_state_again() {
     }
 }
 
-/// What a log no longer holds is skipped in an append that brings it again.
+/// An append may repeat entries that the log has already trimmed. Those entries are skipped.
 #[test]
 fn an_append_may_begin_before_the_log() {
     let mut durable = disk(2, &[(1, 'a'), (1, 'b')]);
@@ -267,7 +275,8 @@ fn an_append_may_begin_before_the_log() {
     assert!(!one.replica.is_halted());
 }
 
-/// The leader has lost committed entries, which this replica has trimmed. It must not acknowledge their successors.
+/// The leader has lost committed entries that this replica has already trimmed. The replica must
+/// halt, and not acknowledge the entries that follow them.
 #[test]
 fn another_history_is_noticed_before_it_reaches_the_start_of_the_log() {
     for (message, halts) in [
@@ -289,7 +298,8 @@ fn another_history_is_noticed_before_it_reaches_the_start_of_the_log() {
     }
 }
 
-/// Found by the model `pull-trimmed`: the rejection is older than the checkpoint.
+/// A stale rejection that arrives after the same voter's checkpoint report must not start a
+/// snapshot. The model `pull-trimmed` found this case.
 #[test]
 fn a_late_rejection_brings_no_snapshot_to_a_voter_that_holds_what_was_trimmed() {
     let mut one = One::leads_with(&trims(), 2, &[1, 1]);

@@ -1,7 +1,9 @@
-//! Golden transcripts, told in `stories/*.txt` in the language of [`crate::group::script`].
+//! Golden transcript tests. The stories are in `stories/*.txt`, written in the language of
+//! [`crate::group::script`].
 //!
-//! A file holds comments (`#`), commands (`> `) and, below each command, what came of it.
-//! `UPDATE_EXPECT=1 cargo test -p ringleader-core` writes the files anew; read the difference.
+//! A file holds comments (`#`), commands (`> `) and, below each command, its expected output.
+//! `UPDATE_EXPECT=1 cargo test -p ringleader-core` regenerates the files; review the diff
+//! afterward.
 
 use super::std::{env, fs, path::PathBuf};
 use crate::group::script::{Stage, with_every_story};
@@ -9,7 +11,7 @@ use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-/// Tells the story again, and compares.
+/// Runs the story, and compares its transcript with the file.
 fn tell(name: &str) {
     let path = directory().join(format!("{name}.txt"));
     let expected = fs::read_to_string(&path).expect("a story for every test");
