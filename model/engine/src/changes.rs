@@ -1,6 +1,6 @@
-//! Says what differs between two values, given their `Debug` forms.
+//! Describes the differences between two values, given their `Debug` output.
 //!
-//! The text is read as a tree of brackets and commas, so a state needs no further trait.
+//! The text is parsed as a tree of brackets and commas, so a state needs to implement only `Debug`.
 //!
 //! ```
 //! use ringleader_engine::changes::between;
@@ -10,13 +10,14 @@
 //! assert_eq!(between(before, after), ["votes[1]: No → Yes", "sent: + Vote(1)"]);
 //! ```
 
-/// The most changes that are listed for one step.
+/// The maximum number of changes listed for one step.
 const CHANGES_MAX: usize = 12;
-/// The most characters that are shown of one changed value, and of one part of a whole state.
+/// The maximum number of characters shown of a changed value. `PART_MAX` is the same limit for each
+/// part of a whole state.
 const VALUE_MAX: usize = 160;
 const PART_MAX: usize = 600;
 
-/// One line for each part that differs.
+/// Returns one line for each part that differs between the two `Debug` strings.
 #[must_use]
 pub fn between(before: &str, after: &str) -> Vec<String> {
     let mut changes = Vec::new();
@@ -29,7 +30,8 @@ pub fn between(before: &str, after: &str) -> Vec<String> {
     changes
 }
 
-/// A value in a few lines: one for each field if it is a struct, and otherwise one in all.
+/// Splits a value's `Debug` string into lines: one per field for a struct, and a single line for
+/// anything else.
 #[must_use]
 pub fn parts(value: &str) -> Vec<String> {
     let fields = Group::of(value).filter(Group::is_struct).map(|it| it.items);
@@ -57,7 +59,7 @@ impl<'t> Group<'t> {
         self.bracket == '{' && !self.head.is_empty()
     }
 
-    /// The items as keys and values, if this is a struct or a map.
+    /// Returns the items as key-value pairs, if this is a struct or a map.
     fn entries(&self) -> Option<Vec<(&'t str, &'t str)>> {
         let entry = |item: &&'t str| {
             let key = *split(item, ':').filter(|it| it.len() > 1)?.first()?;
@@ -106,7 +108,8 @@ fn compare(path: &str, before: &str, after: &str, changes: &mut Vec<String>) {
     }
 }
 
-/// Adds nothing if the change is best shown as a whole.
+/// Compares two groups item by item. Adds nothing to `changes` if it is clearer to show the whole
+/// old and new values.
 fn compare_groups(path: &str, old: &Group<'_>, new: &Group<'_>, changes: &mut Vec<String>) {
     let field =
         |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };

@@ -48,28 +48,28 @@ use std::fmt::{self, Debug, Display};
 use std::hash::Hash;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The code under test, with whatever translates between it and the model `M`.
+/// The code under test, together with an adapter between that code and the model `M`.
 pub trait Implementation<M: Model> {
-    /// Does what an action of the model stands for.
+    /// Performs the operation that corresponds to an action of the model.
     ///
     /// # Errors
     ///
-    /// With the reason, if it cannot.
+    /// Returns the reason if the implementation cannot perform the action.
     fn step(&mut self, action: &M::Action) -> Result<(), String>;
 
-    /// Compares itself with a state of the model.
+    /// Compares the implementation's state with a state of the model.
     ///
     /// # Errors
     ///
-    /// With what differs. [`same`] words that.
+    /// Returns a description of the difference. [`same`] helps to produce one.
     fn compare(&self, state: &M::State) -> Result<(), String>;
 }
 
-/// Compares one part of an implementation with that of the model.
+/// Compares one part of an implementation's state with the corresponding part of the model's state.
 ///
 /// # Errors
 ///
-/// With `what` and both values, if they differ.
+/// If the values differ. The message contains `what` and both values.
 pub fn same<T: PartialEq + Debug>(what: &str, implementation: &T, model: &T) -> Result<(), String> {
     if implementation == model {
         return Ok(());
@@ -94,7 +94,7 @@ impl Display for TooLarge {
 
 impl std::error::Error for TooLarge {}
 
-/// A path on which an implementation departs from its model.
+/// A path on which an implementation diverges from its model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Mismatch {
@@ -118,7 +118,7 @@ impl Display for Mismatch {
 
 impl std::error::Error for Mismatch {}
 
-/// One test.
+/// One test: a path through the model's state graph.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Path<'t, State, Action> {
@@ -131,15 +131,17 @@ pub struct Path<'t, State, Action> {
 /// A state of the graph.
 struct Vertex<M: Model> {
     state: M::State,
-    /// Each action, with the number of the state after it.
+    /// The outgoing edges, each as an action and the index of the state that it leads to.
     edges: Vec<(M::Action, usize)>,
-    /// The last edge of a shortest path here, as a state and a position among its edges.
+    /// The last edge of a shortest path to this state, as the index of its source state and its
+    /// position among that state's edges.
     parent: Option<(usize, usize)>,
 }
 
-/// The state graph of a model, from which the tests are read. It holds every state and edge in memory.
+/// The state graph of a model, from which the tests are generated. Holds every state and edge in
+/// memory.
 pub struct Tests<M: Model> {
-    /// In breadth-first order.
+    /// The states in breadth-first order.
     vertices: Vec<Vertex<M>>,
 }
 
@@ -148,11 +150,12 @@ impl<M: Model<State: Hash + Debug, Action: Clone + Debug>> Tests<M> {
     ///
     /// # Errors
     ///
-    /// If it has more than `states_max` states.
+    /// If the model has more than `states_max` states.
     pub fn generate(model: &M, states_max: usize) -> Result<Self, TooLarge> {
         let (mut vertices, mut numbers) = (Vec::new(), FxHashMap::default());
         let mut number = |vertices: &mut Vec<Vertex<M>>, state: M::State, parent| {
-            // States that only hash alike must stay apart, or the edges of one of them would not be tested.
+            // Keep different states with equal hashes apart, or the edges of one of them would not
+            // be tested.
             let key = refined(of_value(&state, Width::Wide), &state, Width::Wide);
             *numbers.entry(key).or_insert_with(|| {
                 vertices.push(Vertex { state, edges: Vec::new(), parent });
@@ -181,26 +184,28 @@ impl<M: Model<State: Hash + Debug, Action: Clone + Debug>> Tests<M> {
         Ok(Self { vertices })
     }
 
-    /// How many states the model has.
+    /// Returns the number of states in the model.
     #[must_use]
     pub fn states(&self) -> usize {
         self.vertices.len()
     }
 
-    /// How many edges it has.
+    /// Returns the number of edges in the model.
     #[must_use]
     pub fn edges(&self) -> usize {
         self.vertices.iter().map(|vertex| vertex.edges.len()).sum()
     }
 
-    /// The tests, for example to write them out for an implementation in another language. Every initial state begins
-    /// one. Each takes a shortest way to an edge that no earlier test has taken, and goes on along such edges.
+    /// Returns the tests, for example to export them for an implementation in another language.
+    /// Each initial state starts at least one test. A test takes a shortest path to an edge that no
+    /// earlier test has covered, and then follows uncovered edges for as long as it can.
     pub fn paths(&self) -> impl Iterator<Item = Path<'_, M::State, M::Action>> {
         let step = |from: usize, edge: usize| {
             let (action, to) = &self.vertices[from].edges[edge];
             (action, &self.vertices[*to].state)
         };
-        // The edges of a state are first taken in their order, so a count says which are left.
+        // The edges of each state are covered in order, so one count per state identifies the
+        // uncovered edges.
         let (mut taken, mut start) = (vec![0; self.states()], 0);
         let mut initial = (0..self.states()).take_while(|&at| self.vertices[at].parent.is_none());
         std::iter::from_fn(move || {
@@ -228,7 +233,7 @@ impl<M: Model<State: Hash + Debug, Action: Clone + Debug>> Tests<M> {
     ///
     /// # Errors
     ///
-    /// With the first path on which the implementation fails, differs or panics.
+    /// Returns the first path on which the implementation fails, panics or differs from the model.
     pub fn run<I: Implementation<M>>(
         &self,
         mut start: impl FnMut(&M::State) -> I,
@@ -310,7 +315,7 @@ mod tests {
         }
     }
 
-    /// Follows a graph, except on one edge.
+    /// An implementation that follows a graph correctly, except on the edge `wrong`.
     struct Follower<'g> {
         graph: &'g Graph,
         state: u64,

@@ -1,6 +1,7 @@
 //! Compares the engine with stateright's breadth-first search on the same unchanged models, on one thread.
 //!
-//! Each run is a process of its own, so that the kernel's figure for its peak memory belongs to that run alone.
+//! Each run has its own process, so that the peak memory that the kernel reports belongs to that
+//! run alone.
 
 use ringleader_engine::stateright::Checker;
 use ringleader_engine::{Model, Spec};
@@ -12,7 +13,7 @@ use std::hash::Hash;
 use std::process::Command;
 use std::time::Instant;
 
-/// Holds the model and the checker that a child process runs.
+/// The environment variable that tells a child process which model and checker to run.
 const RUN: &str = "SIDE_BY_SIDE_RUN";
 const RUNS: usize = 3;
 

@@ -34,7 +34,8 @@ pub struct State {
 /// A step of the node with this identifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// Joins before the successor of the second node, between which two its identifier lies.
+    /// The first node joins between the second node and that node's successor. Its identifier must
+    /// lie between theirs.
     Join(u8, u8),
     /// Adopts its successor's predecessor if that is closer, and notifies its successor.
     Stabilize(u8),
@@ -46,7 +47,8 @@ pub enum Action {
     Fail(u8),
 }
 
-/// Whether `node` lies strictly between two others, clockwise. From a node to itself is the whole circle.
+/// Returns whether `node` lies strictly between `from` and `to`, clockwise. If `from` equals `to`,
+/// the interval is the rest of the circle.
 fn between(from: u8, node: u8, to: u8) -> bool {
     if from < to { from < node && node < to } else { from < node || node < to }
 }
@@ -64,7 +66,7 @@ impl State {
         (0..).zip(&self.members).filter(|it| it.1.is_some()).map(|it| it.0)
     }
 
-    /// The first live node in a member's list.
+    /// Returns the first live node in a member's successor list.
     fn successor(&self, node: u8) -> Option<u8> {
         let Member { first, second, .. } = self.get(node)?;
         [first].into_iter().chain(second).find(|&it| self.get(it).is_some())
@@ -80,7 +82,8 @@ impl State {
         ring.clone().next().is_some_and(|first| ring.into_iter().all(|it| self.reaches(first, it)))
     }
 
-    /// Whether each member points to the next one on the circle, which points back to it.
+    /// Returns whether each member points to the next member on the circle, and that member points
+    /// back to it.
     fn is_ideal(&self) -> bool {
         self.live().zip(self.live().cycle().skip(1)).all(|(node, next)| {
             self.get(node).is_some_and(|it| it.first == next)
@@ -164,7 +167,8 @@ fn spec(name: &'static str, question: &'static str, nodes: u8, failures: u8) -> 
     Spec::new(name, question, Chord { nodes, failures }).subject("Chord").bounds(bounds)
 }
 
-/// While nodes only join, there is always one ring, and maintenance makes it ideal for good.
+/// Checks that if nodes only join, there is always one ring, and maintenance eventually makes it
+/// ideal and keeps it so.
 #[must_use]
 pub fn converges() -> Spec {
     spec("chord-joins", "whether the ring becomes ideal while nodes only join", 4, 0)
@@ -179,7 +183,7 @@ pub fn converges() -> Spec {
         .build()
 }
 
-/// After failures, outdated second successors split the ring in two.
+/// Shows that after failures, outdated second successors can split the ring in two.
 #[must_use]
 pub fn splits() -> Spec {
     spec("chord", "whether there is always one ring although nodes fail", 4, 2)

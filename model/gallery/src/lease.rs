@@ -10,7 +10,8 @@ const SERVER: u8 = 0;
 const STORE: u8 = 1;
 /// How long a client may use the lock, on its own clock.
 const LEASE: u64 = 1;
-/// How many times faster than another a clock may run. The server waits that many times as long as the lease.
+/// The maximum ratio between the rates of two clocks. The server waits for the length of the lease
+/// multiplied by this factor.
 const DRIFT: u64 = 2;
 /// How many leases the server grants.
 const TOKENS: u8 = 2;
@@ -29,11 +30,12 @@ pub enum Node {
     Server { token: u8, free_at: u64 },
     /// The token of the last write that was accepted.
     Store { token: u8 },
-    /// A client asks once in its life. Its lease ends at `until`, counted from its request.
+    /// A client, which requests the lock only once. Its lease is counted from the time of its
+    /// request, and ends at `until`.
     Client { has_asked: bool, token: Option<u8>, until: u64 },
 }
 
-/// The messages, of which two carry a token.
+/// The messages. `Grant` and `Write` carry a token.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "the names say what is meant")]
 pub enum Message {
@@ -119,13 +121,14 @@ fn spec(name: &'static str, question: &'static str, fences: bool) -> WorldSpec<C
         .always_step("IN-ORDER", |_, before, after| before.process(STORE) <= after.process(STORE))
 }
 
-/// With fencing tokens, the store applies writes in the order of their leases.
+/// Checks that with fencing tokens, the store applies writes in the order of their leases.
 pub fn fenced() -> WorldSpec<Cluster<Node>> {
     spec("lease-fenced", "whether leases and fencing tokens keep writes in order", true)
         .states(32_392)
 }
 
-/// Without them, a delayed write overwrites that of a later holder.
+/// Shows that without fencing tokens, a delayed write can overwrite the write of a later lease
+/// holder.
 pub fn unfenced() -> WorldSpec<Cluster<Node>> {
     spec("lease", "the same without fencing tokens", false).expect("IN-ORDER")
 }

@@ -8,7 +8,7 @@
 //! | [`chord`] | A stateright model | "Eventually always", and a published bug |
 //! | [`lease`] | A `Process` | Clocks, a disk, crashes, and a published bug |
 //!
-//! `proofs/two_phase.proof` proves the first of them for any number of processes.
+//! `proofs/two_phase.proof` proves two-phase commit correct for any number of processes.
 #![forbid(unsafe_code)]
 
 pub mod chord;

@@ -49,7 +49,7 @@ pub struct State {
 }
 
 impl State {
-    /// The values for which a quorum has voted in one ballot.
+    /// Returns the values for which a quorum has voted in one ballot.
     fn chosen(&self) -> BTreeSet<char> {
         let has_quorum = |&proposal: &Proposal| {
             QUORUMS
@@ -65,7 +65,8 @@ impl State {
             .filter_map(|it| if let Accept { proposal } = it { Some(*proposal) } else { None })
     }
 
-    /// The vote that an acceptor reported in its promise for a ballot. It is empty until it has promised.
+    /// Returns the vote that an acceptor reported in its promise for a ballot. The iterator is
+    /// empty if the acceptor has not made that promise.
     fn report(&self, acceptor: u8, wanted: u8) -> impl Iterator<Item = Option<Proposal>> {
         self.sent.iter().filter_map(move |it| match *it {
             Promise { by, ballot, vote } if (by, ballot) == (acceptor, wanted) => Some(vote),
@@ -73,7 +74,8 @@ impl State {
         })
     }
 
-    /// Whether a quorum has promised, and its latest vote, if there is one, was for this value.
+    /// Returns whether a quorum has promised this ballot, and the latest vote that it reported, if
+    /// any, was for this value.
     fn may_propose(&self, (ballot, value): Proposal) -> bool {
         QUORUMS.iter().any(|&[one, other]| {
             let mut reports = self.report(one, ballot).zip(self.report(other, ballot));
@@ -166,7 +168,8 @@ fn spec(name: &'static str, question: &'static str, paxos: Paxos) -> Builder<Pax
     )
 }
 
-/// Paxos implements consensus. TLC finds the same number of states in Lamport's specification.
+/// Checks that Paxos implements consensus. TLC finds the same number of states in Lamport's
+/// specification.
 #[must_use]
 pub fn safe() -> Spec {
     spec("paxos", "whether only one value is chosen", Paxos { ballots: 2, vote_is_promise: true })
@@ -174,8 +177,9 @@ pub fn safe() -> Spec {
         .build()
 }
 
-/// An acceptor that has voted in a ballot without having promised it goes on to vote in a lower one, and so
-/// forgets its vote for the chosen value.
+/// Shows the bug that occurs if a vote does not imply a promise. An acceptor that has voted in a
+/// ballot without having promised it can later vote in a lower ballot, and so forget its vote for
+/// the chosen value.
 #[must_use]
 pub fn made_simple() -> Spec {
     spec(

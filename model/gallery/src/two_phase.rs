@@ -6,11 +6,11 @@
 use ringleader_engine::spec::Builder;
 use ringleader_engine::{Fairness, Model, Property, Spec};
 
-/// The protocol with so many RMs.
+/// The protocol, with the given number of RMs.
 #[derive(Clone)]
 pub struct TwoPhase(pub usize);
 
-/// How far an RM or the manager has come. The manager is never prepared.
+/// The progress of an RM or the manager. The manager is never `Prepared`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Stage {
     Working,
@@ -97,7 +97,7 @@ impl State {
         self.rms.iter().any(|it| it.stage == stage)
     }
 
-    /// Whether an RM has committed, and whether it has aborted.
+    /// Returns whether an RM has committed, and whether it has aborted.
     #[must_use]
     pub fn outcome(&self, rm: usize) -> (bool, bool) {
         (self.rms[rm].stage == Committed, self.rms[rm].stage == Aborted)
@@ -142,7 +142,8 @@ fn spec(name: &'static str, question: &'static str, rms: usize) -> Builder<TwoPh
         .bounds(format!("{rms} RMs"))
 }
 
-/// The protocol implements transaction commit. Lamport gives the same number of states for six RMs.
+/// Checks that the protocol implements transaction commit. Lamport reports the same number of
+/// states for six RMs.
 #[must_use]
 pub fn safe() -> Spec {
     spec("2pc", "whether all RMs decide alike", 6)
@@ -155,7 +156,8 @@ pub fn safe() -> Spec {
         .build()
 }
 
-/// The RMs are interchangeable, so a state with sorted RMs stands for all of its permutations.
+/// Checks the protocol with symmetry reduction. The RMs are interchangeable, so a state with sorted
+/// RMs represents all of its permutations.
 #[must_use]
 pub fn symmetric() -> Spec {
     let sorted = |state: &State| {
@@ -169,7 +171,7 @@ pub fn symmetric() -> Spec {
         .build()
 }
 
-/// Every RM decides if no process stops.
+/// Checks that every RM decides if no process stops.
 #[must_use]
 pub fn terminates() -> Spec {
     spec("2pc-terminates", "whether every RM decides", 3)
@@ -179,7 +181,8 @@ pub fn terminates() -> Spec {
         .build()
 }
 
-/// The flaw that the paper sets out to remove: a prepared RM waits for ever if the manager stops.
+/// Shows the flaw that the paper sets out to remove: a prepared RM waits forever if the manager
+/// stops.
 #[must_use]
 pub fn blocks() -> Spec {
     spec("2pc-blocks", "whether a prepared RM decides although the manager may stop", 3)

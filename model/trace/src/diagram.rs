@@ -1,7 +1,8 @@
 //! A trace as a sequence diagram in plain text.
 //!
-//! One column per node, time downward. A delivery is an arrow from the sender's column to the
-//! receiver's, drawn when it *arrives*: networks here may hold a message back, or deliver it twice.
+//! Each node has a column, and time runs downward. A delivery is an arrow from the sender's column
+//! to the receiver's. It is drawn when the message *arrives*, because the network may delay a
+//! message or deliver it twice.
 //!
 //! ```text
 //!       node 0              node 1
@@ -17,11 +18,11 @@
 use crate::{Step, Trace, count_steps};
 use std::fmt::Write as _;
 
-/// Columns of text per node.
+/// The width of each node's column, in characters.
 const COLUMN: usize = 34;
-/// The same if there is only one node.
+/// The width of the column if there is only one node.
 const ONLY_COLUMN: usize = 94;
-/// Columns for the step's number.
+/// The width of the left margin, which holds the step numbers.
 const MARGIN: usize = 6;
 /// The column of the arrow that closes a cycle.
 const CYCLE: usize = 4;
@@ -30,7 +31,7 @@ const CYCLE: usize = 4;
 struct Line(Vec<char>);
 
 impl Line {
-    /// A line with every node's lifeline.
+    /// Creates a line that contains only each node's lifeline.
     fn with_lifelines(nodes: u8) -> Self {
         let mut line = Self(Vec::new());
         for node in 0..nodes {
@@ -71,7 +72,8 @@ pub fn counterexample(trace: &Trace, initial: &[String]) -> String {
     format!("{}{}: {} is violated\n", initial_state(initial), picture(trace), trace.property)
 }
 
-/// The paragraph that shows the state before a trace's first step. It is empty if `lines` is.
+/// Formats the paragraph that shows the state before a trace's first step. Returns an empty string
+/// if `lines` is empty.
 #[must_use]
 pub fn initial_state(lines: &[String]) -> String {
     let mut text = String::new();
@@ -83,7 +85,7 @@ pub fn initial_state(lines: &[String]) -> String {
     if text.is_empty() { text } else { format!("initially:\n{text}\n") }
 }
 
-/// The diagram, and the beginning of its last line.
+/// Draws the diagram and the beginning of its final summary line, which the caller completes.
 fn picture(trace: &Trace) -> String {
     let mut heading = Line(Vec::new());
     for node in 0..trace.nodes {
@@ -145,7 +147,7 @@ fn draw_step(picture: &mut Vec<Line>, nodes: u8, number: usize, step: &Step) {
     }
 }
 
-/// The text, cut with an ellipsis if it is longer than `width`.
+/// Truncates the text with an ellipsis if it is longer than `width`.
 fn fit(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.to_owned();
@@ -153,7 +155,8 @@ fn fit(text: &str, width: usize) -> String {
     text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
 }
 
-/// The text in lines of at most `width` characters, broken between words where possible.
+/// Wraps the text into lines of at most `width` characters, breaking between words. A longer word
+/// is truncated.
 pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {

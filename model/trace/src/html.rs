@@ -1,8 +1,9 @@
-//! A trace as a page: a column per node, time downward, messages as arrows.
+//! Draws a trace as a web page, with a column for each node, time running downward, and messages as
+//! arrows.
 //!
-//! The page needs nothing but itself: no script, no font, no network. A message is drawn from where
-//! it was sent to where it arrived; one that never arrives within the trace leaves its sender and is
-//! crossed out. The result of each step is shown beside it.
+//! The page is self-contained: it needs no scripts, fonts or network access. A message is drawn
+//! from where it was sent to where it arrived. A message that never arrives within the trace is
+//! drawn leaving its sender, and is crossed out. The result of each step is shown beside it.
 //!
 //! ```text
 //!   node 0        node 1        node 2
@@ -18,24 +19,25 @@ use crate::{Step, Trace, count_steps};
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
-/// Pixels between two lifelines.
+/// The distance between two lifelines, in pixels.
 const COLUMN: usize = 320;
-/// Pixels to the first lifeline.
+/// The distance from the left edge to the first lifeline, in pixels.
 const MARGIN: usize = 60;
-/// Pixels of a line of text.
+/// The height of a line of text, in pixels.
 const LINE: usize = 18;
-/// Tenths of a pixel of a character.
+/// The width of a character, in tenths of a pixel.
 const CHARACTER_TENTHS: usize = 73;
-/// Characters of a line beside a lifeline.
+/// The maximum number of characters in a line beside a lifeline.
 const CHARACTERS: usize = 41;
-/// Pixels before its receiver at which a lost message is crossed out.
+/// The distance from its receiver at which a lost message is crossed out, in pixels.
 const SHORT: usize = 40;
 
 const PAGE_STYLE: &str = "\
 body{font:14px/1.4 sans-serif;margin:2em;color:#222;background:#fff}\
 @media(prefers-color-scheme:dark){body{background:#181818;color:#ddd}}";
 
-/// The picture brings its own, and its own ground: it also stands in pages of others.
+/// The styles of the SVG picture. The picture carries its own styles and background, because it is
+/// also embedded in other pages.
 const PICTURE_STYLE: &str = "\
 .trace text{font-size:12px;font-family:ui-monospace,monospace;fill:#333}\
 .trace .ground{fill:#fff}\
@@ -52,27 +54,28 @@ const PICTURE_STYLE: &str = "\
 @media(prefers-color-scheme:dark){.trace .ground{fill:#181818}.trace text{fill:#ccc}\
 .trace .event{fill:#ddd}.trace text.state{fill:#8fce9a}.trace text.message{fill:#7db7ec}}";
 
-/// A message on its way through the picture.
+/// A message that has been sent but whose arrow is not drawn yet.
 struct Sent {
     from: u8,
     to: u8,
     what: String,
-    /// How far down it left.
+    /// The vertical position at which the message was sent.
     at: usize,
 }
 
-/// Where each step stands, and what is drawn.
+/// An SVG picture under construction.
 struct Picture {
     nodes: u8,
-    /// Drawn first: words cover the arrows that cross them, and are never struck out by one.
+    /// The arrows. They are drawn before `words`, so that an arrow never strikes through text.
     arrows: String,
     words: String,
     down: usize,
-    /// Sent, and not arrived so far.
+    /// The messages that have been sent but have not arrived yet.
     open: VecDeque<Sent>,
 }
 
-/// The whole page. `about` says what the model is, `verdict` what became of the property in the last state.
+/// Renders the whole page. `about` describes the model, and `verdict` gives the result for the
+/// property in the last state.
 #[must_use]
 pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
     let (model, about, verdict) = (escape(&trace.model), escape(about), escape(verdict));
@@ -96,13 +99,14 @@ pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
     )
 }
 
-/// The picture alone, for pages of others.
+/// Renders only the SVG picture, for embedding in other pages.
 #[must_use]
 pub fn svg(trace: &Trace) -> String {
     draw(trace).finish(true)
 }
 
-/// The picture of a run that goes on. A message that has not arrived is drawn as on its way, and not as lost.
+/// Renders the SVG picture of an unfinished run. A message that has not arrived is drawn as in
+/// flight rather than lost.
 #[doc(hidden)]
 #[must_use]
 pub fn svg_so_far(trace: &Trace) -> String {
@@ -140,7 +144,7 @@ impl Picture {
         self.down += LINE / 2;
     }
 
-    /// An arrow in the margin, from here back to `top`.
+    /// Draws an arrow in the margin from the current position back to `top`.
     fn close_cycle(&mut self, top: usize) {
         let (left, right, bottom) = (MARGIN - 28, MARGIN - 9, self.down);
         let _ = writeln!(
@@ -149,7 +153,8 @@ impl Picture {
         );
     }
 
-    /// The oldest message like this one arrives; one that was delivered before may arrive again.
+    /// Draws the arrival of the oldest matching message. If there is none, as for a duplicate
+    /// delivery, the arrow starts at the current position.
     fn arrive(&mut self, from: u8, step: &Step) {
         let like = |sent: &Sent| (sent.from, sent.to, &sent.what) == (from, step.node, &step.what);
         let position = self.open.iter().position(like);
@@ -173,11 +178,11 @@ impl Picture {
         self.text("plain", step.node, &step.what);
     }
 
-    /// What followed at once: messages that leave, what became of the node, anything else.
+    /// Draws one note of a step: messages that were sent, the node's new state, or any other text.
     fn note(&mut self, id: u8, note: &str) {
         if let Some((receivers, what)) = sends(note) {
             self.text("message", id, note);
-            // They leave in a line of their own, below their words.
+            // The arrows start on a separate line below the note's text.
             let at = self.down - 3;
             let leaves = |to: u8| Sent { from: id, to, what: what.to_owned(), at };
             let receivers = receivers.into_iter().filter(|to| *to < self.nodes);
@@ -191,7 +196,8 @@ impl Picture {
     }
 
     fn finish(mut self, has_ended: bool) -> String {
-        // In a run that has ended, whatever is still open was lost, or is too late to matter.
+        // If the run has ended, any message that is still in flight was lost or is too late to
+        // matter.
         for Sent { from, to, at, .. } in std::mem::take(&mut self.open) {
             let end = if from < to { lifeline(to) - SHORT } else { lifeline(to) + SHORT };
             self.arrow(if has_ended { "lost" } else { "sent" }, (lifeline(from), at), (end, at));
@@ -229,7 +235,7 @@ impl Picture {
         );
     }
 
-    /// Words beside a lifeline, in as many lines as they need.
+    /// Draws text beside a lifeline, wrapped onto as many lines as it needs.
     fn text(&mut self, class: &str, node: u8, text: &str) {
         let x = lifeline(node) + 12;
         for line in wrap(text, CHARACTERS) {
@@ -256,7 +262,7 @@ fn lifeline(node: u8) -> usize {
     MARGIN + usize::from(node) * COLUMN
 }
 
-/// Receivers and message of a note like "sends to 1, 2: Vote t1".
+/// Parses the receivers and the message from a note such as "sends to 1, 2: Vote t1".
 fn sends(note: &str) -> Option<(Vec<u8>, &str)> {
     let (receivers, what) = note.strip_prefix("sends to ")?.split_once(": ")?;
     let receivers: Result<Vec<u8>, _> = receivers.split(", ").map(str::parse).collect();
@@ -281,8 +287,9 @@ fn escape(text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Two messages leave, one arrives, one is lost; a write becomes durable; a crash. The page is
-    /// compared with the one in `tests/story.html`; with `UPDATE_EXPECT=1` it is written instead.
+    /// Renders a trace in which two messages are sent, one arrives and one is lost, a write becomes
+    /// durable, and a node crashes. Compares the page with `tests/story.html`, or rewrites that
+    /// file if `UPDATE_EXPECT=1` is set.
     #[test]
     fn a_story_of_three_nodes() {
         let step = |node, from, what: &str, notes: &[&str]| Step {
@@ -311,7 +318,7 @@ mod tests {
             std::fs::write(path, &page).unwrap();
         }
         assert_eq!(page, std::fs::read_to_string(path).unwrap());
-        // One arrived, one came from nowhere, one was lost.
+        // One message arrived, one arrived without a recorded send, and one was lost.
         assert_eq!(page.matches("class=\"sent\"").count(), 2);
         assert_eq!(page.matches("<line class=\"lost\"").count(), 1);
         assert!(page.contains("commit 2</text>"), "a long label is wrapped, not cut");

@@ -1,5 +1,5 @@
-//! Traces: what happened to a few nodes, step by step, in words that both a person and a program
-//! can read back.
+//! Traces: step-by-step records of a run of a few nodes, in a form that both people and programs
+//! can read.
 //!
 //! ```
 //! use ringleader_trace::{Trace, diagram};
@@ -10,11 +10,12 @@
 //! # Ok::<(), ringleader_trace::TraceError>(())
 //! ```
 //!
-//! A trace is a JSON document. A checker writes one when it finds a counterexample; replaying it
-//! means looking up, at each step, the action with that name among those that are possible.
-//! [`diagram`] draws it as a sequence diagram in text, [`html`] as a page.
+//! A trace is a JSON document, which a checker writes when it finds a counterexample. To replay a
+//! trace, the checker looks up each step by name among the actions that are possible at that point.
+//! [`diagram`] draws a trace as a sequence diagram in text, and [`html`] draws it as a web page.
 //!
-//! A counterexample to a liveness property is a *lasso*: its last step only says which steps repeat for ever.
+//! A counterexample to a liveness property is a *lasso*: a stem followed by a cycle. Its last step
+//! is only a marker that says which steps repeat forever.
 #![forbid(unsafe_code)]
 
 pub mod diagram;
@@ -25,11 +26,11 @@ use serde::{Deserialize, Serialize};
 /// The version of the format that this crate writes. Later versions only add fields.
 pub const VERSION: u32 = 1;
 
-/// Most steps that a trace may have: far more than any shortest counterexample, and a bound on what
-/// a corrupt file can make us allocate.
+/// The maximum number of steps in a trace. This is far more than any shortest counterexample needs,
+/// and it bounds what a corrupt file can make us allocate.
 pub const STEPS_MAX: usize = 100_000;
 
-/// The last step of a lasso, before the number of the first step of its cycle.
+/// The prefix of a lasso's last step, which is followed by the number of the cycle's first step.
 const BACK: &str = "↺ back to step ";
 /// The last step of a lasso without a cycle.
 const STOPS: &str = "↺ nothing more happens";
@@ -39,27 +40,27 @@ const STOPS: &str = "↺ nothing more happens";
 pub struct Trace {
     /// The version of the format.
     pub version: u32,
-    /// The model that made it.
+    /// The name of the model that produced the trace.
     pub model: String,
-    /// How many nodes it has.
+    /// The number of nodes.
     pub nodes: u8,
-    /// The property that the last state violates, or shows.
+    /// The property that the trace violates, or of which it is an example.
     pub property: String,
-    /// What happened, in order.
+    /// The steps, in order.
     pub steps: Vec<Step>,
 }
 
-/// One thing that happened.
+/// One step of a trace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// The node to which it happened.
+    /// The node at which the step happened.
     pub node: u8,
-    /// The node whose message arrived, if it was one.
+    /// The sender, if the step is the delivery of a message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u8>,
-    /// What happened. Among the possible actions this names exactly one.
+    /// The name of the step, which identifies exactly one of the possible actions.
     pub what: String,
-    /// What followed at once.
+    /// Descriptions of the step's immediate effects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
@@ -68,16 +69,16 @@ pub struct Step {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TraceError {
-    /// Not the JSON document of a trace.
+    /// The text is not a JSON document with the structure of a trace.
     #[error("not a trace: {0}")]
     Format(serde_json::Error),
-    /// Written by a later version.
+    /// The trace has an unsupported format version, such as a later one.
     #[error("trace version {found}, this program reads up to {VERSION}")]
     Version {
         /// The version in the document.
         found: u32,
     },
-    /// Too long to be one of ours.
+    /// The trace has more than `STEPS_MAX` steps.
     #[error("trace of {found} steps, at most {STEPS_MAX} are read")]
     TooLong {
         /// How many steps the document has.
@@ -86,11 +87,11 @@ pub enum TraceError {
     /// A step names a node that the trace does not have.
     #[error("step {step}: node {node} of {nodes}")]
     NoSuchNode {
-        /// Counted from 1.
+        /// The number of the step, counted from 1.
         step: usize,
-        /// The node it names.
+        /// The node that the step names.
         node: u8,
-        /// How many there are.
+        /// The number of nodes in the trace.
         nodes: u8,
     },
 }
@@ -120,15 +121,16 @@ impl Trace {
         Ok(trace)
     }
 
-    /// Makes the trace a lasso, in which the steps after the first `stem` repeat for ever. If there are none,
-    /// the run stops.
+    /// Turns the trace into a lasso, in which the steps after the first `stem` steps repeat
+    /// forever. If there are no such steps, the lasso represents a run that stops.
     pub fn close_lasso(&mut self, stem: usize) {
         let what =
             if stem < self.steps.len() { format!("{BACK}{}", stem + 1) } else { STOPS.to_owned() };
         self.steps.push(Step { node: 0, from: None, what, notes: Vec::new() });
     }
 
-    /// The stem and the cycle, if the trace is a lasso. The cycle is empty if the run stops.
+    /// Returns the stem and the cycle, if the trace is a lasso. The cycle is empty if the run
+    /// stops.
     #[must_use]
     pub fn lasso(&self) -> Option<(&[Step], &[Step])> {
         let (last, steps) = self.steps.split_last()?;
@@ -139,12 +141,14 @@ impl Trace {
         (1..=steps.len()).contains(&first).then(|| steps.split_at(first - 1))
     }
 
-    /// The steps before the cycle, and those of the cycle. Only a lasso has a cycle.
+    /// Returns the steps before the cycle, and the steps of the cycle. The cycle is empty unless
+    /// the trace is a lasso.
     fn parts(&self) -> (&[Step], &[Step]) {
         self.lasso().unwrap_or((&self.steps, &[]))
     }
 
-    /// How a lasso goes on, in words.
+    /// Describes how a lasso continues after its last step. Returns `None` if the trace is not a
+    /// lasso.
     fn future(&self) -> Option<String> {
         let (stem, cycle) = self.lasso()?;
         Some(match cycle.len() {
@@ -156,16 +160,16 @@ impl Trace {
         })
     }
 
-    /// Writes it.
+    /// Serializes the trace as JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
         let text = serde_json::to_string_pretty(self);
-        // A trace holds only text and numbers, which always have a JSON form.
+        // Serialization cannot fail, because a trace holds only text and numbers.
         text.unwrap_or_default() + "\n"
     }
 }
 
-/// A number of steps in words.
+/// Formats a number of steps, such as "1 step" or "3 steps".
 fn count_steps(count: usize) -> String {
     format!("{count} step{}", if count == 1 { "" } else { "s" })
 }

@@ -1,4 +1,4 @@
-//! The traces that releases have written still open.
+//! Tests that traces written by earlier releases can still be read.
 
 use ringleader_trace::Trace;
 

@@ -1,4 +1,4 @@
-//! [`Cluster`]: the world of nodes that each run a [`Process`].
+//! [`Cluster`]: a world of nodes that each run a [`Process`].
 
 use crate::process::{Hosted, Process, Setup};
 use crate::spec::WorldSpec;
@@ -22,23 +22,24 @@ pub struct Cluster<T: Process> {
 }
 
 impl<T: Process> Cluster<T> {
-    /// So many nodes, without crashes and without clocks.
+    /// Creates a cluster of `nodes` nodes, without crashes or clocks.
     pub fn new(nodes: u8, config: T::Config) -> Self {
         Self { nodes, config, crashes: 0, stops: 0, clocks: Clocks::Off, interchangeable: 0 }
     }
 
-    /// Allows so many crashes in a run. A node restarts at once with what it has saved.
+    /// Allows up to `crashes` crashes in a run. A crashed node restarts immediately with what it
+    /// has saved.
     pub fn crashes(self, crashes: u8) -> Self {
         Self { crashes, ..self }
     }
 
-    /// Lets so many nodes stop for good: see [`WorldSpec::stops`].
+    /// Allows up to `stops` nodes to stop permanently: see [`WorldSpec::stops`].
     pub fn stops(self, stops: u8) -> Self {
         Self { stops, ..self }
     }
 
-    /// Lets time pass. In each step of time, every clock advances by 1 or by `fastest`. A fast clock may make all but
-    /// its last tick before the others move.
+    /// Enables clocks. In each time step, every clock advances by either 1 or `fastest`. A fast
+    /// clock may make all but its last tick before the other clocks move.
     ///
     /// # Panics
     ///
@@ -48,23 +49,26 @@ impl<T: Process> Cluster<T> {
         Self { clocks: Clocks::Free { fastest, pauses: 0, longest: u64::MAX }, ..self }
     }
 
-    /// Explores one of all states that differ only in the names of the first `count` nodes. Messages, actions and disks
-    /// must not mention these nodes. A process that does must implement [`Process::renamed`]. In a cluster of six or seven,
-    /// only the first five are renamed.
+    /// Declares the first `count` nodes interchangeable, so that only one of all states that differ
+    /// only in their ids is explored. Messages, actions and disks must not mention these nodes. A
+    /// process whose state mentions them must implement [`Process::renamed`]. In a cluster of six
+    /// or seven nodes, only the first five are renamed.
     pub fn interchangeable(self, count: u8) -> Self {
         Self { interchangeable: count.min(self.nodes), ..self }
     }
 
-    /// The configuration, for properties.
+    /// Returns the configuration, for use in properties.
     pub fn config(&self) -> &T::Config {
         &self.config
     }
 
-    /// Begins a model of this cluster, to which properties are added.
+    /// Starts a model of this cluster, to which properties can be added.
     pub fn spec(self, name: &'static str, question: &'static str) -> WorldSpec<Self> {
         let (crashes, stops, symmetry) = (self.crashes, self.stops, self.interchangeable > 1);
-        // Every message waits for the writes before it, so for an invariant a lost write is like a step that never happened.
-        // The search for the properties of runs, in which a delivery removes its message, lets a crash split a step.
+        // Writes can be durable immediately. Every message waits for the writes before it, so for
+        // an invariant, a lost write is equivalent to a step that never happened. The search for
+        // properties of runs, in which a delivery removes its message, separately lets a crash
+        // interrupt a step.
         let bounds = Bounds { crashes, fsync: Fsync::Immediate, collect: false, symmetry };
         WorldSpec::new(name, question, self, bounds).stops(stops).unreachable(&["timer", "request"])
     }
@@ -136,7 +140,8 @@ impl<T: Process> Bounded for Cluster<T> {
 }
 
 impl<T: Process> Snapshot<'_, Cluster<T>> {
-    /// The process of node `id`. Its clock shows 0, because the origin of time is always the present.
+    /// Returns the process of node `id`. Its clock reads 0, because times are always relative to
+    /// the present.
     ///
     /// # Panics
     ///
@@ -147,12 +152,12 @@ impl<T: Process> Snapshot<'_, Cluster<T>> {
         self.node(id).machine.process()
     }
 
-    /// The processes of all nodes, by id.
+    /// Returns the processes of all nodes, in order of id.
     pub fn processes(&self) -> impl Iterator<Item = &T> + Clone {
         self.nodes.iter().map(|node| node.machine.process())
     }
 
-    /// The processes of the nodes that have not [stopped for good](Cluster::stops).
+    /// Returns the processes of the nodes that have not [stopped for good](Cluster::stops).
     pub fn running(&self) -> impl Iterator<Item = &T> + Clone {
         self.nodes.iter().filter(|node| !node.has_stopped()).map(|node| node.machine.process())
     }

@@ -2,8 +2,8 @@
 //! and duplicates messages. The machines are [`ringleader_core::machine::Machine`]s, so the code that is checked can
 //! also run in production.
 //!
-//! There are two ways to describe a protocol. Both end in a [`WorldSpec`], which holds the properties and which
-//! [`main!`] turns into a command line.
+//! There are two ways to describe a protocol. Both produce a [`WorldSpec`], which holds the
+//! properties and which [`main!`] turns into a command line.
 //!
 //! | Implement | For |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! [`Process`]: a small way to write a protocol, and its adapter to [`Machine`].
+//! [`Process`]: a simple way to write a protocol, and its adapter to [`Machine`].
 
 use crate::world::protocol::Explored;
 use ringleader_core::ids::{IoNumber, ReplicaId, Tick};
@@ -7,37 +7,41 @@ use ringleader_engine::search::panics::WRONG_SETUP;
 use std::collections::VecDeque;
 use std::fmt;
 
-/// The most messages that a node may send to itself in one step.
+/// The maximum number of messages that a node may send to itself in one step.
 const OWN_MESSAGES_MAX: usize = 1_000;
 
 /// The state of one node, and its rules. Derive `Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash` for it and for
 /// each associated type, and use `()` for a type that the protocol does not need.
 pub trait Process: Explored + Ord {
-    /// What all nodes know from the start: limits and options.
+    /// The configuration that all nodes share, such as limits and options.
     type Config: Explored + Ord;
-    /// What nodes send to each other.
+    /// The messages that nodes send to each other.
     type Message: Explored + Ord;
-    /// What a node may do without a message: a timeout, or a request of its client.
+    /// A step that a node may take without receiving a message, such as a timeout or a client
+    /// request.
     type Action: Explored;
-    /// What survives a crash.
+    /// The state that survives a crash.
     type Durable: Explored + Default;
 
     /// Starts or restarts a node with what it last [saved](Context::save).
     fn start(disk: Self::Durable, node: &mut Context<Self>) -> Self;
-    /// The actions that are possible now. Bound the model here, for example by counting requests. A node may have at most
-    /// 255 actions at a time.
+    /// Returns the actions that are possible now. Bound the model here, for example by counting
+    /// requests. A node may have at most 255 actions at a time.
     fn actions(&self, node: &Context<Self>) -> Vec<Self::Action>;
     /// Takes one of [`Self::actions`].
     fn act(&mut self, action: Self::Action, node: &mut Context<Self>);
     /// Handles a message, which may be late or a duplicate.
     fn receive(&mut self, from: u8, message: Self::Message, node: &mut Context<Self>);
-    /// Subtracts `elapsed` from every stored reading of [the clock](Context::now), but not below 0. The checker moves
-    /// the origin of time to the present after each step, so that the number of states stays finite.
+    /// Subtracts `elapsed` from every stored reading of [the clock](Context::now), saturating at 0.
+    /// The checker moves the origin of time to the present after each step, so that the number of
+    /// states stays finite.
     ///
-    /// A time in the past thus looks like the present. Store deadlines, and test them with `now() >= deadline`. The
-    /// checker would never see `now() > deadline` or `now() - heard >= 3` become true.
+    /// After rebasing, a time in the past is indistinguishable from the present. Store deadlines,
+    /// and test them with `now() >= deadline`. The checker would never see `now() > deadline` or
+    /// `now() - heard >= 3` become true.
     fn rebase(&mut self, _elapsed: u64) {}
-    /// The same state with every node that it mentions renamed, for [symmetry](crate::Cluster::interchangeable).
+    /// Returns this state with `name` applied to every node id that it mentions, for
+    /// [symmetry](crate::Cluster::interchangeable).
     #[must_use]
     fn renamed(&self, _name: &dyn Fn(u8) -> u8) -> Self {
         self.clone()
@@ -54,13 +58,14 @@ pub struct Setup<C> {
 }
 
 impl<C> Setup<C> {
-    /// The setup of node `id` among so many nodes.
+    /// Creates the setup of node `id` in a cluster of `nodes` nodes.
     pub fn new(id: u8, nodes: u8, config: C) -> Self {
         Self { id, nodes, has_clock: true, config }
     }
 }
 
-/// What a [`Process`] knows of its node, and what it can do there.
+/// The interface through which a [`Process`] reads its node's id, configuration and clock, sends
+/// messages and saves state.
 pub struct Context<'n, T: Process> {
     setup: &'n Setup<T::Config>,
     now: Tick,
@@ -82,25 +87,25 @@ impl<'n, T: Process> Context<'n, T> {
         }
     }
 
-    /// The number of this node, counted from 0.
+    /// Returns the id of this node, counted from 0.
     #[must_use]
     pub fn id(&self) -> u8 {
         self.setup.id
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     #[must_use]
     pub fn nodes(&self) -> u8 {
         self.setup.nodes
     }
 
-    /// The configuration.
+    /// Returns the configuration.
     #[must_use]
     pub fn config(&self) -> &'n T::Config {
         &self.setup.config
     }
 
-    /// What this node's clock shows.
+    /// Returns the time on this node's clock.
     ///
     /// # Panics
     ///
@@ -115,7 +120,8 @@ impl<'n, T: Process> Context<'n, T> {
         self.now.0
     }
 
-    /// Sends a message. One to this node itself is handled at the end of the present step, and is never lost.
+    /// Sends a message. A message to this node itself is handled at the end of the current step,
+    /// and is never lost.
     pub fn send(&mut self, to: u8, message: T::Message) {
         if to == self.id() {
             self.to_itself.push_back(message);
@@ -130,8 +136,9 @@ impl<'n, T: Process> Context<'n, T> {
         self.sends.extend((0..self.nodes()).filter(|&to| to != id).map(|to| (to, message.clone())));
     }
 
-    /// Replaces what the disk holds. No message of this step or a later one leaves before that is durable. This includes
-    /// the messages that the step has sent before this call, so a check cannot find a send that comes before its save.
+    /// Replaces the contents of the disk. No message from this step or a later one is sent before
+    /// the write is durable. That includes messages that the step sent before this call, so a check
+    /// cannot detect that a send precedes its save.
     pub fn save(&mut self, durable: T::Durable) {
         self.saved = Some(durable);
     }
@@ -141,7 +148,8 @@ impl<'n, T: Process> Context<'n, T> {
         self.halted.get_or_insert(invariant);
     }
 
-    /// Ends a step, and turns it into effects. `written` is the number of the node's latest write.
+    /// Ends a step, and converts its sends, save or halt into effects. `written` is the number of
+    /// the node's latest write.
     fn finish(mut self, process: &mut T, written: &mut IoNumber, effects: &mut Effects<Hosted<T>>) {
         for _ in 0..OWN_MESSAGES_MAX {
             let Some(message) = self.to_itself.pop_front() else { break };
@@ -172,12 +180,13 @@ pub struct Hosted<T: Process> {
 }
 
 impl<T: Process> Hosted<T> {
-    /// The process.
+    /// Returns the process.
     pub fn process(&self) -> &T {
         &self.process
     }
 
-    /// The actions that are possible at this time. A request for any other is ignored.
+    /// Returns the actions that are possible at time `now`. A request for any other action is
+    /// ignored.
     pub fn actions(&self, now: Tick) -> Vec<T::Action> {
         self.process.actions(&Context::new(&self.setup, now))
     }

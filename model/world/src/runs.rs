@@ -1,12 +1,14 @@
-//! A world for the properties of its runs: liveness under fairness, deadlock, steps and refinement.
+//! Adapts a world for checking properties of runs: liveness under fairness, deadlock, step
+//! properties and refinement.
 //!
-//! The world's own network keeps every message, which is right for invariants. Under fairness it would be wrong: each
-//! message would be delivered again and again, and so hide a protocol that never retries. Here a delivery removes its
-//! message, and duplication and loss are steps of their own, which need never happen.
+//! The world's own network keeps every message, which is correct for invariants. Under fairness it
+//! would be wrong, because each message would be delivered repeatedly, which would hide a protocol
+//! that never retries. In this model a delivery removes its message, and duplication and loss are
+//! separate steps that are never required to happen.
 //!
-//! A crash or a stop can fall inside a step: after the node has taken a message, or after its write and before some of
-//! its sends. On a lossy network, that is the same as the loss of those messages. On a reliable one, such an
-//! [`Interruption`] is a step of its own.
+//! A crash or a stop can happen in the middle of a step: after the node has received a message, or
+//! after its write and before some of its sends. On a lossy network, that is equivalent to losing
+//! those messages. On a reliable network, such an [`Interruption`] is a separate step.
 
 use crate::report::counterexample::{SENDS, name, tell};
 use crate::world::node::Stimulus;
@@ -23,11 +25,11 @@ use std::sync::Arc;
 
 pub(crate) type Request<P> = <<P as Protocol>::Machine as Machine>::Request;
 
-/// What a check of runs assumes about the environment.
+/// The assumptions about the environment when properties of runs are checked.
 #[derive(Clone)]
 pub(crate) struct Assumptions<P: Protocol> {
     pub(crate) is_lossy: bool,
-    /// Whether a request that stays possible at a node is made eventually.
+    /// Returns whether a request is eventually made at a node if it stays possible there.
     pub(crate) is_fair: fn(u8, &Request<P>) -> bool,
 }
 
@@ -37,7 +39,7 @@ pub(crate) struct Runs<P: Protocol> {
     assumptions: Assumptions<P>,
 }
 
-/// What becomes of the message that an action delivers.
+/// What happens to the message that an action delivers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     /// The action is taken as the world defines it.
@@ -56,14 +58,14 @@ pub(crate) struct Move {
 
 /// A crash or a stop in the middle of a step.
 struct Interruption {
-    /// The crash or the stop that follows the step. It is `None` if the step itself is a stop, which then interrupts
-    /// the node's first start.
+    /// The crash or stop that follows the step. `None` if the step itself is a stop, which then
+    /// interrupts the node's first start.
     fault: Option<Action>,
     /// The deliveries of the messages that the node did not get to send.
     unsent: Vec<Action>,
 }
 
-/// The coverage report counts moves by the first word of this form.
+/// The coverage report groups moves by the first word of their `Debug` output.
 impl fmt::Debug for Move {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.fate {
@@ -86,7 +88,7 @@ impl Move {
 }
 
 impl<P: Protocol> Runs<P> {
-    /// Makes a [`Spec`] of a world in which nothing has happened yet. `add` adds the properties.
+    /// Builds a [`Spec`] from an unexplored world. `add` adds the properties.
     pub(crate) fn spec(
         name: &'static str,
         mut world: World<P>,
@@ -104,7 +106,7 @@ impl<P: Protocol> Runs<P> {
         add(builder).build().with_journal(world)
     }
 
-    /// Lets a predicate of the protocol judge a state.
+    /// Evaluates a function of the protocol on a snapshot of `state`.
     pub(crate) fn ask<T>(&self, state: &State, ask: &dyn Fn(&P, &Snapshot<'_, P>) -> T) -> T {
         ask(self.world.protocol(), &self.snapshot(state))
     }
@@ -126,7 +128,7 @@ impl<P: Protocol> Runs<P> {
                     Fairness::weak(action),
                 )
             }
-            // A message that is sent again and again arrives in the end.
+            // A message that is sent infinitely often eventually arrives.
             (Action::Deliver { .. }, _) => Fairness::strong(action),
             (_, Some((id, Stimulus::Request { request, .. }))) => weak_if(
                 (self.assumptions.is_fair)(id.0, &request),
@@ -140,7 +142,8 @@ impl<P: Protocol> Runs<P> {
         }
     }
 
-    /// The state after an action whose message has this fate, if that is another state.
+    /// Returns the state after an action whose message has the given fate, or `None` if the state
+    /// does not change.
     fn after(&self, state: &State, action: &Action, fate: Fate) -> Option<State> {
         if matches!(fate, Fate::Plain | Fate::Duplicated) {
             return self.world.moved(state, action);
@@ -150,13 +153,13 @@ impl<P: Protocol> Runs<P> {
         Some(delivered.flatten().unwrap_or(without))
     }
 
-    /// The state at the moment of an interruption.
+    /// Returns the state at the moment of an interruption, before the crash or stop.
     fn interrupted(&self, state: &State, it: &Move, unsent: &[Action]) -> State {
         let next = self.after(state, &it.action, it.fate).unwrap_or_else(|| state.clone());
         unsent.iter().fold(next, |next, it| self.world.without_message(&next, it))
     }
 
-    /// The ways in which a crash or a stop can interrupt a move.
+    /// Returns the ways in which a crash or a stop can interrupt a move.
     fn interruptions(&self, state: &State, it: &Move) -> Vec<Move> {
         let world = &*self.world;
         let may_fail = |state: &State| world.crashes_left(state) > 0 || world.may_stop(state);
@@ -176,7 +179,9 @@ impl<P: Protocol> Runs<P> {
         let is_own = |it: &Action| matches!(*it, Action::Deliver { from, .. } if from == id);
         let earlier: Vec<_> = world.arrivals(state).filter(is_own).collect();
         if it.action.is_stop() {
-            // A node that is as it started may still be in its first start. After a crash it would simply start again.
+            // A node that is still in its initial state may be stopped partway through its first
+            // start. A crash there needs no separate move, because the node would simply start
+            // again.
             let (first, at) = (world.started(), usize::from(id));
             let is_starting = world.nodes_of(&first)[at] == world.nodes_of(state)[at];
             let sends = world.arrivals(&first).filter(|it| is_starting && earlier.contains(it));
@@ -194,8 +199,8 @@ impl<P: Protocol> Runs<P> {
         moves
     }
 
-    /// The subsets of some deliveries that are not empty. Each is in the order of its names, because the numbers of
-    /// messages differ between runs of the checker.
+    /// Returns the nonempty subsets of `deliveries`. Each subset is sorted by description, because
+    /// message ids differ between runs of the checker.
     fn subsets(
         &self,
         state: &State,
@@ -216,7 +221,7 @@ impl<P: Protocol> Runs<P> {
         subsets.into_iter().skip(1)
     }
 
-    /// The receiver of a message, and what it says.
+    /// Describes a message by its receiver and its contents.
     fn describe_send(&self, state: &State, delivery: &Action) -> String {
         let Step { node, what, .. } = name(&self.world, state, delivery);
         format!("{node}: {what}")
@@ -239,7 +244,7 @@ impl<P: Protocol> Runs<P> {
         step
     }
 
-    /// Changes the step of a whole move into that of an interrupted one.
+    /// Rewrites the trace step of a complete move to describe its interruption.
     fn narrate_interruption(
         &self,
         state: &State,
@@ -303,7 +308,7 @@ impl<P: Protocol> Model for Runs<P> {
             let cut = self.interrupted(state, &it, unsent);
             return Some(fault.as_ref().and_then(|it| self.world.moved(&cut, it)).unwrap_or(cut));
         }
-        // As in TLC, a node that can act is in no deadlock, even if its action changes nothing.
+        // As in TLC, a node that can act is not deadlocked, even if its action changes nothing.
         let is_own = matches!(it.action, Action::Ask(..) | Action::Fire(..) | Action::Chore(..));
         self.after(state, &it.action, it.fate).or_else(|| is_own.then(|| state.clone()))
     }

@@ -1,4 +1,4 @@
-//! [`Adjustable`]: a model whose bounds are options of the command line.
+//! [`Adjustable`]: a model whose bounds can be set on the command line.
 
 use super::{Answer, Listed, Options, Progress, Query, ReplayError, Replayed, Report};
 use crate::Tier;
@@ -38,7 +38,8 @@ pub struct Adjustable {
 }
 
 impl Adjustable {
-    /// Takes a function that builds the model, and reads each of its bounds with [`Parameters::get`].
+    /// Creates an adjustable model. `make` builds the model, and reads each of its bounds with
+    /// [`Parameters::get`].
     ///
     /// # Panics
     ///
@@ -59,7 +60,7 @@ impl Adjustable {
     }
 }
 
-/// Defines methods that the model with the default bounds answers.
+/// Defines methods that delegate to the model with the default bounds.
 macro_rules! delegate {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
         $(fn $name(&self, $($argument: $type),*) -> $result { self.model.$name($($argument),*) })*

@@ -1,4 +1,4 @@
-//! The trait by which the command line knows a model, and the results of a replay.
+//! The trait through which the command line uses a model, and the results of a replay.
 
 use super::{Answer, Options, Progress, Query, Report, Verdict};
 use crate::Tier;
@@ -8,33 +8,36 @@ use ringleader_trace::{Step, Trace};
 use std::net::SocketAddr;
 use std::panic::Location;
 
-/// A model by name, without its types.
+/// A named model with its state and action types erased.
 pub trait Listed {
-    /// Its name.
+    /// Returns the model's name.
     fn name(&self) -> &'static str;
-    /// The question it answers.
+    /// Returns the question that the model answers.
     fn question(&self) -> &'static str;
-    /// The protocol under which summaries count it: election, replication or split, for example.
+    /// Returns the protocol under which summaries group the model, such as election, replication or
+    /// split.
     fn subject(&self) -> &'static str {
         "other"
     }
-    /// Whether the server runs the rules that it checks.
+    /// Returns whether the server runs the rules that the model checks.
     fn is_served(&self) -> bool {
         false
     }
-    /// The properties that it evaluates but does not claim, because its bounds exclude their triggers.
+    /// Returns the properties that the model evaluates but does not claim to verify, because their
+    /// triggers cannot occur within its bounds.
     fn disclaimed(&self) -> Vec<&'static str> {
         Vec::new()
     }
-    /// The properties that the checker adds to every model of its kind.
+    /// Returns the properties that the checker adds to every model of this kind.
     fn built_in(&self) -> Vec<&'static str> {
         Vec::new()
     }
-    /// When it is checked, unless its catalog says otherwise.
+    /// Returns the tier in which the model is checked, unless its catalog assigns another.
     fn tier(&self) -> Tier {
         Tier::Quick
     }
-    /// Whether a search for one property alone visits the same states as the search for all of them.
+    /// Returns whether a search for a single property visits the same states as a search for all
+    /// properties.
     fn has_one_state_space(&self) -> bool {
         true
     }
@@ -42,52 +45,56 @@ pub trait Listed {
     fn initial_state(&self, _trace: &Trace) -> Vec<String> {
         Vec::new()
     }
-    /// Says how to declare that these things, which never happened, cannot happen in this model.
+    /// Returns advice on how to declare that the given events, which the search never reached,
+    /// cannot happen in this model.
     fn how_to_excuse(&self, _unreached: &[&str]) -> Option<String> {
         None
     }
-    /// Its bounds in one line.
+    /// Describes the model's bounds in one line.
     fn describe_bounds(&self) -> String;
-    /// The names of what must hold and be exercised.
+    /// Returns the names of the properties that must hold and be exercised.
     fn properties(&self) -> Vec<&'static str>;
-    /// The property that must fail, if the model shows what goes wrong without a rule.
+    /// Returns the property that is expected to fail, if the model exists to show what goes wrong
+    /// when a rule is removed.
     fn expected(&self) -> Option<&'static str>;
-    /// How many states it has; 0 where a violation ends the search early.
+    /// Returns the number of states that the model is expected to have, or 0 if a violation ends
+    /// the search early.
     fn pinned(&self) -> usize;
-    /// How many nodes its traces have.
+    /// Returns the number of nodes in the model's traces.
     fn nodes(&self) -> u8;
-    /// Whether this property is about single states, so that a trace's last state shows it.
+    /// Returns whether `property` is about single states, so that the last state of a trace shows
+    /// the violation.
     fn judges_states(&self, property: &str) -> bool;
-    /// Explores it. With `property`, looks for a violation of that one alone.
+    /// Explores the model. If `property` is given, checks only that property.
     fn check(
         &self,
         property: Option<&str>,
         options: Options,
         progress: &mut dyn FnMut(Progress),
     ) -> Report;
-    /// Walks through it at random; a walk to a state that breaks a property, if there was one.
+    /// Takes random walks through the model. Returns a report and, if a walk violated a property,
+    /// the property's name and the trace.
     fn roam(
         &self,
         how: RandomWalk,
         progress: &mut dyn FnMut(u64),
     ) -> (WalkReport, Option<(&'static str, Trace)>);
-    /// Takes the steps of a trace again.
+    /// Replays the steps of a trace.
     ///
     /// # Errors
     ///
-    /// When a step names something that cannot happen there.
+    /// If a step is not possible at its position in the trace.
     fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError>;
-    /// Serves stateright's explorer at `address`, states told apart by names, until the process
-    /// ends.
+    /// Serves stateright's explorer at `address` until the process ends. Symmetry reduction is off.
     ///
     /// # Panics
     ///
     /// If the address cannot be used.
     fn explore(&self, address: SocketAddr);
 
-    // The remaining methods are for the command line. They are no part of the stable interface.
+    // The remaining methods are for the command line. They are not part of the stable interface.
 
-    /// Explores it with the options that [`Self::check`] lacks.
+    /// Explores the model like [`Self::check`], but supports more options.
     #[doc(hidden)]
     fn answer(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
         if query.is_plain() {
@@ -97,22 +104,24 @@ pub trait Listed {
             "this kind of model takes none of --max-depth, --all-violations and --distrust-hash";
         Verdict::Unusable { why: why.to_owned() }.into()
     }
-    /// The names of its `sometimes` properties.
+    /// Returns the names of the model's `sometimes` properties.
     #[doc(hidden)]
     fn situations(&self) -> Vec<&'static str> {
         Vec::new()
     }
-    /// Whether the steps of a trace lead to a state that satisfies its property, which is one of [`Self::situations`].
+    /// Returns whether the trace leads to a state that satisfies the trace's property, which is one
+    /// of [`Self::situations`].
     #[doc(hidden)]
     fn is_example(&self, _trace: &Trace) -> bool {
         false
     }
-    /// The bounds that [`Self::adjusted`] can change.
+    /// Returns the bounds that [`Self::adjusted`] can change.
     #[doc(hidden)]
     fn parameters(&self) -> Vec<Parameter> {
         Vec::new()
     }
-    /// The same model with other bounds. It keeps its name and its pinned count, although that no longer applies.
+    /// Returns the same model with different bounds. The result keeps the name and the pinned state
+    /// count, although that count does not apply to the new bounds.
     ///
     /// # Errors
     ///
@@ -121,7 +130,7 @@ pub trait Listed {
     fn adjusted(&self, _choices: &[(String, u64)]) -> Result<Box<dyn Listed>, String> {
         Err("its bounds cannot be changed".to_owned())
     }
-    /// The call in the source that pins its number of states.
+    /// Returns the source location of the call that pins the model's state count.
     #[doc(hidden)]
     fn pinned_at(&self) -> Option<&'static Location<'static>> {
         None
@@ -131,11 +140,11 @@ pub trait Listed {
 /// Why a trace cannot be replayed.
 #[derive(Debug)]
 pub struct ReplayError {
-    /// The step, counted from 1.
+    /// The number of the step that failed, counted from 1.
     pub step: usize,
-    /// What the trace says happens.
+    /// The step as the trace describes it.
     pub wanted: String,
-    /// What could happen instead.
+    /// The steps that were possible at that point.
     pub possible: Vec<String>,
 }
 
@@ -148,15 +157,15 @@ impl std::fmt::Display for ReplayError {
 
 impl std::error::Error for ReplayError {}
 
-/// What a replay led to.
+/// The result of a replay.
 pub struct Replayed {
-    /// The same steps, described anew: what follows from each is worked out, not read from the file.
+    /// The replayed steps. The effects of each step are recomputed, not read from the trace file.
     pub trace: Trace,
     /// The properties that the last state, the last step or the lasso violates.
     pub violated: Vec<&'static str>,
 }
 
-/// A step in one line, with the node to which it happens.
+/// Formats a step on one line, including the node at which it happens.
 #[doc(hidden)]
 #[must_use]
 pub fn show(step: &Step) -> String {

@@ -1,5 +1,5 @@
-//! What all checks have in common: their options, their report, and the trait [`Listed`], by which the command line
-//! runs a model without knowing its kind.
+//! The types that all checks share: their options, their report, and the trait [`Listed`], through
+//! which the command line runs any kind of model.
 
 mod adjustable;
 mod listed;

@@ -1,4 +1,5 @@
-//! A check with the options that the released [`Options`] and [`Report`] have no room for.
+//! Additional options and results of a check. They cannot be added to [`Options`] and [`Report`],
+//! because those types are part of the released API.
 
 use super::{Options, Reduction, Report, Verdict};
 
@@ -6,26 +7,26 @@ use super::{Options, Reduction, Report, Verdict};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Query<'q> {
-    /// The only property that is judged.
+    /// The only property to check, or `None` to check all properties.
     pub property: Option<&'q str>,
     /// How the search is run.
     pub options: Options,
-    /// No state beyond this depth is visited. An initial state has the depth 1.
+    /// The maximum depth of a visited state. An initial state has depth 1.
     pub depth_max: Option<usize>,
-    /// The properties that are not judged, because an earlier check has found them violated.
+    /// The properties to skip, because an earlier check found them violated.
     pub ignored: Vec<&'static str>,
     /// Whether `property` is a `sometimes` property. The first state that satisfies it is reported as its violation.
     pub is_example: bool,
-    /// Whether all states are told apart by their `Debug` forms as well as by their `Hash`.
+    /// Whether states are distinguished by their `Debug` output as well as by their `Hash`.
     pub distrusts_hash: bool,
-    /// The reductions that are taken although the model does not ask for them.
+    /// The reductions to apply even if the model does not request them.
     pub added_reductions: Vec<Reduction>,
-    /// The reductions that are not taken, even if the model asks for them.
+    /// The reductions to disable even if the model requests them.
     pub removed_reductions: Vec<Reduction>,
 }
 
 impl<'q> Query<'q> {
-    /// The query of [`Listed::check`](super::Listed::check).
+    /// Creates the query that corresponds to a call of [`Listed::check`](super::Listed::check).
     #[must_use]
     pub fn new(property: Option<&'q str>, options: Options) -> Self {
         Self {
@@ -40,7 +41,8 @@ impl<'q> Query<'q> {
         }
     }
 
-    /// Whether [`Listed::check`](super::Listed::check) can answer it.
+    /// Returns whether the query uses only options that [`Listed::check`](super::Listed::check)
+    /// supports.
     pub(super) fn is_plain(&self) -> bool {
         self.depth_max.is_none()
             && self.ignored.is_empty()

@@ -1,21 +1,24 @@
-//! The reductions that a world's search for invariants takes on request.
+//! Optional state-space reductions for checking the invariants of a world.
 
 use clap::ValueEnum;
 
-/// A way to visit fewer states of a world, by leaving out orders of events.
+/// A way to visit fewer states of a world by skipping some orderings of events.
 ///
-/// A reduction only takes steps away, so each counterexample is also one of the whole world.
+/// A reduction only removes steps, so every counterexample that it finds also exists in the
+/// unreduced world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, ValueEnum)]
 #[non_exhaustive]
 pub enum Reduction {
-    /// Only as many nodes have pending writes at one time as crashes may follow. Assumes that no violation needs more.
+    /// Limits the number of nodes with pending writes to the number of crashes that can still
+    /// happen. Assumes that no violation requires more such nodes at once.
     DoomedNode,
-    /// A step that only adds messages to the network comes before all others. Loses no state of the nodes.
+    /// Takes any step that only adds messages to the network before all other steps. Every state of
+    /// the nodes remains reachable.
     EagerSends,
 }
 
 impl Reduction {
-    /// Its name on the command line and in reports.
+    /// Returns the name used on the command line and in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -14,24 +14,26 @@ pub struct Options {
     pub engine: Engine,
     /// How many threads explore.
     pub threads: usize,
-    /// Give up after this long.
+    /// The time after which the search gives up.
     pub time_limit: Option<Duration>,
-    /// Give up with so many bytes resident. Our engine alone looks at it, and at what follows.
+    /// The resident memory, in bytes, at which the search gives up. Only the built-in engine uses
+    /// this field and the fields below it.
     pub memory_bytes_max: Option<usize>,
-    /// How long fingerprints are.
+    /// The width of state fingerprints.
     pub width: Width,
-    /// Whether states that differ only in names are one, where the model says that they are.
+    /// Whether to merge states that differ only in names, if the model declares them symmetric.
     pub symmetry: bool,
-    /// A file to go on from, and to write what is needed for that.
+    /// The checkpoint file from which the search resumes and to which it saves its progress.
     pub checkpoint: Option<Checkpoint>,
 }
 
 /// The search engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
-    /// [`crate::search`]: the first counterexample is a shortest one.
+    /// The built-in engine, [`crate::search`]. The first counterexample that it finds is a shortest
+    /// one.
     Own,
-    /// Stateright's breadth-first search: the reference of counts.
+    /// Stateright's breadth-first search, which serves as the reference for state counts.
     Stateright,
 }
 
@@ -51,7 +53,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The settings for the built-in engine.
+    /// Returns the settings for the built-in engine.
     #[must_use]
     pub fn settings(&self) -> Settings {
         let limits = Limits { time: self.time_limit, memory_bytes: self.memory_bytes_max };
@@ -64,36 +66,38 @@ impl Options {
     }
 }
 
-/// Where a search is.
+/// The progress of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    /// Different states so far.
+    /// The number of distinct states visited so far.
     pub states: usize,
-    /// The longest path so far.
+    /// The length of the longest path so far.
     pub depth: usize,
 }
 
 /// What a search found.
 #[derive(Debug)]
 pub struct Report {
-    /// Different states, one of each that differ only in names.
+    /// The number of distinct states. States that differ only in names count as one.
     pub states: usize,
-    /// Steps between them.
+    /// The number of transitions between states.
     pub transitions: usize,
-    /// The length of the longest shortest path. Stateright on several threads may say more.
+    /// The greatest distance of any state from the initial states. Stateright may report a larger
+    /// value when it runs on several threads.
     pub depth: usize,
     /// Wall time.
     pub elapsed: Duration,
-    /// CPU time of the whole process meanwhile, on all threads, where the system tells.
+    /// The CPU time that all threads of the process used during the search, if the operating system
+    /// reports it.
     pub cpu: Option<Duration>,
     /// The outcome.
     pub verdict: Verdict,
-    /// How often each kind of action was taken and each mark hit.
+    /// How often each kind of action was taken and each coverage mark was hit.
     pub coverage: Vec<(&'static str, u64)>,
-    /// Most bytes of visited set and waiting states at one time, where that is known.
+    /// The peak size in bytes of the visited set and the frontier together, if known.
     pub bytes_max: Option<usize>,
-    /// The odds that two states shared a fingerprint, so that one was missed; nothing where whole
-    /// states are compared.
+    /// The probability that two states had the same fingerprint, so that one was missed. `None` if
+    /// whole states are compared.
     pub collision_odds: Option<f64>,
 }
 
@@ -104,47 +108,49 @@ pub enum Verdict {
     Holds,
     /// A property fails.
     Violated {
-        /// Its name.
+        /// The name of the property.
         property: &'static str,
-        /// A shortest way there.
+        /// A shortest counterexample.
         trace: Trace,
     },
     /// Every state was visited and nothing fails, but something that should happen never did: the
     /// model does not test what it claims to.
     Vacuous {
-        /// What never happened, and the names of the properties that were not exercised.
+        /// The events that never happened, and the names of the properties that were not exercised.
         missing: Vec<&'static str>,
     },
     /// A limit was reached first.
     Incomplete {
-        /// What ran out.
+        /// The resource that ran out.
         out_of: Resource,
     },
-    /// The search could not begin or not go on, or it is [undecided](Verdict::undecided).
+    /// The search could not start or continue, or its result is [undecided](Verdict::undecided).
     Unusable {
-        /// What is wrong with its checkpoint, or what was not judged.
+        /// The reason: a problem with the checkpoint, or a description of what was not checked.
         why: String,
     },
 }
 
-/// Begins the reason of an undecided verdict. [`Verdict`] is released, so it cannot get a further variant.
+/// The prefix of `why` that marks an undecided verdict. [`Verdict`] is part of the released API, so
+/// it cannot get a new variant.
 const UNDECIDED: &str = "undecided: ";
 
 impl Verdict {
-    /// The verdict of a check that found no violation, but cannot vouch for the properties.
+    /// Returns the verdict for a check that found no violation but cannot confirm that the
+    /// properties hold.
     #[must_use]
     pub fn undecided(why: &str) -> Self {
         Self::Unusable { why: format!("{UNDECIDED}{why}") }
     }
 
-    /// What was not judged, if the verdict is [undecided](Self::undecided).
+    /// Returns what was left unchecked, if the verdict is [undecided](Self::undecided).
     #[must_use]
     pub fn why_undecided(&self) -> Option<&str> {
         let Self::Unusable { why } = self else { return None };
         why.strip_prefix(UNDECIDED)
     }
 
-    /// Whether the verdict is undecided only because a depth limit has cut the search.
+    /// Returns whether the verdict is undecided only because the search reached a depth limit.
     #[doc(hidden)]
     #[must_use]
     pub fn is_cut(&self) -> bool {
@@ -153,7 +159,7 @@ impl Verdict {
 }
 
 impl Report {
-    /// The report of a search that did not begin.
+    /// Returns the report for a search that never started.
     #[must_use]
     pub fn empty(verdict: Verdict) -> Self {
         Self {
@@ -170,26 +176,28 @@ impl Report {
     }
 }
 
-/// Stateright adds its limit to the time of day, which a longer one may overflow.
+/// The longest time limit to pass to stateright. Stateright adds the limit to the current time, so
+/// a longer limit could overflow.
 #[doc(hidden)]
 pub const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
 
-/// CPU time since `before`.
+/// Returns the CPU time used since `before`.
 #[doc(hidden)]
 #[must_use]
 pub fn cpu_since(before: Option<Duration>) -> Option<Duration> {
     Some(cpu_time()?.saturating_sub(before?))
 }
 
-/// CPU time of this process, all threads, in user mode and in the kernel; where the system tells.
+/// Returns the user and kernel CPU time of all threads of this process, if the operating system
+/// reports it.
 #[doc(hidden)]
 #[must_use]
 pub fn cpu_time() -> Option<Duration> {
-    /// How Linux counts here, whatever its clock does.
+    /// The unit of the times in `/proc/self/stat`, regardless of the kernel's timer frequency.
     const TICK: Duration = Duration::from_millis(10);
     let text = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The second field is a name in parentheses, and may hold anything. The times are the 14th and
-    // the 15th.
+    // The second field is the process name in parentheses, and may contain any character. The CPU
+    // times are fields 14 and 15.
     let (_, fields) = text.rsplit_once(')')?;
     let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u32>);
     Some(TICK * ticks.sum::<Result<u32, _>>().ok()?)

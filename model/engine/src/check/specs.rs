@@ -18,10 +18,10 @@ use std::time::{Duration, Instant};
 
 /// How often the progress of a random walk is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
-/// The longest random walk.
+/// The maximum number of steps in one random walk.
 const WALK_STEPS_MAX: usize = 1_000;
 
-/// Explores a model. With `property`, looks for a violation of that one alone.
+/// Explores a model. If `property` is given, checks only that property.
 pub fn check(
     spec: &Spec,
     property: Option<&str>,
@@ -61,7 +61,8 @@ fn by_own_engine(
     }
 }
 
-/// The report of a search. If the search was stopped, it ran `out_of` that resource.
+/// Converts the outcome of a search into a report. `out_of` is the resource to report if the search
+/// was stopped.
 fn answer(outcome: Outcome, out_of: Resource, width: Width) -> Answer {
     let Outcome { states, transitions, depth, ending, coverage, notes } = outcome;
     let verdict = match ending {
@@ -102,12 +103,12 @@ pub fn random_walk(
     (report, None)
 }
 
-/// Takes the steps of a trace again, from every initial state that allows them. The property of a lasso counts
-/// as violated if the lasso still closes and is fair.
+/// Replays the steps of a trace from every initial state that allows them. If the trace is a lasso,
+/// its property counts as violated if the cycle still closes and is fair.
 ///
 /// # Errors
 ///
-/// When a step names something that cannot happen there.
+/// If a step is not possible at its position in the trace.
 pub fn replay(spec: &Spec, trace: &Trace) -> Result<Replayed, ReplayError> {
     let rerun = spec.rerun(trace).map_err(|(at, possible)| ReplayError {
         step: at + 1,

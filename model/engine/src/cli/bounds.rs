@@ -68,7 +68,7 @@ pub(super) fn split_name(name: &str) -> Result<(&str, Choices)> {
     ))
 }
 
-/// The bounds of a model that can be changed, with their values.
+/// Lists a model's adjustable bounds with their values.
 pub(super) fn describe_parameters(model: &dyn Listed) -> String {
     let all: Vec<_> =
         model.parameters().iter().map(|it| format!("{}={}", it.name, it.value)).collect();
@@ -78,14 +78,14 @@ pub(super) fn describe_parameters(model: &dyn Listed) -> String {
 /// A model of the catalog, with the bounds that the user has chosen.
 pub(super) struct Chosen<'c> {
     listed: &'c dyn Listed,
-    /// `None` if the bounds are those of the catalog.
+    /// The model with the changed bounds, or `None` if the bounds are the catalog's defaults.
     adjusted: Option<Box<dyn Listed>>,
     /// The name in reports and traces. It includes the changed bounds, so that a trace can be replayed.
     pub(super) title: String,
 }
 
 impl<'c> Chosen<'c> {
-    /// Applies choices to a model.
+    /// Applies the user's chosen bounds to a model.
     pub(super) fn new(listed: &'c dyn Listed, choices: &[(String, u64)]) -> Result<Self> {
         let (name, mut changes) = (listed.name(), BTreeMap::new());
         let parameters = if choices.is_empty() { Vec::new() } else { listed.parameters() };
@@ -125,12 +125,12 @@ impl<'c> Chosen<'c> {
         })
     }
 
-    /// Whether its bounds differ from those of the catalog.
+    /// Returns whether the bounds differ from the catalog's defaults.
     pub(super) fn is_adjusted(&self) -> bool {
         self.adjusted.is_some()
     }
 
-    /// The number of states that it must have, or 0 if that is not known.
+    /// Returns the expected number of states, or 0 if it is unknown.
     pub(super) fn pinned(&self) -> usize {
         if self.is_adjusted() { 0 } else { self.listed.pinned() }
     }

@@ -8,13 +8,13 @@ use anyhow::{Result, anyhow, ensure};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-/// Models by name, each in a tier.
+/// A collection of named models, each assigned to a tier.
 #[must_use]
 pub struct Catalog {
     models: Vec<(Tier, Box<dyn Listed>)>,
     pub(super) invocation: String,
     pub(super) has_server: bool,
-    /// The file that pins the models' numbers of states, relative to the root of the source.
+    /// The file that pins each model's state count, relative to the root of the source tree.
     pub(super) pins: Option<PathBuf>,
 }
 
@@ -25,14 +25,14 @@ impl Default for Catalog {
 }
 
 impl Catalog {
-    /// A catalog without models.
+    /// Creates an empty catalog.
     pub fn new() -> Self {
         let is_under_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
         let invocation = if is_under_cargo { "cargo run --".to_owned() } else { program() };
         Self { models: Vec::new(), invocation, has_server: false, pins: None }
     }
 
-    /// Adds a model in its own tier.
+    /// Adds a model to the tier that the model declares.
     pub fn with(self, model: impl Listed + 'static) -> Self {
         self.with_tier(model.tier(), [Box::new(model) as Box<dyn Listed>])
     }
@@ -67,9 +67,10 @@ impl Catalog {
         self.models.iter().filter(|it| it.0 == tier).map(|it| &*it.1).collect()
     }
 
-    /// The model of this name, with the bounds in its name and these further ones.
+    /// Looks up a model by name, and applies both `choices` and any bounds in the name, as in
+    /// `replication@replicas=4`.
     pub(super) fn choose(&self, name: &str, choices: &[(String, u64)]) -> Result<Chosen<'_>> {
-        // A model's own name may contain the separator.
+        // Try the whole name first, because a model's own name may contain the `@` separator.
         if let Ok(model) = self.find(name) {
             return Chosen::new(model, choices);
         }
@@ -77,7 +78,7 @@ impl Catalog {
         Chosen::new(self.find(name)?, &[&own, choices].concat())
     }
 
-    /// Fails unless some model is of this protocol.
+    /// Checks that at least one model belongs to `protocol`.
     pub(super) fn check_protocol(&self, protocol: &str) -> Result<()> {
         let known: BTreeSet<_> = self.models.iter().map(|it| it.1.subject()).collect();
         let all = known.iter().copied().collect::<Vec<_>>().join(", ");
@@ -85,7 +86,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// The model of this name.
+    /// Looks up a model by its exact name.
     fn find(&self, name: &str) -> Result<&dyn Listed> {
         let models = self.models.iter().map(|it| &*it.1);
         models.clone().find(|it| it.name() == name).ok_or_else(|| {
@@ -94,7 +95,7 @@ impl Catalog {
         })
     }
 
-    /// A trace names its model, so no two may have the same name.
+    /// Checks that model names are unique, because a trace identifies its model by name.
     pub(super) fn check_names(&self) -> Result<()> {
         let mut names = BTreeSet::new();
         for name in self.models.iter().map(|it| it.1.name()) {

@@ -1,4 +1,4 @@
-//! The command `check`.
+//! The `check` command.
 
 use super::bounds::{Bounds, Chosen};
 use super::describe::{describe, write_trace};
@@ -34,7 +34,7 @@ pub struct Check {
     /// Look for a violation of this property only. For a `sometimes` property, show an example.
     #[arg(long)]
     property: Option<String>,
-    /// Go on after a violation, and show a shortest counterexample to every property that fails.
+    /// Continue after a violation, and show a shortest counterexample to every property that fails.
     #[arg(long, conflicts_with = "property")]
     all_violations: bool,
     /// Show a shortest path to each `sometimes` property.
@@ -111,7 +111,7 @@ enum Symmetry {
     Off,
 }
 
-/// A number of bytes.
+/// Parses a number of bytes with an optional K, M or G suffix.
 fn bytes(text: &str) -> Result<usize, String> {
     let (digits, unit) = match text.as_bytes().last() {
         Some(b'K') => (&text[..text.len() - 1], 10),
@@ -150,7 +150,7 @@ impl Check {
         Ok(ExitCode::from(overall(checked.iter().map(verdict_name)).1))
     }
 
-    /// Refuses options that do not fit each other or the models.
+    /// Rejects options that conflict with each other or do not apply to the models.
     fn check_options(&self, models: &[Chosen<'_>]) -> Result<()> {
         for (model, property) in
             models.iter().filter_map(|it| Some((it, self.property.as_deref()?)))
@@ -214,7 +214,8 @@ impl Check {
 
     fn check<'c>(&self, catalog: &Catalog, model: &'c Chosen<'c>) -> Result<Checked<'c>> {
         let evaluated = evaluated(&**model);
-        // A `sometimes` property cannot be violated by a state, so the model gets its usual check beside the example.
+        // No state can violate a `sometimes` property. If `--property` names one, run the full
+        // check as well as the search for an example.
         let property = self.property.as_deref().filter(|it| evaluated.contains(it));
         let mut query = Query::new(property, self.options());
         query.depth_max = self.max_depth.map(|it| it as usize);
@@ -222,7 +223,8 @@ impl Check {
         query.added_reductions.clone_from(&self.reduce);
         query.removed_reductions.clone_from(&self.no_reduce);
         let (Answer { mut report, mut notes }, has_panicked) = ask(model, &query)?;
-        // A world has a note on each reduction that it was asked for.
+        // A world reports a note for each requested reduction, so a missing note means that this
+        // model is not a world.
         for reduction in self.reduce.iter().map(|it| it.name()) {
             if !notes.iter().any(|it| it.contains(reduction)) {
                 notes.push(format!("{reduction} is off: it applies only to the search of a world"));
@@ -233,7 +235,8 @@ impl Check {
             steps.model.clone_from(&model.title);
             trace = write_trace(self.traces.as_deref(), &model.title, steps);
         }
-        // A pin is the count of the search for all properties, with symmetry and with the model's own reductions.
+        // The pinned count applies only to a complete search for all properties, with symmetry and
+        // the model's own reductions. Accept any count from other searches.
         let expected_count = self.symmetry == Symmetry::Off
             || !self.reduce.is_empty()
             || !self.no_reduce.is_empty()
@@ -260,7 +263,7 @@ impl Check {
             expected_count,
             has_panicked,
         };
-        // A checkpoint belongs to the first search.
+        // Only the first search uses the checkpoint.
         query.options.checkpoint = None;
         if self.all_violations {
             self.find_further_violations(&mut checked, query.clone())?;
@@ -281,7 +284,8 @@ impl Check {
         Ok(checked)
     }
 
-    /// Searches again and again, each time without the properties that are known to fail.
+    /// Repeats the search to find more violations, each time skipping the properties that are known
+    /// to fail.
     fn find_further_violations(
         &self,
         checked: &mut Checked<'_>,
@@ -290,14 +294,15 @@ impl Check {
         let Verdict::Violated { property: first, .. } = checked.report.verdict else {
             return Ok(());
         };
-        // A model that must fail judges only that property.
+        // A model with an expected violation checks only that property.
         if checked.must_fail == Some(first) {
             return Ok(());
         }
         query.ignored.push(first);
         let rest = loop {
             let (answer, _) = ask(checked.model, &query)?;
-            // The first search has found a violation, and so has assumed nothing. A search that finds none may have.
+            // The first search found a violation, so its verdict rests on no assumptions. A search
+            // that finds none may rest on some, so keep its notes.
             if !matches!(answer.report.verdict, Verdict::Violated { .. }) {
                 let new: Vec<_> =
                     answer.notes.iter().filter(|it| !checked.notes.contains(it)).collect();
@@ -335,7 +340,7 @@ impl Check {
     ) -> Result<()> {
         let mut situations = checked.model.situations();
         if !self.examples {
-            // The hint would be repeated for each of a server's hundreds of models.
+            // Omit the hint when checking several models of a server, which has hundreds of them.
             let is_alone =
                 (self.names.len() == 1 || !catalog.has_server) && self.property.is_none();
             if is_alone && !self.json && !situations.is_empty() && verdict_name(checked) == "holds"
@@ -366,7 +371,7 @@ impl Check {
         Ok(())
     }
 
-    /// Writes a further trace of a model to a file that is named after its property.
+    /// Writes an additional trace of a model to a file named after the trace's property.
     fn keep(&self, model: &Chosen<'_>, mut trace: Trace) -> Shown {
         trace.model.clone_from(&model.title);
         let property = trace.property.replace(|it: char| !it.is_alphanumeric(), "-");
@@ -393,14 +398,15 @@ impl Check {
     }
 }
 
-/// Whether every property holds, and the number of states is not pinned yet.
+/// Returns whether every property holds and the state count differs from the pinned one.
 fn has_new_count(checked: &Checked<'_>) -> bool {
     matches!(checked.report.verdict, Verdict::Holds)
         && checked.must_fail.is_none()
         && checked.report.states != checked.model.pinned()
 }
 
-/// Runs one search, and shows its progress. Also returns whether it ended in a panic that has no trace.
+/// Runs one search and shows its progress. The returned flag is true if the search ended in a panic
+/// for which there is no trace.
 fn ask(model: &Chosen<'_>, query: &Query<'_>) -> Result<(Answer, bool)> {
     let mut meter = Meter::new(&model.title);
     // Models share no state, so the others can still be checked after a panic.

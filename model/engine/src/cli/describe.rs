@@ -1,4 +1,4 @@
-//! The text that `check` prints for one model, and the files of its traces.
+//! Formats the output of `check` for one model, and writes its trace files.
 
 use super::Catalog;
 use super::output::{counted, grouped, program, remark};
@@ -10,8 +10,9 @@ use ringleader_trace::{Trace, diagram};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-/// Writes a trace to `NAME.trace` in a directory, which is `target/model` by default, and returns the path. If that
-/// fails, it says so and goes on, because the verdict and the diagram may have taken hours.
+/// Writes a trace to `NAME.trace` in `directory` (`target/model` by default) and returns the path.
+/// A write error only prints a warning, so that the verdict and the diagram, which may have taken
+/// hours to compute, are still shown.
 pub(super) fn write_trace(directory: Option<&Path>, name: &str, trace: &Trace) -> Option<PathBuf> {
     let directory = directory.unwrap_or(Path::new("target/model"));
     let path = directory.join(format!("{}.trace", name.replace(std::path::is_separator, "-")));
@@ -26,7 +27,8 @@ pub(super) fn write_trace(directory: Option<&Path>, name: &str, trace: &Trace) -
     Some(path)
 }
 
-/// A counterexample as a diagram, and how to replay it if it is `kept` in a file.
+/// Formats a counterexample as a diagram. If `kept` names its trace file, adds the command that
+/// replays it.
 pub(super) fn describe_violation(
     catalog: &Catalog,
     model: &dyn Listed,
@@ -38,7 +40,8 @@ pub(super) fn describe_violation(
         NO_PROPERTY_PANIC => "a property panics".to_owned(),
         property => format!("{property} is violated"),
     };
-    // A column of the diagram may break or shorten the message, and an editor can open only a place that is whole.
+    // Repeat the panic on its own line. The diagram may wrap or truncate it, and an editor can open
+    // a source location only if it is intact.
     let panic = match ending_of(trace) {
         Some((message, Some(place))) => format!("the panic, at {place}: {message}\n"),
         Some((message, None)) => format!("the panic: {message}\n"),
@@ -68,14 +71,15 @@ fn how_to_replay(catalog: &Catalog, trace: &Path) -> String {
     format!("replay: {} replay {word}", catalog.invocation)
 }
 
-/// Says how many steps left the model's boundary, if any did. A pass says nothing about their targets.
+/// Reports how many steps left the model's boundary, if any did. The states that those steps lead
+/// to were not checked.
 fn describe_boundary(report: &Report) -> Option<String> {
     let (_, count) = report.coverage.iter().find(|it| it.0 == LEFT_BOUNDARY)?;
     let steps = counted(usize::try_from(*count).unwrap_or(usize::MAX), "step");
     Some(format!("{steps} left `within_boundary`; nothing beyond it was checked"))
 }
 
-/// The verdict on a model with its counts, its reasons and its diagrams.
+/// Formats the verdict on a model, with its counts, explanations and diagrams.
 pub(super) fn describe(catalog: &Catalog, checked: &Checked<'_>, has_coverage: bool) -> String {
     let Checked { model, report, .. } = checked;
     let noun = |count, noun| if count == 1 { format!("{noun} ") } else { format!("{noun}s") };
@@ -120,7 +124,7 @@ pub(super) fn describe(catalog: &Catalog, checked: &Checked<'_>, has_coverage: b
     text
 }
 
-/// The lines that explain a verdict.
+/// Returns the lines that explain a verdict.
 fn reasons(catalog: &Catalog, checked: &Checked<'_>) -> Vec<String> {
     let Checked { model, report, .. } = checked;
     match &report.verdict {

@@ -1,4 +1,4 @@
-//! The command `explore`.
+//! The `explore` command.
 
 use super::Catalog;
 use super::bounds::Bounds;
@@ -22,7 +22,7 @@ pub struct Explore {
 impl Explore {
     pub(super) fn run(self, catalog: &Catalog) -> Result<ExitCode> {
         let model = catalog.choose(&self.name, &self.changes.choices())?;
-        // The explorer takes any failure to listen for a bug: say what is wrong before it does.
+        // The explorer panics if it cannot listen, so try the address first to give a clear error.
         let free = TcpListener::bind(self.address);
         drop(free.with_context(|| format!("cannot listen on {}", self.address))?);
         say(&format!("explore {} at http://{}/\n", model.title, self.address))?;

@@ -1,4 +1,4 @@
-//! The command `list`.
+//! The `list` command.
 
 use super::Catalog;
 use super::bounds::describe_parameters;
@@ -124,12 +124,12 @@ fn describe(catalog: &Catalog, models: &[&dyn Listed]) -> String {
     text
 }
 
-/// The properties on which a check of this model gives a verdict.
+/// Returns the properties on which a check of this model gives a verdict.
 pub(super) fn claimed(entry: &dyn Listed) -> Vec<&'static str> {
     entry.expected().map_or_else(|| entry.properties(), |it| vec![it])
 }
 
-/// The properties that `--property` and a trace may name.
+/// Returns the properties that `--property` or a trace may name.
 pub(super) fn evaluated(entry: &dyn Listed) -> Vec<&'static str> {
     [entry.properties(), entry.disclaimed(), entry.built_in()].concat()
 }

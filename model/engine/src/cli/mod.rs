@@ -1,7 +1,7 @@
 //! The command line for a catalog of models: `list`, `check`, `random`, `explore` and `replay`.
 //!
-//! [`main!`](crate::main) makes it the whole program. A program with commands of its own flattens [`Command`] into
-//! its subcommands, and calls [`Catalog::execute`].
+//! [`main!`](crate::main) turns this command line into a complete program. A program with commands
+//! of its own flattens [`Command`] into its subcommands, and calls [`Catalog::execute`].
 
 mod bounds;
 mod catalog;
@@ -9,7 +9,7 @@ mod check;
 mod describe;
 mod explore;
 mod list;
-// For Ringleader's own commands. It is no part of the stable interface.
+// Public only for Ringleader's own commands, and not part of the stable interface.
 #[doc(hidden)]
 pub mod output;
 mod random;

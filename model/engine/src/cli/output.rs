@@ -6,18 +6,19 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// A property fails; or a mutant survived.
+/// A property was violated, or a mutant survived.
 pub const VIOLATED: u8 = 1;
 /// The arguments or the input cannot be used.
 pub const UNUSABLE: u8 = 2;
-/// The time or the memory ran out, or something was not judged.
+/// The search ran out of time or memory, or left something unchecked.
 pub const UNDECIDED: u8 = 3;
-/// Every property holds, but a model no longer has its pinned number of states.
+/// Every property holds, but a model's state count differs from the pinned one.
 pub const CHANGED: u8 = 4;
 /// The program is broken, or did not build.
 pub const BROKEN: u8 = 101;
 
-/// Writes to standard output. A reader that has gone is no error: the exit code still speaks.
+/// Writes to standard output. Ignores a broken pipe, so that the exit code still reports the
+/// verdict.
 pub fn say(text: &str) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -28,18 +29,18 @@ pub fn say(text: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Writes to standard error. If it is closed, the work goes on.
+/// Writes to standard error, and ignores any failure to do so.
 pub fn remark(text: &str) {
     let _ = std::io::stderr().write_all(text.as_bytes());
 }
 
-/// The file name of this program.
+/// Returns the file name of this program.
 pub(super) fn program() -> String {
     let path = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     path.file_name().unwrap_or("model".as_ref()).to_string_lossy().into_owned()
 }
 
-/// The exit code of a command. An error is printed first.
+/// Converts the result of a command into an exit code, and prints the error if there is one.
 #[must_use]
 pub fn exit_code(result: anyhow::Result<ExitCode>) -> ExitCode {
     result.unwrap_or_else(|error| {
@@ -53,14 +54,14 @@ pub fn completions(
     shell: clap_complete::Shell,
     mut command: clap::Command,
 ) -> anyhow::Result<ExitCode> {
-    // Through a buffer, because `generate` panics on a write error.
+    // Write to a buffer first, because `generate` panics on a write error.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, program(), &mut script);
     say(&String::from_utf8_lossy(&script))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// `1234567` as `1,234,567`.
+/// Formats a number with thousands separators, as in `1,234,567`.
 #[must_use]
 pub fn grouped(number: usize) -> String {
     let digits = number.to_string();
@@ -74,15 +75,15 @@ pub fn grouped(number: usize) -> String {
     text
 }
 
-/// A number with its noun, which gets an `s` unless the number is 1.
+/// Formats a number followed by `noun`, with a plural `s` unless the number is 1.
 pub(super) fn counted(number: usize, noun: &str) -> String {
     format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
-/// How often a line of progress is written where it cannot be overwritten.
+/// The interval between progress lines when standard error is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);
 
-/// Shows on standard error how far a search is.
+/// Shows the progress of a search on standard error.
 pub(super) struct Meter {
     name: String,
     started: Instant,
@@ -101,7 +102,7 @@ impl Meter {
         self.write(&format!("{}, depth {depth}", counted(states, "state")));
     }
 
-    /// Shows how far it is, in words.
+    /// Shows a progress message with the elapsed time.
     pub(super) fn write(&mut self, how_far: &str) {
         let seconds = self.started.elapsed().as_secs_f64();
         let line = format!("{}: {how_far}, {seconds:.0} s", self.name);

@@ -1,4 +1,4 @@
-//! The command `random`.
+//! The `random` command.
 
 use super::Catalog;
 use super::bounds::Bounds;

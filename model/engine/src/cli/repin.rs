@@ -1,4 +1,5 @@
-//! Rewrites a model's pinned number of states, in the catalog's file of pins or in the call of `states`.
+//! Rewrites a model's pinned state count, either in the catalog's pin file or in the source code
+//! that calls `states`.
 
 use super::Catalog;
 use super::output::grouped;
@@ -6,7 +7,8 @@ use crate::check::Listed;
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 
-/// Pins a model to so many states. Returns the file that was changed, or `None` if the model has no pin.
+/// Sets a model's pinned state count to `states`. Returns the file that was changed, or `None` if
+/// the model has no pin.
 pub(super) fn repin(
     catalog: &Catalog,
     model: &dyn Listed,
@@ -27,14 +29,15 @@ pub(super) fn repin(
             format!("{path}:{line} has no call `states({pinned})`; change the pin of {} to {states} by hand", model.name())
         })?,
     };
-    // The new text replaces the file in one step, so that an interruption cannot leave half a source file.
+    // Replace the file atomically, so that an interruption cannot leave a truncated source file.
     let beside = path.with_added_extension("repinned");
     let replace = std::fs::write(&beside, changed).and_then(|()| std::fs::rename(&beside, &path));
     replace.with_context(|| format!("cannot write {}", path.display()))?;
     Ok(Some(file.to_owned()))
 }
 
-/// Finds a source file. The compiler names it from the root of its workspace, which is at or above the package.
+/// Finds a source file, given the path that the compiler recorded. That path is relative to the
+/// workspace root, which is the package's directory or one of its ancestors.
 fn locate(file: &Path) -> Result<PathBuf> {
     let start = std::env::var_os("CARGO_MANIFEST_DIR")
         .map_or_else(std::env::current_dir, |it| Ok(it.into()))?;
@@ -51,7 +54,8 @@ fn literal(number: usize) -> String {
     grouped(number).replace(',', "_")
 }
 
-/// A file of pins with this model's line. The comments come first, and the other lines are sorted.
+/// Returns the text of a pin file with this model's line added or replaced. Comments come first,
+/// and the other lines are sorted.
 fn with_line(text: &str, name: &str, states: usize) -> String {
     let own = format!("{name} {}", literal(states));
     let others = text.lines().filter(|it| !it.is_empty() && it.split(' ').next() != Some(name));
@@ -61,7 +65,8 @@ fn with_line(text: &str, name: &str, states: usize) -> String {
     [comments, pins].concat().join("\n") + "\n"
 }
 
-/// A source text in which the call `states(pinned)` on this line has another argument.
+/// Returns the source text with the call `states(pinned)` on `line` changed to pass `states`, or
+/// `None` if that line has no such call.
 fn with_argument(text: &str, line: u32, pinned: usize, states: usize) -> Option<String> {
     const CALL: &str = "states(";
     let mut lines = text.split_inclusive('\n');

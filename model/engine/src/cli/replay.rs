@@ -1,4 +1,4 @@
-//! The command `replay`.
+//! The `replay` command.
 
 use super::Catalog;
 use super::list::evaluated;
@@ -20,13 +20,13 @@ pub struct Replay {
     html: Option<PathBuf>,
 }
 
-/// A trace of the longest allowed length is far below this.
+/// The maximum size of a trace file. Even a trace with the maximum number of steps is far smaller.
 const BYTES_MAX: u64 = 64 << 20;
 
 impl Replay {
     pub(super) fn run(self, catalog: &Catalog) -> Result<ExitCode> {
         let path = self.trace.display();
-        // A pipe or a device does not say how long it is.
+        // Limit the read instead of checking the file size, because a pipe or a device has no size.
         let mut text = String::new();
         let file = std::fs::File::open(&self.trace);
         let bytes = file.and_then(|it| it.take(BYTES_MAX + 1).read_to_string(&mut text));

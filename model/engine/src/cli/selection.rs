@@ -1,4 +1,4 @@
-//! The models that a `check` explores: by name, or by tier and protocol.
+//! Selects the models that `check` explores, either by name or by tier and protocol.
 
 use super::Catalog;
 use super::bounds::Chosen;
@@ -8,7 +8,8 @@ use crate::check::Listed;
 use anyhow::{Result, bail, ensure};
 use std::collections::BTreeSet;
 
-/// The models of these names. Each must be of the protocol, and have every bound among the choices.
+/// Returns the named models. Each must belong to `protocol`, if given, and have every bound in
+/// `choices`.
 pub(super) fn by_name<'c>(
     catalog: &'c Catalog,
     names: &[String],
@@ -30,7 +31,8 @@ pub(super) fn by_name<'c>(
     Ok(models)
 }
 
-/// The models of a tier and a protocol. Those that lack a bound among the choices are left out, and named.
+/// Returns the models of a tier and protocol. Models that lack a bound in `choices` are skipped and
+/// listed on standard error.
 pub(super) fn by_tier<'c>(
     catalog: &'c Catalog,
     tier: Tier,

@@ -12,23 +12,23 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-/// What became of one model.
+/// The result of checking one model.
 pub(super) struct Checked<'c> {
     pub(super) model: &'c Chosen<'c>,
     pub(super) report: Report,
     /// What the verdict assumes or leaves out, and what else the user should know.
     pub(super) notes: Vec<String>,
-    /// The properties that were looked at.
+    /// The properties that were checked.
     pub(super) properties: Vec<&'static str>,
-    /// The one of them that must fail.
+    /// The checked property that is expected to fail, if any.
     pub(super) must_fail: Option<&'static str>,
-    /// Where its counterexample was written.
+    /// The file to which the counterexample was written.
     pub(super) trace: Option<PathBuf>,
-    /// The counterexamples to other properties than the one in the report.
+    /// The counterexamples to properties other than the one in the report.
     pub(super) further: Vec<Shown>,
     /// The paths to `sometimes` properties.
     pub(super) examples: Vec<Shown>,
-    /// Whether the number of states is what it should be.
+    /// Whether the state count matches the pin, or the pin does not apply.
     pub(super) expected_count: bool,
     /// Whether the check ended in a panic that has no trace. The report is then undecided, with the panic's message.
     pub(super) has_panicked: bool,
@@ -41,7 +41,7 @@ pub(super) struct Shown {
 }
 
 impl Checked<'_> {
-    /// Why the check is undecided, cut or an error.
+    /// Returns the reason for an `undecided`, `cut` or `error` verdict.
     fn why(&self) -> Option<String> {
         match self.mistake() {
             Some(message) => Some(format!("the model panicked: {message}")),
@@ -49,7 +49,8 @@ impl Checked<'_> {
         }
     }
 
-    /// The message of a panic that is a mistake of the model's author, and no fault of the protocol.
+    /// Returns the panic message if the check ended in a panic caused by a mistake in the model
+    /// rather than in the protocol.
     fn mistake(&self) -> Option<&str> {
         let Verdict::Violated { property, trace } = &self.report.verdict else { return None };
         let (message, _) = ending_of(trace)?;
@@ -57,14 +58,15 @@ impl Checked<'_> {
         (is_setup || *property == NO_PROPERTY_PANIC).then_some(message)
     }
 
-    /// The properties that were not exercised although they should be, and what else never happened.
+    /// Returns what a vacuous check missed: first the properties that were not exercised, then the
+    /// other events that never happened.
     pub(super) fn missing(&self) -> (Vec<&'static str>, Vec<&'static str>) {
         let Verdict::Vacuous { missing } = &self.report.verdict else { return Default::default() };
         missing.iter().partition(|it| self.properties.contains(it))
     }
 }
 
-/// The number of steps, without the one that closes a lasso.
+/// Returns the number of steps in a trace, excluding the step that closes a lasso.
 pub(super) fn length(trace: &Trace) -> usize {
     trace.steps.len() - usize::from(trace.lasso().is_some())
 }
@@ -73,7 +75,7 @@ pub(super) fn cpu_seconds(report: &Report) -> Option<f64> {
     report.cpu.map(|it| it.as_secs_f64())
 }
 
-/// The last line: all of them together.
+/// Formats the final summary, with the totals for all models.
 pub(super) fn describe_sum(checked: &[Checked]) -> String {
     let states = checked.iter().map(|it| it.report.states).sum();
     let steps = checked.iter().map(|it| it.report.transitions).sum();
@@ -91,7 +93,7 @@ pub(super) fn describe_sum(checked: &[Checked]) -> String {
         "{name:<20} {verdict:<13} {states:>11} states {steps:>12} steps  {:>9} {wall:>7.1} s {cpu:>7} CPU\n",
         ""
     );
-    // A long run scrolls the few models that matter out of sight.
+    // Repeat the unexpected verdicts, because a long run scrolls them off the screen.
     let mut others: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for it in checked.iter().filter(|it| !is_as_expected(it)) {
         others.entry(verdict_name(it)).or_default().push(&it.model.title);
@@ -102,7 +104,7 @@ pub(super) fn describe_sum(checked: &[Checked]) -> String {
     [sum].into_iter().chain(lines).collect()
 }
 
-/// How fast, in how much memory, and how sure.
+/// Formats the speed of a search, its memory per state, and the probability that it missed a state.
 pub(super) fn describe_cost(report: &Report) -> String {
     let rate = rate(report.transitions, report);
     let mut text = format!("{} per second", counted(rate, "step"));
@@ -149,7 +151,7 @@ pub(super) fn verdict_name(checked: &Checked) -> &'static str {
     }
 }
 
-/// The verdict as the text output shows it.
+/// Returns the verdict as the text output shows it.
 pub(super) fn verdict_label(checked: &Checked) -> &'static str {
     match verdict_name(checked) {
         "refuted" => "expected",
@@ -157,13 +159,13 @@ pub(super) fn verdict_label(checked: &Checked) -> &'static str {
     }
 }
 
-/// It holds; or it must not, and does not.
+/// Returns whether the model's properties hold, or its expected violation was found.
 fn is_as_expected(checked: &Checked) -> bool {
     ["holds", "refuted"].contains(&verdict_name(checked))
 }
 
-/// The verdict on all of them, and its exit code. A panic counts most, then a failure, then what is undecided,
-/// and last a changed count.
+/// Returns the combined verdict for several models, and its exit code. A panic takes precedence,
+/// then a failure, then an undecided result, and finally a changed state count.
 pub(super) fn overall(verdicts: impl IntoIterator<Item = &'static str>) -> (&'static str, u8) {
     let names: Vec<_> = verdicts.into_iter().collect();
     if names.contains(&"error") {

@@ -36,22 +36,23 @@ const VERSION: u32 = 6;
 pub enum CheckpointError {
     /// The file cannot be read or written.
     Io(PathBuf, io::Error),
-    /// Another search works with the file.
+    /// Another search is using the file.
     InUse(PathBuf),
-    /// The file is no checkpoint, or not a whole one.
+    /// The file is not a checkpoint, or is incomplete or corrupt.
     Damaged(PathBuf, &'static str),
-    /// The file is of a later or an earlier version of this program.
+    /// The file has a different format version.
     Version(PathBuf, u32),
-    /// The file is of another search.
+    /// The file belongs to a different search.
     Other {
         /// The file.
         path: PathBuf,
-        /// What it says it explores.
+        /// The identity of the search in the file.
         found: String,
-        /// What was to be explored.
+        /// The identity of the requested search.
         wanted: String,
     },
-    /// Another program wrote the file: its rules may differ, and what it has expanded is not looked at again.
+    /// A different build of the program wrote the file. Its rules may differ, and resuming would
+    /// not revisit the states that it has already expanded.
     Program(PathBuf),
     /// The protocol changed since the file was written.
     Journal(PathBuf, JournalError),
@@ -112,13 +113,14 @@ impl Sum {
     }
 }
 
-/// The checksum of the running program.
+/// Returns the checksum of the running executable.
 fn program() -> io::Result<u64> {
     static KNOWN: OnceLock<u64> = OnceLock::new();
     if let Some(&known) = KNOWN.get() {
         return Ok(known);
     }
-    // On Linux this is what runs, even if a build has put another file in its place since.
+    // On Linux, `/proc/self/exe` is the running executable even if a later build has replaced the
+    // file.
     let mut file =
         File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
     let (mut sum, mut piece) = (Sum::default(), vec![0; 1 << 16]);
@@ -149,15 +151,16 @@ impl<W: Write> Out<W> {
     }
 }
 
-/// The file beside a checkpoint that has this ending added.
+/// Returns the checkpoint's path with `ending` appended.
 fn beside(at: &Checkpoint, ending: &str) -> PathBuf {
     let mut name = at.path.clone().into_os_string();
     name.push(ending);
     name.into()
 }
 
-/// Keeps other searches from a checkpoint while the result lives. That it can be made also shows at once, and
-/// not after a minute, that there is a place to write to.
+/// Locks a checkpoint against other searches until the returned file is dropped. Creating the lock
+/// file also reveals an unwritable directory immediately, rather than at the first save a minute
+/// later.
 pub(super) fn lock(at: &Checkpoint) -> Result<File, CheckpointError> {
     let io = |error| CheckpointError::Io(at.path.clone(), error);
     let file = File::create(beside(at, ".lock")).map_err(io)?;
@@ -168,13 +171,14 @@ pub(super) fn lock(at: &Checkpoint) -> Result<File, CheckpointError> {
     }
 }
 
-/// There is nothing to go on with. That the files may stay is harmless: they would only be read again.
+/// Removes the checkpoint of a finished search. Errors are ignored, because a leftover checkpoint
+/// is harmless: the next run would simply read it again.
 pub(super) fn remove(at: &Checkpoint) {
     let _ = std::fs::remove_file(&at.path);
     let _ = std::fs::remove_file(beside(at, ".lock"));
 }
 
-/// Writes a search that stands between two chunks.
+/// Writes a checkpoint of a search. No thread may be in the middle of a chunk.
 pub(super) fn write<S: Space>(
     search: &mut Search<S>,
     at: &Checkpoint,
@@ -182,7 +186,7 @@ pub(super) fn write<S: Space>(
     write_file(at, search.width, &mut |out| put(search, out))
 }
 
-/// Encodes a search without a file's header. The checksum also covers `identity`.
+/// Encodes a search without the file header. The checksum also covers `identity`.
 pub(crate) fn to_bytes<S: Space>(search: &Search<S>, identity: &str) -> Vec<u8> {
     let mut out = Out { to: Vec::new(), sum: Sum::default() };
     out.sum.add(identity.as_bytes());
@@ -192,7 +196,8 @@ pub(crate) fn to_bytes<S: Space>(search: &Search<S>, identity: &str) -> Vec<u8> 
     out.to
 }
 
-/// Fills a new search from what [`to_bytes`] returned. Returns `None` if the bytes are damaged or foreign.
+/// Restores a new search from the output of [`to_bytes`]. Returns `None` if the bytes are corrupt
+/// or belong to a different search.
 pub(crate) fn from_bytes<S: Space>(
     search: &mut Search<S>,
     identity: &str,
@@ -222,7 +227,7 @@ fn write_file(
     file.sync_all().map_err(io)?;
     std::fs::rename(&beside, &at.path).map_err(io)?;
     let directory = at.path.parent().filter(|it| !it.as_os_str().is_empty());
-    // The rename itself must last, too.
+    // Sync the directory to make the rename durable.
     File::open(directory.unwrap_or(Path::new("."))).and_then(|it| it.sync_all()).map_err(io)
 }
 
@@ -271,11 +276,11 @@ fn put_table<const W: usize>(table: &Table<W, W>, out: &mut Out<impl Write>) -> 
 struct In<R> {
     from: R,
     sum: Sum,
-    /// Bytes of the file that were not read: no length in it can be larger.
+    /// The number of unread bytes, which is an upper bound on any valid length field.
     left: u64,
 }
 
-/// Why a part cannot be read.
+/// The reason why part of a checkpoint cannot be read.
 enum Bad {
     Io(io::Error),
     Damaged(&'static str),
@@ -300,7 +305,8 @@ impl<R: Read> In<R> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// How many things of so many bytes follow.
+    /// Reads an item count, and checks that this many items of `bytes_each` bytes fit in the rest
+    /// of the input.
     fn count(&mut self, bytes_each: u64) -> Result<usize, Bad> {
         let count = self.number()?;
         let fits = count.checked_mul(bytes_each).is_some_and(|bytes| bytes <= self.left);
@@ -324,7 +330,7 @@ impl<R: Read> In<R> {
     }
 }
 
-/// Fills a new search from its file. False if there is none.
+/// Restores a new search from its checkpoint file. Returns false if the file does not exist.
 pub(super) fn read<S: Space>(
     search: &mut Search<S>,
     at: &Checkpoint,
@@ -382,7 +388,7 @@ fn read_file(
     Ok(Some(read))
 }
 
-/// What a checkpoint holds besides the visited set.
+/// The contents of a checkpoint other than the visited set.
 struct Body {
     totals: [u64; 6],
     space: Vec<u8>,
@@ -425,7 +431,7 @@ fn take_table<const W: usize>(table: &Table<W, W>, input: &mut In<impl Read>) ->
     Ok(())
 }
 
-/// Gives a search the totals, the findings and the frontier of a body whose checksum was right.
+/// Restores a search's totals, findings and frontier from a body whose checksum has been verified.
 fn restore<S: Space>(search: &mut Search<S>, body: Body) -> Result<(), Foreign> {
     let Body { totals: [states, transitions, depth, bytes, milliseconds, is_cut], space, levels } =
         body;

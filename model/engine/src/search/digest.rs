@@ -1,7 +1,7 @@
-//! Hashes the `Debug` form of a value, as a second opinion on its `Hash`.
+//! Hashes the `Debug` output of a value, to detect differences that its `Hash` misses.
 //!
-//! The items between braces count in any order, because equal hash sets and hash maps may print theirs in
-//! different orders.
+//! The order of items between braces is ignored, because equal hash sets and hash maps may print
+//! their items in different orders.
 
 use super::fingerprint::{Fingerprint, Width, chain, of_value};
 use std::fmt::{self, Debug, Write};
@@ -10,23 +10,25 @@ use std::fmt::{self, Debug, Write};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest {
     pub(crate) hash: u64,
-    /// The length of that form, which measures what the digest cost.
+    /// The length of the `Debug` output, as a measure of the cost of computing the digest.
     pub(crate) bytes: usize,
 }
 
 impl Digest {
-    /// The digest of a value.
+    /// Computes the digest of a value.
     #[must_use]
     pub fn of(value: &dyn Debug) -> Self {
         let mut reader = Reader::default();
         let _ = write!(reader, "{value:?}");
-        // Brackets stay open if a value prints one by itself, as the character `{` does.
+        // Brackets remain open if the output contains an unmatched one, as it does for the `char`
+        // value `{`.
         let close = |hash, it: &Bracket| chain(chain(hash, it.before, 0), it.items, 0);
         Self { hash: reader.open.iter().fold(reader.item, close), bytes: reader.bytes }
     }
 }
 
-/// Combines the fingerprint of a value with its digest, so that values which only hash alike stay apart.
+/// Combines the fingerprint of a value with its digest, so that different values with equal hashes
+/// stay distinct.
 pub(crate) fn refined(fingerprint: Fingerprint, value: &dyn Debug, width: Width) -> Fingerprint {
     of_value(&(fingerprint, Digest::of(value).hash), width)
 }
@@ -34,15 +36,16 @@ pub(crate) fn refined(fingerprint: Fingerprint, value: &dyn Debug, width: Width)
 /// A bracket that is not closed yet.
 struct Bracket {
     is_brace: bool,
-    /// The hash of the text before it.
+    /// The hash of the text before the bracket.
     before: u64,
-    /// For a brace, the sum of the hashes of its finished items.
+    /// The sum of the hashes of the completed items. Used only for braces.
     items: u64,
 }
 
 #[derive(Default)]
 struct Reader {
-    /// The hash of the text since the last brace or its last comma.
+    /// The hash of the current item: the text since the innermost open brace or the last comma in
+    /// that brace.
     item: u64,
     open: Vec<Bracket>,
     is_quoted: bool,

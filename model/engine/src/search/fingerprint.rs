@@ -5,12 +5,13 @@
 
 use std::hash::{Hash, Hasher};
 
-/// The fingerprint of a state. A narrow one has zero in its second half.
+/// The fingerprint of a state. In a narrow fingerprint, the second word is zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fingerprint(pub [u64; 2]);
 
 impl Fingerprint {
-    /// The form in which the visited set keeps a fingerprint. A first word of zero would mark an empty slot.
+    /// Returns the form in which the visited set stores the fingerprint. The first word is made
+    /// nonzero, because zero marks an empty slot.
     #[inline]
     pub(crate) fn stored(self) -> Self {
         Self([self.0[0].max(1), self.0[1]])
@@ -27,7 +28,7 @@ pub enum Width {
 }
 
 impl Width {
-    /// How many bits.
+    /// Returns the number of bits.
     #[must_use]
     pub fn bits(self) -> u32 {
         match self {
@@ -42,7 +43,8 @@ const LANES: [[u64; 2]; 2] = [
     [0xA076_1D64_78BD_642F, 0xE703_7ED1_A0B4_28DB],
 ];
 
-/// Mixes a word: the two halves of a product, which depend on every bit of both factors.
+/// Mixes a word by multiplying it by a constant and folding the two halves of the 128-bit product.
+/// The result depends on every bit of both factors.
 #[inline]
 pub(crate) fn mix(word: u64, lane: usize) -> u64 {
     let [add, times] = LANES[lane];
@@ -52,7 +54,7 @@ pub(crate) fn mix(word: u64, lane: usize) -> u64 {
     half(0) ^ half(8)
 }
 
-/// Adds a word to what was hashed before it.
+/// Combines a running hash with one more word.
 #[doc(hidden)]
 #[inline]
 #[must_use]
@@ -60,7 +62,7 @@ pub fn chain(hash: u64, word: u64, lane: usize) -> u64 {
     mix(hash.rotate_left(23) ^ word, lane)
 }
 
-/// The fingerprint of a few bytes.
+/// Returns the fingerprint of a short byte string.
 #[must_use]
 pub fn of_bytes(bytes: &[u8], width: Width) -> Fingerprint {
     let lane = |lane: usize| {
@@ -71,7 +73,7 @@ pub fn of_bytes(bytes: &[u8], width: Width) -> Fingerprint {
             u64::from_le_bytes(word)
         };
         let hash = bytes.chunks(8).fold(start, |hash, chunk| chain(hash, word(chunk), lane));
-        // Once more: the last word was mixed once, by a fixed factor.
+        // Run one extra round, because the last word has been mixed only once, by a fixed factor.
         chain(hash, 0, lane)
     };
     match width {
@@ -80,7 +82,7 @@ pub fn of_bytes(bytes: &[u8], width: Width) -> Fingerprint {
     }
 }
 
-/// The fingerprint of any value, by its [`Hash`].
+/// Returns the fingerprint of a value, using its [`Hash`].
 #[must_use]
 pub fn of_value(value: &impl Hash, width: Width) -> Fingerprint {
     let mut hasher = Fingerprinter { lanes: [LANES[0][1], LANES[1][1]], open: 1 };
@@ -89,19 +91,21 @@ pub fn of_value(value: &impl Hash, width: Width) -> Fingerprint {
     Fingerprint([first, if width == Width::Wide { second } else { 0 }])
 }
 
-/// Hashes a stream of numbers. States consist mostly of small ones, so each of those takes one byte of a word, and
-/// only full words are mixed.
+/// Hashes a stream of numbers. States consist mostly of small numbers, so each small number is
+/// buffered as a single byte, and mixing happens only when a word is full.
 struct Fingerprinter {
     lanes: [u64; 2],
-    /// Up to seven bytes that are not mixed yet, below a leading 1 that tells how many they are.
+    /// Up to seven buffered bytes that are not mixed in yet, preceded by a 1 bit that marks their
+    /// length.
     open: u64,
 }
 
-/// The byte that announces a number which does not fit into a byte of its own.
+/// The marker that precedes a number too large to be written as a single byte.
 const ESCAPE: u8 = u8::MAX;
 
 impl Fingerprinter {
-    /// The lanes after one more word. For each lane, the step is a bijection both of the lane and of the word.
+    /// Returns the lanes with one more word mixed in. For each lane, this is a bijection of the
+    /// lane for a fixed word, and of the word for a fixed lane.
     fn mixed(lanes: [u64; 2], word: u64) -> [u64; 2] {
         let scramble = |mut it: u64| {
             it = (it ^ it >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -114,7 +118,8 @@ impl Fingerprinter {
         ]
     }
 
-    /// The lanes after the pending bytes. The rotation tells those from a full word that has the same bits.
+    /// Returns the lanes with the buffered bytes mixed in. The rotation distinguishes those bytes
+    /// from a full word with the same bits.
     fn closed(&self) -> [u64; 2] {
         Self::mixed([self.lanes[0].rotate_left(17), self.lanes[1].rotate_left(17)], self.open)
     }
@@ -184,7 +189,8 @@ impl Hasher for Fingerprinter {
     }
 }
 
-/// The odds that two of so many different states share a fingerprint, and one was missed.
+/// Returns the probability that two out of `states` distinct states share a fingerprint, so that
+/// the search misses one.
 #[must_use]
 #[expect(clippy::cast_precision_loss, reason = "an estimate")]
 pub fn collision_odds(states: u64, width: Width) -> f64 {
@@ -228,8 +234,8 @@ mod tests {
         }
     }
 
-    /// Each half alone must do as well as chance: of 2^20 counters, about 2^39 / 2^40 pairs agree in
-    /// any 40 bits.
+    /// Checks that each lane alone collides no more than a random function would. Among 2^20
+    /// counters, about 2^39 / 2^40 pairs should agree in any 40 bits.
     #[test]
     #[ignore = "slow"]
     fn counters_spread() {

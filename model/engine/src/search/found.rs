@@ -2,21 +2,20 @@
 
 use super::fingerprint::Fingerprint;
 
-/// A batch of successors: fingerprints, and the raw bytes behind each.
+/// A batch of successors, each with its fingerprint and its raw bytes.
 #[derive(Debug, Default)]
 pub struct Found {
     pub(super) entries: Vec<Entry>,
-    /// The raw states, one behind the other. What belongs to a successor is written here before
-    /// [`Found::push`] is called.
+    /// The concatenated raw states. Append a successor's bytes here before calling [`Found::push`].
     pub raw: Vec<u8>,
-    /// How often each kind of thing happened.
+    /// How often each kind of action was taken and each coverage mark was hit.
     pub(super) coverage: Vec<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
     pub(super) fingerprint: Fingerprint,
-    /// Where its raw bytes end; they begin where those of the entry before it end.
+    /// The end offset of this entry's raw bytes. They start where the previous entry's bytes end.
     end: u32,
 }
 
@@ -33,7 +32,8 @@ impl Found {
         self.entries.push(Entry { fingerprint, end });
     }
 
-    /// Counts so many actions of this kind, and the marks that they hit: those are counted from `first_mark`.
+    /// Adds `count` to the counter for actions of this `kind`, and to the counter of each coverage
+    /// mark in the bit set `marks`. The marks' counters start at index `first_mark`.
     pub fn taken(&mut self, kind: usize, mut marks: u32, first_mark: usize, count: u64) {
         self.count(kind, count);
         while marks != 0 {
@@ -49,7 +49,7 @@ impl Found {
         self.coverage[number] += count;
     }
 
-    /// The raw states, in order; the batch is empty afterwards.
+    /// Returns the raw states in order, and empties the batch.
     pub fn take_raw(&mut self) -> Vec<Vec<u8>> {
         let raw = (0..self.entries.len()).map(|entry| self.raw_of(entry).to_vec()).collect();
         self.clear();

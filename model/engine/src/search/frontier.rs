@@ -5,16 +5,16 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-/// Bytes in a chunk: some hundred states, a millisecond of work. So long a thread may wait for another at the
-/// end of a level.
+/// The size of a chunk, which holds a few hundred states or about a millisecond of work. This
+/// bounds how long one thread waits for another at the end of a level.
 const CHUNK_BYTES: usize = 1 << 13;
 
-/// Packed states, each behind its length.
+/// A sequence of packed states, each prefixed with its length.
 #[derive(Debug, Default)]
 pub(super) struct Chunk(Vec<u8>);
 
 impl Chunk {
-    /// A chunk from a file.
+    /// Creates a chunk from bytes that were read from a checkpoint.
     pub(super) fn from_bytes(bytes: Vec<u8>) -> Self {
         Self(bytes)
     }
@@ -33,7 +33,8 @@ impl Chunk {
         }
     }
 
-    /// Adds a state. A full chunk moves to `level` first, so that a chunk never outgrows what was reserved.
+    /// Adds a state. If the chunk is full, first moves its contents to `level`, so that the buffer
+    /// never has to grow.
     #[inline]
     pub(super) fn push(&mut self, packed: &[u8], level: &Level<Self>) {
         if self.0.len() + packed.len() + 5 > CHUNK_BYTES {
@@ -46,7 +47,7 @@ impl Chunk {
         self.0.extend_from_slice(packed);
     }
 
-    /// The states; an error ends them.
+    /// Iterates over the states, and stops after the first error.
     pub(super) fn states(&self) -> impl Iterator<Item = Result<&[u8], BadChunk>> {
         let mut rest = &self.0[..];
         std::iter::from_fn(move || {
@@ -63,13 +64,13 @@ impl Chunk {
     }
 }
 
-/// Bytes that are no packed states.
+/// The error for a chunk that does not contain valid packed states.
 #[derive(Debug)]
 pub(super) struct BadChunk;
 
-/// States that wait in a level.
+/// A chunk of states that wait in a level to be expanded.
 pub(crate) trait Waiting: Send {
-    /// Their memory, as far as it is known.
+    /// Returns the memory that the states use, as far as it is known.
     fn bytes(&self) -> usize;
 }
 
@@ -92,12 +93,12 @@ impl<C> Default for Level<C> {
 }
 
 impl<C: Waiting> Level<C> {
-    /// Bytes of all chunks.
+    /// Returns the total size of all chunks in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Takes the oldest chunk, or the newest.
+    /// Takes the oldest chunk if `oldest` is set, and otherwise the newest.
     pub(super) fn take(&self, oldest: bool) -> Option<C> {
         let chunk = if oldest { self.chunks().pop_front() } else { self.chunks().pop_back() }?;
         self.bytes.fetch_sub(chunk.bytes(), Ordering::Relaxed);
@@ -109,7 +110,7 @@ impl<C: Waiting> Level<C> {
         self.chunks().push_back(chunk);
     }
 
-    /// How many chunks there are.
+    /// Returns the number of chunks.
     pub(super) fn count(&self) -> usize {
         self.chunks().len()
     }

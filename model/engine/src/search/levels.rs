@@ -1,7 +1,7 @@
 //! The breadth-first search loop, which expands one level after another on several threads.
 //!
-//! The loop does not know how states are represented. A [`Space`] keeps them in chunks of its own kind, and asks
-//! its [`Visit`] which successors are new.
+//! The loop is independent of how states are represented. A [`Space`] stores them in its own chunk
+//! type, and uses a [`Visit`] to find out which successors are new.
 
 use super::fingerprint::Width;
 use super::found::{Entry, Found};
@@ -11,9 +11,10 @@ use super::sieve::{Sieve, Visited};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The states of a model, in one representation. A space judges its states itself, and keeps what it finds.
+/// A model's state space in one particular representation. A space evaluates the properties on its
+/// states itself, and stores its own findings.
 pub(crate) trait Space: Sync {
-    /// What one thread keeps between two chunks.
+    /// Per-thread data that is reused from one chunk to the next.
     type Worker: Send;
     /// States that wait to be expanded: about a millisecond of work.
     type Chunk: Waiting;
@@ -24,28 +25,30 @@ pub(crate) trait Space: Sync {
     fn worker(&self, width: Width) -> Self::Worker;
     /// Visits the initial states.
     fn start(&self, worker: &mut Self::Worker, visit: &mut Visit<'_, Self::Chunk>);
-    /// Visits the successors of a chunk. The worker may hold some back.
+    /// Visits the successors of the states in a chunk. The worker may buffer some of them until
+    /// `flush`.
     fn expand(
         &self,
         worker: &mut Self::Worker,
         chunk: Self::Chunk,
         visit: &mut Visit<'_, Self::Chunk>,
     );
-    /// Hands over whatever the worker has held back.
+    /// Processes everything that the worker has buffered.
     fn flush(&self, worker: &mut Self::Worker, visit: &mut Visit<'_, Self::Chunk>);
-    /// The depth of the deepest states that the search may visit. An initial state has the depth 1.
+    /// Returns the maximum depth of a visited state. An initial state has depth 1.
     fn depth_max(&self) -> Option<usize>;
-    /// Whether the steps of all the deepest states are needed, also once it is known that the search is cut there.
+    /// Returns whether all states at the maximum depth must be expanded, even after it is known
+    /// that the depth limit cuts off the search.
     fn needs_last_steps(&self) -> bool;
-    /// Whether a property was found violated.
+    /// Returns whether a violation has been found.
     fn is_violated(&self) -> bool;
-    /// The memory that the space needs besides the visited set and the frontier.
+    /// Returns the memory that the space uses in addition to the visited set and the frontier.
     fn bytes(&self) -> usize;
     /// Encodes what the space has found so far.
     fn save(&self) -> Vec<u8>;
     /// Encodes a chunk.
     fn save_chunk(chunk: &Self::Chunk) -> Vec<u8>;
-    /// Continues from what [`Self::save`] returned, and decodes the chunks.
+    /// Restores the findings that [`Self::save`] encoded, and decodes the chunks.
     fn restore(
         &self,
         saved: &[u8],
@@ -54,26 +57,26 @@ pub(crate) trait Space: Sync {
     ) -> Result<Vec<Self::Chunk>, Foreign>;
 }
 
-/// Why a space cannot continue from saved bytes.
+/// The reason why a space cannot be restored from saved bytes.
 pub(crate) enum Foreign {
-    /// The journal is of another protocol.
+    /// The journal belongs to a different protocol.
     Journal(super::JournalError),
-    /// A state is not one of the model's.
+    /// A saved state is not a state of this model.
     State,
 }
 
-/// What the threads of a search share.
+/// The data that the threads of a search share.
 pub(super) struct Shared<C> {
     pub(super) visited: Visited,
     pub(super) current: Level<C>,
     pub(super) next: Level<C>,
     pub(super) states: AtomicU64,
     pub(super) transitions: AtomicU64,
-    /// Whether the present level is the last that [`Space::depth_max`] allows.
+    /// Whether the current level is the last that [`Space::depth_max`] allows.
     is_last: bool,
-    /// Whether something lies beyond that level.
+    /// Whether the depth limit has excluded a state or a step.
     pub(super) is_cut: AtomicBool,
-    /// Threads stop before they take another chunk.
+    /// When set, each thread stops before it takes another chunk.
     stop: AtomicBool,
 }
 
@@ -101,17 +104,17 @@ impl<C: Waiting> Visit<'_, C> {
         fresh
     }
 
-    /// Whether the states that are being expanded are the deepest that the search may visit.
+    /// Returns whether the states being expanded are at the maximum depth.
     pub(crate) fn is_last(&self) -> bool {
         self.shared.is_last
     }
 
-    /// Records that the depth limit hides something.
+    /// Records that the depth limit has excluded a state or a step.
     pub(crate) fn cut(&self) {
         self.shared.is_cut.store(true, Ordering::Relaxed);
     }
 
-    /// The level to which new states go.
+    /// Returns the level to which new states are added.
     pub(crate) fn next(&self) -> &Level<C> {
         &self.shared.next
     }
@@ -129,17 +132,18 @@ pub(crate) struct Search<S: Space> {
     pub(super) shared: Shared<S::Chunk>,
     threads: usize,
     hands: Vec<(S::Worker, Sieve)>,
-    /// How many levels were begun.
+    /// The number of levels started so far.
     pub(crate) depth: usize,
-    /// The most bytes that the search has needed at one time.
+    /// The peak memory use of the search, in bytes.
     pub(crate) bytes_max: usize,
     started: Instant,
-    /// The wall time of earlier processes.
+    /// The wall time that earlier processes spent on this search, if it was resumed from a
+    /// checkpoint.
     pub(super) earlier: Duration,
 }
 
 impl<S: Space> Search<S> {
-    /// A search that has visited nothing. Start it, or fill it from a checkpoint.
+    /// Creates an empty search. The caller must either call `start` or restore a checkpoint.
     pub(crate) fn new(space: S, threads: usize, width: Width) -> Self {
         let shared = Shared {
             visited: Visited::new(width),
@@ -182,23 +186,26 @@ impl<S: Space> Search<S> {
         self.shared.progress(self.depth)
     }
 
-    /// Whether states wait that are deeper than the present level.
+    /// Returns whether any states are waiting in the next level.
     pub(crate) fn has_deeper_states(&self) -> bool {
         self.shared.next.count() > 0
     }
 
-    /// Whether the depth limit has kept the search from a state or a step.
+    /// Returns whether the depth limit has excluded a state or a step.
     pub(crate) fn is_cut(&self) -> bool {
         self.shared.is_cut.load(Ordering::Relaxed)
     }
 
-    /// The wall time, including that of earlier processes.
+    /// Returns the wall time of the search, including the time before it was resumed from a
+    /// checkpoint.
     pub(crate) fn elapsed(&self) -> Duration {
         self.earlier + self.started.elapsed()
     }
 
-    /// Searches until every state is visited or a property is violated, and returns true then. Before each chunk
-    /// of the calling thread, `proceed` gets the progress and the bytes in use, and may stop the search.
+    /// Searches until every state is visited or a property is violated, and then returns true.
+    ///
+    /// Before each chunk, the calling thread passes the progress and the memory use in bytes to
+    /// `proceed`. If `proceed` returns false, the search pauses and this function returns false.
     pub(crate) fn run(&mut self, proceed: &mut dyn FnMut(Progress, usize) -> bool) -> bool {
         let hand = || (self.space.worker(self.width), Sieve::default());
         self.hands.resize_with(self.threads, hand);
@@ -231,7 +238,8 @@ impl<S: Space> Search<S> {
         let Self { space, shared, hands, depth, .. } = self;
         let (space, shared) = (&*space, &*shared);
         let mut ask = || proceed(shared.progress(*depth), shared.bytes() + space.bytes());
-        // The first question comes before other threads start, because they could finish a small level unasked.
+        // Call `proceed` before starting the other threads. Otherwise they could finish a small
+        // level before it is called at all.
         if !ask() {
             return;
         }
@@ -242,7 +250,8 @@ impl<S: Space> Search<S> {
                 |hand| scope.spawn(move || expand_chunks(space, shared, hand, &mut || true));
             let threads: Vec<_> = others.iter_mut().take(needed).map(spawn).collect();
             expand_chunks(space, shared, first, &mut ask);
-            // The scope alone would replace the message of a model's panic by its own.
+            // Join explicitly, because the scope would replace the message of a model's panic with
+            // its own.
             for thread in threads {
                 thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             }
@@ -250,7 +259,8 @@ impl<S: Space> Search<S> {
     }
 }
 
-/// Whether the search is cut, and the remaining steps of its last level could tell it nothing more.
+/// Returns whether the search can end early, because the depth limit has cut it off and the
+/// remaining steps of the last level are not needed.
 fn is_over<S: Space>(space: &S, shared: &Shared<S::Chunk>) -> bool {
     shared.is_cut.load(Ordering::Relaxed) && !space.needs_last_steps()
 }

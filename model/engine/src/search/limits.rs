@@ -1,4 +1,4 @@
-//! Runs a search within limits of time and memory, from and to its checkpoint.
+//! Runs a search within time and memory limits, resuming from and saving to its checkpoint.
 
 use super::checkpoint::{self, CheckpointError};
 use super::levels::{Search, Space};
@@ -11,9 +11,9 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 /// What a search may run out of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
-    /// [`Limits::time`].
+    /// The time limit, [`Limits::time`].
     Time,
-    /// [`Limits::memory_bytes`].
+    /// The memory limit, [`Limits::memory_bytes`].
     Memory,
 }
 
@@ -26,8 +26,8 @@ impl std::fmt::Display for Resource {
     }
 }
 
-/// Searches a space until there is a verdict or a limit is reached. Returns the search, and the limit if there
-/// was one.
+/// Searches a space until there is a verdict or a limit is reached. Returns the search, and the
+/// resource that ran out, if any.
 pub(crate) fn run<S: Space>(
     space: S,
     settings: &Settings,
@@ -43,7 +43,8 @@ pub(crate) fn run<S: Space>(
     loop {
         let (resumed, mut is_first, mut out_of) = (Instant::now(), true, None);
         let has_ended = search.run(&mut |now, bytes| {
-            // Every stretch takes at least one chunk, so that a search that is resumed again and again ends.
+            // Always expand at least one chunk, so that a search that is resumed repeatedly still
+            // makes progress.
             if std::mem::take(&mut is_first) {
                 return true;
             }
@@ -61,7 +62,7 @@ pub(crate) fn run<S: Space>(
     }
 }
 
-/// Compares a search with its limits.
+/// Monitors a search against its limits.
 pub(crate) struct Watch {
     limits: Limits,
     started: Instant,
@@ -75,7 +76,7 @@ impl Watch {
         Self { limits, started: Instant::now(), polled: Instant::now(), depth: 0 }
     }
 
-    /// Reports progress if that is due, and returns the limit that is reached.
+    /// Reports progress if a report is due. Returns the resource that has run out, if any.
     pub(crate) fn look(
         &mut self,
         now: Progress,
@@ -96,7 +97,7 @@ impl Watch {
     }
 }
 
-/// Resident bytes of this process, where the system tells.
+/// Returns the resident memory of this process in bytes, if the operating system reports it.
 fn resident_bytes() -> Option<usize> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;

@@ -1,7 +1,8 @@
-//! The search under every check: parallel, breadth first, and one level at a time.
+//! The search that underlies every check: parallel, breadth-first, and one level at a time.
 //!
-//! Its first counterexample is a shortest one. It can be checkpointed and resumed, and it reports its memory use and
-//! the probability of a fingerprint collision. Stateright's checker remains the reference for state counts.
+//! The first counterexample that the search finds is a shortest one. The search can be checkpointed
+//! and resumed, and it reports its memory use and the probability of a fingerprint collision.
+//! Stateright's checker is the reference for state counts.
 //!
 //! ```text
 //!   level n           expand             visited set           level n + 1
@@ -11,14 +12,16 @@
 //!   └───────┘   └────────────────┘   └─────────────────┘   └────────────────────┘
 //! ```
 //!
-//! Waiting states have one of two representations. A [`Spec`](crate::Spec) keeps the model's own values, so it takes
-//! any model. An [`Explore`] packs them as bytes and keeps no parents, which is faster and smaller. When one of its
-//! properties fails, a second search with parents goes as far as the failing state. It decides only `always` and
-//! `sometimes`.
+//! The states that wait to be expanded have one of two representations. A [`Spec`](crate::Spec)
+//! stores the model's own values, so it works with any model. An [`Explore`] packs states as bytes
+//! and stores no parent links, which is faster and uses less memory, but supports only `always` and
+//! `sometimes` properties. When one of its properties fails, a second search with parent links
+//! recovers the path to the failing state.
 
 pub mod fingerprint;
 pub mod packed;
-// These three are for `ringleader-world`. They are no part of the stable interface.
+// These three modules are public only for `ringleader-world`, and are not part of the stable
+// interface.
 #[doc(hidden)]
 pub mod digest;
 #[doc(hidden)]
@@ -48,30 +51,30 @@ pub use packed_space::explore;
 pub use packed_space::explore_to_depth;
 pub use plain::{Plain, RefusedEventually};
 pub use random_walk::{RandomWalk, WalkReport, random_walk};
-// The names of version 0.1.0.
+// Aliases for compatibility with version 0.1.0.
 pub use random_walk::{RandomWalk as Roam, WalkReport as Roamed, random_walk as roam};
 pub use settings::{Checkpoint, Ending, Limits, Outcome, Progress, Settings, Step};
 
 use fingerprint::Width;
 
-/// Whether a property is about all states or about one.
+/// Whether a property must hold in all states or in at least one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Holds in every reachable state.
     Always,
-    /// Some reachable state shows it: the run is not vacuous.
+    /// Holds in at least one reachable state, which shows that the check is not vacuous.
     Sometimes,
 }
 
-/// Something that can be explored: a `World` of `ringleader-world`, or a stateright model as a
-/// [`Plain`].
+/// A model that can be explored with packed states: a `World` of `ringleader-world`, or a
+/// stateright model wrapped in a [`Plain`].
 pub trait Explore: Sync {
-    /// What one thread keeps between two states.
+    /// Per-thread data that is reused from one state to the next.
     type Worker<'w>: Send
     where
         Self: 'w;
 
-    /// What a thread starts with.
+    /// Creates the data for one thread.
     fn worker(&self, width: Width) -> Self::Worker<'_>;
 
     /// Reports the initial states.
@@ -80,20 +83,21 @@ pub trait Explore: Sync {
     /// Reports the successors of a packed state, in any order.
     fn expand<'w>(&'w self, worker: &mut Self::Worker<'w>, packed: &[u8], found: &mut Found);
 
-    /// The same for several states, where it does not matter whose successor a state is: what they
-    /// need from memory can then be fetched at once.
+    /// Reports the successors of several states, without recording which state each came from.
+    /// Batching lets an implementation prefetch the memory that it needs.
     fn expand_all<'w>(&'w self, worker: &mut Self::Worker<'w>, all: &[&[u8]], found: &mut Found) {
         for packed in all {
             self.expand(worker, packed, found);
         }
     }
 
-    /// Packs a state that was reported and is new, and judges it: bit `n` says whether the
-    /// predicate of property `n` holds there.
+    /// Packs a newly discovered state and evaluates the properties on it. Bit `n` of the result is
+    /// set if the predicate of property `n` holds.
     fn finish<'w>(&'w self, worker: &mut Self::Worker<'w>, raw: &[u8], packed: &mut Vec<u8>)
     -> u32;
 
-    /// The same for several states, in order: `each` gets the packed state and its verdict.
+    /// Packs and evaluates several states in order, and calls `each` with every packed state and
+    /// its property bits.
     fn finish_all<'w>(
         &'w self,
         worker: &mut Self::Worker<'w>,
@@ -108,27 +112,29 @@ pub trait Explore: Sync {
         }
     }
 
-    /// The properties, in the order of their bits; at most 32.
+    /// Returns the properties in the order of their bits. There may be at most 32.
     fn properties(&self) -> &[(&'static str, Kind)];
 
-    /// What [`Found::taken`] counted, by name.
+    /// Pairs the counts that [`Found::taken`] collected with their names.
     fn coverage(&self, counts: &[u64]) -> Vec<(&'static str, u64)>;
 
-    /// Whether these bytes are a packed state of this model: what a file says need not be.
+    /// Checks whether these bytes are a valid packed state of this model. Bytes from a checkpoint
+    /// file may not be.
     fn accepts(&self, packed: &[u8]) -> bool;
 
-    /// What has to be repeated before packed states of an earlier process mean anything.
+    /// Returns the journal that another process must replay before it can interpret the packed
+    /// states of this process.
     fn journal(&self) -> Vec<u8>;
 
-    /// Repeats what another process wrote down, before anything else was explored.
+    /// Replays the journal of another process. Must be called before anything is explored.
     ///
     /// # Errors
     ///
-    /// If it was another model that wrote this.
+    /// If the journal was written by a different model.
     fn repeat(&self, journal: &[u8]) -> Result<(), JournalError>;
 }
 
-/// The properties that must hold in every state, as bits.
+/// Returns the bit mask of the properties that must hold in every state.
 fn always_bits<E: Explore>(explore: &E) -> u32 {
     let properties = explore.properties();
     assert!(properties.len() <= 32, "a verdict has 32 bits");

@@ -2,13 +2,15 @@
 
 /// A state that can be written as bytes and read back.
 pub trait Packed: Sized {
-    /// Appends the bytes. Equal states must give equal bytes, different ones different bytes.
+    /// Appends the encoded state to `bytes`. Two states must have the same encoding if and only if
+    /// they are equal.
     fn pack(&self, bytes: &mut Vec<u8>);
-    /// Reads what [`Packed::pack`] wrote; nothing if these are not such bytes.
+    /// Decodes the output of [`Packed::pack`]. Returns `None` if the bytes are not a valid
+    /// encoding.
     fn unpack(bytes: &[u8]) -> Option<Self>;
 }
 
-/// Appends a number: one byte below 128, two below 16,384.
+/// Appends a varint. A number below 128 takes one byte, and a number below 16,384 takes two.
 #[inline]
 pub fn put_number(bytes: &mut Vec<u8>, mut number: u32) {
     while number >= 0x80 {
@@ -18,7 +20,7 @@ pub fn put_number(bytes: &mut Vec<u8>, mut number: u32) {
     bytes.push(number.to_le_bytes()[0]);
 }
 
-/// Reads a number off the front; nothing if there is none.
+/// Reads a varint from the front of `bytes`. Returns `None` if there is no valid one.
 #[inline]
 pub fn take_number(bytes: &mut &[u8]) -> Option<u32> {
     let mut number = 0_u64;

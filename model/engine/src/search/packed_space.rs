@@ -1,4 +1,5 @@
-//! Searches a model whose states are packed as bytes. No parents are kept, so a state costs only its fingerprint.
+//! Searches a model whose states are packed as bytes. No parent links are stored, so a visited
+//! state costs only its fingerprint.
 
 use super::checkpoint::CheckpointError;
 use super::fingerprint::{Fingerprint, Width};
@@ -12,16 +13,16 @@ use super::words::{Reader, Writer};
 use super::{Explore, always_bits, path};
 use std::sync::{Mutex, MutexGuard};
 
-/// States that are expanded together.
+/// The number of states that are expanded together.
 const TOGETHER: usize = 32;
-/// Successors that are looked up together.
+/// The number of successors that are collected before they are looked up in the visited set.
 const BATCH: usize = 4_096;
 
 /// Explores a model.
 ///
 /// # Errors
 ///
-/// If the checkpoint cannot be read or written, is in use, or is of another search.
+/// If the checkpoint cannot be read or written, is in use, or belongs to a different search.
 ///
 /// # Panics
 ///
@@ -34,11 +35,12 @@ pub fn explore<E: Explore>(
     explore_to_depth(explore, settings, None, progress).map(|it| it.0)
 }
 
-/// Like [`explore`], but visits no state beyond `depth_max`. Also returns whether that limit hid a state.
+/// Like [`explore`], but visits no state beyond `depth_max`. Also returns whether that limit
+/// excluded a state.
 ///
 /// # Errors
 ///
-/// As for [`explore`].
+/// The same errors as [`explore`].
 pub fn explore_to_depth<E: Explore>(
     explore: &E,
     settings: &Settings,
@@ -52,7 +54,7 @@ pub fn explore_to_depth<E: Explore>(
     let Findings { seen, coverage, violation } = std::mem::take(&mut *search.space.findings());
     let Progress { states, transitions, depth } = search.progress();
     let (elapsed, bytes_max, width) = (search.elapsed(), search.bytes_max, search.width);
-    // The search for the path brings a table of its own.
+    // Free the visited set first, because the search for the path allocates its own table.
     drop(search);
     let started = std::time::Instant::now();
     let ending = match (violation, out_of) {
@@ -83,7 +85,8 @@ struct Findings {
     /// One bit per property: whether some state satisfied its predicate.
     seen: u32,
     coverage: Vec<u64>,
-    /// The first state that breaks properties, and their bits.
+    /// The first state found to violate any property, and the bit mask of the properties that it
+    /// violates.
     violation: Option<(Fingerprint, u32)>,
 }
 
@@ -99,10 +102,12 @@ impl<'e, E: Explore> Packing<'e, E> {
         self.findings.lock().expect("no thread panics while it reports")
     }
 
-    /// Looks the successors up, and judges and keeps those that are new.
+    /// Looks up the buffered successors in the visited set. Evaluates the properties on the new
+    /// ones, and adds them to the next level.
     fn keep_new(&self, worker: &mut Worker<E::Worker<'e>>, visit: &mut Visit<'_, Chunk>) {
         let Worker { inner, found, open } = worker;
-        // In the order in which they were found, neighbours are alike.
+        // Keep the new states in the order in which they were found, because neighbors in that
+        // order are similar.
         let fresh = visit.sift(found);
         let raw: Vec<&[u8]> = fresh.iter().map(|&at| found.raw_of(at)).collect();
         let (mut seen, mut entries) = (0, fresh.iter().map(|&at| &found.entries[at]));

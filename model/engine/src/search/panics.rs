@@ -12,18 +12,19 @@ pub const NO_PANIC: &str = "NO-PANIC";
 /// The name under which a check reports that a property panics. That is an error in the property, and says nothing
 /// about the protocol.
 pub const NO_PROPERTY_PANIC: &str = "NO-PANIC-IN-PROPERTY";
-/// Begins the note of a trace that holds a panic's message.
+/// The prefix of the trace note that contains a panic message.
 pub const PANICS: &str = "panics: ";
-/// Begins the message of a panic that shows a mistake in the setup of a model, and says nothing about its protocol.
+/// The prefix of a panic message that indicates a mistake in a model's setup rather than in its
+/// protocol.
 pub const WRONG_SETUP: &str = "wrong setup: ";
-/// The last step of a trace to a state whose actions cannot be listed.
+/// The label of the last step in a trace that ends because listing a state's actions panicked.
 pub const LISTING_ACTIONS: &str = "the actions are listed";
-/// The last step of a trace to a state in which a property panics.
+/// The label of the last step in a trace that ends because a property panicked.
 pub const EVALUATING_PROPERTIES: &str = "the properties are evaluated";
 
 thread_local! {
     static IS_CATCHING: Cell<bool> = const { Cell::new(false) };
-    /// Where this thread last panicked while it was catching.
+    /// The source location of this thread's last panic inside `caught`.
     static LOCATION: Cell<Option<String>> = const { Cell::new(None) };
 }
 
@@ -35,7 +36,7 @@ pub struct Panic {
 }
 
 impl Panic {
-    /// The message and its place in the source, as notes of the step that panics.
+    /// Returns the panic's message and source location, as notes for the step that panicked.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let message =
@@ -44,20 +45,21 @@ impl Panic {
     }
 }
 
-/// The message of the panic in which a trace ends, and its place in the source if that is known.
+/// Returns the message of the panic that ends a trace, and its source location if known.
 pub(crate) fn ending_of(trace: &Trace) -> Option<(&str, Option<&str>)> {
     let notes = &trace.steps.last()?.notes;
     let at = notes.iter().position(|it| it.starts_with(PANICS))?;
     Some((&notes[at][PANICS.len()..], notes.get(at + 1).and_then(|it| it.strip_prefix("at "))))
 }
 
-/// The text with which a thread panicked.
+/// Extracts the message from a panic payload.
 pub(crate) fn message_of(payload: &(dyn Any + Send)) -> &str {
     let text = payload.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
-/// Runs `work`, and returns its panic instead of printing it. A search may meet the same panic many times.
+/// Runs `work`, and returns any panic as an error without printing it, because a search may hit the
+/// same panic many times.
 ///
 /// # Errors
 ///
@@ -70,7 +72,8 @@ pub fn caught<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
     result.map_err(|it| Panic { message: message_of(&*it).to_owned(), location: LOCATION.take() })
 }
 
-/// Makes panics inside [`caught`] silent. With `RUST_BACKTRACE`, the first one is still printed with its backtrace.
+/// Installs a hook that silences panics inside [`caught`]. If `RUST_BACKTRACE` is set, the first
+/// such panic is still printed with its backtrace.
 fn install_hook() {
     static INSTALL: Once = Once::new();
     // A thread that is panicking cannot change the hook.

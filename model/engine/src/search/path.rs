@@ -7,11 +7,11 @@ use super::frontier::{Chunk, Level};
 use super::settings::Step;
 use super::visited::Table;
 
-/// A shortest way to the state with this fingerprint.
+/// Returns a shortest path to the state with the fingerprint `target`.
 ///
 /// # Panics
 ///
-/// If no state has it.
+/// If no reachable state has that fingerprint.
 pub(super) fn to<E: Explore>(explore: &E, width: Width, target: Fingerprint) -> Vec<Step> {
     let chain = match width {
         Width::Narrow => ancestors::<E, 2, 1>(explore, width, target),
@@ -20,7 +20,7 @@ pub(super) fn to<E: Explore>(explore: &E, width: Width, target: Fingerprint) -> 
     walk(explore, width, &chain)
 }
 
-/// The fingerprints from an initial state to the target.
+/// Returns the fingerprints along a shortest path from an initial state to the target.
 fn ancestors<E: Explore, const W: usize, const K: usize>(
     explore: &E,
     width: Width,
@@ -50,7 +50,7 @@ fn ancestors<E: Explore, const W: usize, const K: usize>(
     family.chain(target)
 }
 
-/// A waiting state is packed behind its fingerprint.
+/// Encodes the fingerprint that prefixes each packed state in the frontier.
 fn join(fingerprint: Fingerprint) -> Vec<u8> {
     fingerprint.0.iter().flat_map(|word| word.to_le_bytes()).collect()
 }
@@ -61,7 +61,8 @@ fn split(state: &[u8]) -> (Fingerprint, &[u8]) {
     (Fingerprint([word(0), word(1)]), packed)
 }
 
-/// Every state and its parent: a slot holds both fingerprints. An initial state is its own parent.
+/// A table that maps each state's fingerprint to that of its parent. An initial state is its own
+/// parent.
 struct Family<const W: usize, const K: usize>(Table<W, K>);
 
 impl<const W: usize, const K: usize> Family<W, K> {
@@ -106,7 +107,8 @@ impl<const W: usize, const K: usize> Family<W, K> {
     }
 }
 
-/// Walks along the fingerprints, and notes the states that have them.
+/// Follows a chain of fingerprints from an initial state, and returns the steps between the
+/// corresponding packed states.
 fn walk<E: Explore>(explore: &E, width: Width, chain: &[Fingerprint]) -> Vec<Step> {
     let mut worker = explore.worker(width);
     let mut found = Found::default();

@@ -15,10 +15,10 @@ pub struct Plain<'m, M: Model> {
     names: Vec<(&'static str, Kind)>,
 }
 
-/// A property says `eventually`, which a search like this cannot decide.
+/// The error for a model with an `eventually` property, which the packed search cannot decide.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedEventually {
-    /// The property.
+    /// The name of the property.
     pub property: &'static str,
 }
 
@@ -36,20 +36,21 @@ impl std::fmt::Display for RefusedEventually {
 impl std::error::Error for RefusedEventually {}
 
 impl<'m, M: Model<State: Packed + Clone>> Plain<'m, M> {
-    /// Explores every state of `model`.
+    /// Prepares `model` for a search of all its states, without symmetry reduction.
     ///
     /// # Errors
     ///
-    /// If a property says `eventually`.
+    /// If the model has an `eventually` property.
     pub fn new(model: &'m M) -> Result<Self, RefusedEventually> {
         Self::with_representative(model, M::State::clone)
     }
 
-    /// Explores one state of each orbit: the one that `representative` names for all its members.
+    /// Prepares `model` for a search with symmetry reduction. `representative` must map all states
+    /// of an orbit to the same state, and only that state is explored.
     ///
     /// # Errors
     ///
-    /// If a property says `eventually`.
+    /// If the model has an `eventually` property.
     pub fn with_representative(
         model: &'m M,
         representative: fn(&M::State) -> M::State,
@@ -72,7 +73,7 @@ impl<'m, M: Model<State: Packed + Clone>> Plain<'m, M> {
     }
 }
 
-/// What a thread keeps between two states of a plain model.
+/// Per-thread data for exploring a `Plain` model.
 pub struct Worker<A> {
     width: Width,
     actions: Vec<A>,
@@ -129,7 +130,7 @@ where
         M::State::unpack(packed).is_some()
     }
 
-    /// Packed states mean the same in every process.
+    /// Returns an empty journal, because packed states have the same meaning in every process.
     fn journal(&self) -> Vec<u8> {
         Vec::new()
     }

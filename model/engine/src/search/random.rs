@@ -1,17 +1,19 @@
 //! A seeded, reproducible random number generator.
 
-/// Steele, Lea & Flood 2014, "Fast splittable pseudorandom number generators", figure 17.
+/// The `SplitMix64` generator. See Steele, Lea & Flood 2014, "Fast splittable pseudorandom number
+/// generators", figure 17.
 #[derive(Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// The generator of a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The `nth` generator of a seed. It is the same on every thread.
+    /// Creates the `nth` generator derived from a seed. The result does not depend on the calling
+    /// thread.
     #[must_use]
     pub fn nth(seed: u64, nth: u64) -> Self {
         Self(Self(seed ^ nth.rotate_left(32)).next())
@@ -25,7 +27,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// Returns a random number below `bound`, which must not be 0.
     #[expect(clippy::cast_possible_truncation, reason = "the remainder is below a usize")]
     pub fn below(&mut self, bound: usize) -> usize {
         (self.next() % bound as u64) as usize

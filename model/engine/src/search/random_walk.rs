@@ -9,36 +9,38 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The longest walk: some worlds never end.
+/// The maximum number of steps in one walk. Some worlds have no terminal states, so a walk would
+/// otherwise never end.
 const STEPS_MAX: usize = 1_000;
 /// How often progress is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
-/// How far to walk.
+/// The settings for a series of random walks.
 #[derive(Clone, Copy, Debug)]
 pub struct RandomWalk {
-    /// How many steps are taken in all, but for the end of the last walks.
+    /// The total number of steps to take. Walks in progress are completed, so the actual total may
+    /// be higher.
     pub steps: u64,
-    /// Where the random numbers begin. With one thread, the same seed takes the same steps.
+    /// The random seed. With one thread, the same seed produces the same steps.
     pub seed: u64,
     /// How many threads walk.
     pub threads: usize,
 }
 
-/// What came of it.
+/// The result of a series of random walks.
 #[derive(Debug)]
 pub struct WalkReport {
-    /// Steps taken.
+    /// The total number of steps taken.
     pub steps: u64,
-    /// Walks, each from an initial state.
+    /// The number of walks. Each starts from an initial state.
     pub walks: u64,
-    /// Steps of the longest walk.
+    /// The number of steps in the longest walk.
     pub longest: u64,
-    /// A property that must hold, by number, and the walk to a state where it does not.
+    /// The index of a violated `always` property, and the walk that leads to the violation.
     pub violated: Option<(usize, Vec<Step>)>,
 }
 
-/// What the threads have in common.
+/// The counters and results that the threads share.
 struct Counts {
     steps: AtomicU64,
     walks: AtomicU64,
@@ -47,8 +49,9 @@ struct Counts {
     violated: Mutex<Option<(usize, Vec<Step>)>>,
 }
 
-/// Walks from the initial states, each time to where nothing follows, and looks at every state on the way.
-/// `progress` hears how many steps were taken.
+/// Takes random walks from the initial states, and checks every state on the way. A walk ends at a
+/// state without successors, or after `STEPS_MAX` steps. `progress` is called periodically with the
+/// number of steps taken.
 ///
 /// # Panics
 ///
@@ -79,7 +82,7 @@ pub fn random_walk<E: Explore>(
     }
 }
 
-/// One thread's walks.
+/// Runs the walks of one thread.
 fn walk_on<E: Explore>(
     explore: &E,
     how: RandomWalk,
@@ -99,7 +102,8 @@ fn walk_on<E: Explore>(
         let mut random = Random::nth(how.seed, walk);
         let start = &first[random.below(first.len())];
         let (path, broken) = walk_once(explore, &mut worker, start, &mut random);
-        // One that leads nowhere counts, too, or a model without steps would never end.
+        // Count an empty walk as one step, or this loop would never end for a model without
+        // transitions.
         let steps = counts.steps.fetch_add(path.len().max(1) as u64, Ordering::Relaxed);
         counts.longest.fetch_max(path.len() as u64, Ordering::Relaxed);
         if broken != 0 {
@@ -114,7 +118,8 @@ fn walk_on<E: Explore>(
     }
 }
 
-/// A walk, and the properties that its last state breaks, as bits.
+/// Takes one walk. Returns its steps, and the bit mask of the properties that its last state
+/// violates.
 fn walk_once<'w, E: Explore>(
     explore: &'w E,
     worker: &mut E::Worker<'w>,

@@ -9,11 +9,11 @@ use std::time::Duration;
 pub struct Settings {
     /// How many threads explore.
     pub threads: usize,
-    /// How long fingerprints are.
+    /// The width of state fingerprints.
     pub width: Width,
-    /// When to give up.
+    /// The time and memory limits.
     pub limits: Limits,
-    /// Where to write what is needed to go on later, and from where to go on.
+    /// The checkpoint from which the search resumes and to which it saves its progress.
     pub checkpoint: Option<Checkpoint>,
 }
 
@@ -25,58 +25,61 @@ impl Default for Settings {
     }
 }
 
-/// When to give up.
+/// The limits at which a search gives up.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Limits {
-    /// After so long, in this process.
+    /// The maximum running time in this process. Time spent before resuming from a checkpoint does
+    /// not count.
     pub time: Option<Duration>,
-    /// With so many bytes of the process resident, or of the search's own tables.
+    /// The maximum memory in bytes. Applies both to the resident size of the process and to the
+    /// search's own tables.
     pub memory_bytes: Option<usize>,
 }
 
-/// A file from which a search can go on.
+/// A file from which a search can resume.
 #[derive(Clone, Debug)]
 pub struct Checkpoint {
-    /// The file. If it exists, the search goes on from there.
+    /// The path of the file. If the file exists, the search resumes from it.
     pub path: PathBuf,
-    /// What is explored: a file with another text is refused.
+    /// A description of what is explored. A file with a different identity is rejected.
     pub identity: String,
-    /// How often it is written. It is always written when a limit ends the search.
+    /// The interval between saves. The checkpoint is also saved whenever a limit ends the search.
     pub every: Duration,
 }
 
-/// Where a search is.
+/// The progress of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    /// Different states so far.
+    /// The number of distinct states visited so far.
     pub states: u64,
-    /// Their successors so far, known ones included.
+    /// The number of successors generated so far, including those that were already visited.
     pub transitions: u64,
-    /// The length of the longest shortest path so far, in states.
+    /// The depth reached so far. An initial state has depth 1.
     pub depth: usize,
 }
 
 /// What a search found.
 #[derive(Debug)]
 pub struct Outcome {
-    /// Different states.
+    /// The number of distinct states.
     pub states: u64,
-    /// Successors, known ones included.
+    /// The number of successors generated, including those that were already visited.
     pub transitions: u64,
-    /// The length of the longest shortest path, in states: 1 if the initial states have no
-    /// successors.
+    /// The depth of the deepest state, measured in states along a shortest path. The depth is 1 if
+    /// the initial states have no successors.
     pub depth: usize,
-    /// Wall time, that of earlier processes included.
+    /// The wall time, including the time before the search was resumed from a checkpoint.
     pub elapsed: Duration,
-    /// How it ended.
+    /// How the search ended.
     pub ending: Ending,
     /// One bit per property: whether some state satisfied its predicate.
     pub seen: u32,
-    /// How often each kind of thing happened, for [`Explore::coverage`](super::Explore::coverage).
+    /// The raw coverage counters. [`Explore::coverage`](super::Explore::coverage) pairs them with
+    /// their names.
     pub coverage: Vec<u64>,
-    /// Most bytes of visited set and waiting states at one time.
+    /// The peak size in bytes of the visited set and the frontier together.
     pub bytes_max: usize,
-    /// How long fingerprints were.
+    /// The width of the fingerprints that were used.
     pub width: Width,
 }
 
@@ -87,9 +90,9 @@ pub enum Ending {
     Exhausted,
     /// A property fails.
     Violated {
-        /// Its number.
+        /// The index of the property.
         property: usize,
-        /// A shortest way to the failing state.
+        /// A shortest path to the failing state.
         path: Vec<Step>,
     },
     /// The time ran out.
@@ -101,8 +104,8 @@ pub enum Ending {
 /// One step of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The state before, packed.
+    /// The packed state before the step.
     pub packed: Vec<u8>,
-    /// The state after.
+    /// The packed state after the step.
     pub after: Vec<u8>,
 }

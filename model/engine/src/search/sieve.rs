@@ -1,4 +1,4 @@
-//! Tells which successors of a batch are new, for fingerprints of either width.
+//! Determines which successors in a batch are new, for fingerprints of either width.
 
 use super::fingerprint::{Fingerprint, Width};
 use super::found::Found;
@@ -36,13 +36,14 @@ impl Visited {
     }
 }
 
-/// One thread's buffers for looking a batch up.
+/// One thread's buffers for looking up a batch in the visited set.
 #[derive(Default)]
 pub(super) struct Sieve {
-    /// The batch's fingerprints with their positions, by stripe. Only the list of the search's width is used.
+    /// The batch's fingerprints with their positions, sorted by stripe. Only one of `narrow` and
+    /// `wide` is used, depending on the search's width.
     narrow: Vec<([u64; 1], u32)>,
     wide: Vec<([u64; 2], u32)>,
-    /// A bit for each position.
+    /// One bit for each position in the batch, set if that state is new.
     is_new: Vec<u64>,
 }
 
@@ -72,7 +73,8 @@ fn insert<const W: usize>(
     });
 }
 
-/// Sorts fingerprints, with their positions, by stripe; where those of each stripe end.
+/// Sorts the fingerprints and their positions by stripe into `sorted`. Returns the end index of
+/// each stripe's range.
 fn sort_by_stripe<const W: usize>(
     found: &Found,
     sorted: &mut Vec<([u64; W], u32)>,
@@ -83,7 +85,7 @@ fn sort_by_stripe<const W: usize>(
     }
     let mut sum = 0;
     for end in &mut ends {
-        // For now where they start: each is moved on to its end below.
+        // Store each stripe's start index. The loop below advances it to the end index.
         sum += std::mem::replace(end, sum);
     }
     sorted.resize(found.entries.len(), ([0; W], 0));
@@ -96,7 +98,7 @@ fn sort_by_stripe<const W: usize>(
     ends
 }
 
-/// The positions of the bits that are set.
+/// Iterates over the positions of the set bits.
 fn ones(words: &[u64]) -> impl Iterator<Item = usize> {
     words.iter().enumerate().flat_map(|(at, &word)| {
         let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));

@@ -1,8 +1,9 @@
-//! The visited set: an open-addressing table of fingerprints, filled to 85 %.
+//! The visited set: an open-addressing table of fingerprints with a maximum load of 85 %.
 //!
-//! The table is divided into stripes, each with its own lock. A large stripe grows by a quarter when
-//! it is full, so growth needs memory for a second stripe, never for a second table. A fingerprint's
-//! position is proportional to its value, so growth keeps the order and copies sequentially.
+//! The table is divided into stripes, each with its own lock. A large stripe grows by a quarter
+//! when it is full, so growing needs extra memory for only one stripe, never for the whole table. A
+//! fingerprint's position is proportional to its value, so growing preserves the order and copies
+//! sequentially.
 //!
 //! A slot has `W` words: `K` for the key and the rest for its value.
 
@@ -10,23 +11,24 @@ use prefetch_index::prefetch_index;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-/// Bits of a fingerprint that choose its stripe.
+/// The number of high bits of a fingerprint that select its stripe.
 const STRIPE_BITS: u32 = 6;
 pub(super) const STRIPES: usize = 1 << STRIPE_BITS;
-/// Slots of an empty stripe.
+/// The initial number of slots in a stripe.
 const SLOTS_MIN: usize = 64;
-/// Below so many slots a stripe grows by half: memory is no concern yet, and to grow takes time.
+/// A stripe with fewer slots than this grows by half instead of a quarter. At that size, the time
+/// spent growing matters more than the memory.
 const SLOTS_FEW: usize = 1 << 16;
-/// At most this share of the slots is taken, in hundredths.
+/// The maximum load factor, in percent.
 const LOAD_MAX: usize = 85;
 
-/// So many keys ahead of the one that is inserted are fetched from memory.
+/// The prefetch distance: how many keys ahead of the current insertion are prefetched.
 const AHEAD: usize = 16;
 
-/// Keys, and what belongs to them.
+/// A concurrent hash table whose slots hold `K` words of key and `W - K` words of value.
 pub(super) struct Table<const W: usize, const K: usize> {
     stripes: Vec<Mutex<Stripe<W, K>>>,
-    /// Bytes of all slots.
+    /// The total size of all slots in bytes.
     bytes: AtomicUsize,
 }
 
@@ -36,7 +38,7 @@ struct Stripe<const W: usize, const K: usize> {
     taken: usize,
 }
 
-/// Which stripe keeps a key.
+/// Returns the stripe that holds a key, given the key's first word.
 pub(super) fn stripe_of(first_word: u64) -> usize {
     usize::try_from(first_word >> (u64::BITS - STRIPE_BITS)).expect("fits the number of stripes")
 }
@@ -48,20 +50,21 @@ impl<const W: usize, const K: usize> Table<W, K> {
         Self { stripes: (0..STRIPES).map(|_| stripe()).collect(), bytes }
     }
 
-    /// Bytes of all slots, empty ones included.
+    /// Returns the total size of all slots in bytes, including empty slots.
     pub(super) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Inserts a slot; whether its key is new.
+    /// Inserts a slot unless its key is already present. Returns whether the key was new.
     pub(super) fn insert(&self, slot: [u64; W]) -> bool {
         let mut stripe = self.stripe(stripe_of(slot[0]));
         self.make_room(&mut stripe, 1);
         stripe.insert(slot)
     }
 
-    /// Inserts slots that are sorted by stripe, those of each up to its end, and tells of each by its tag
-    /// whether its key is new.
+    /// Inserts a batch of tagged slots. `slots` must be sorted by stripe, and `ends` gives the end
+    /// index of each stripe's range. Calls `is_new` with each slot's tag and whether its key was
+    /// new.
     pub(super) fn insert_all(
         &self,
         slots: &[([u64; W], u32)],
@@ -91,7 +94,7 @@ impl<const W: usize, const K: usize> Table<W, K> {
         self.stripes[number].lock().expect("no thread panics while it inserts")
     }
 
-    /// For so many more keys.
+    /// Grows the stripe if necessary to fit `more` additional keys.
     fn make_room(&self, stripe: &mut Stripe<W, K>, more: usize) {
         let (slots, needed) = (stripe.slots.len(), (stripe.taken + more) * 100 / LOAD_MAX + 1);
         if needed > slots {
@@ -101,14 +104,14 @@ impl<const W: usize, const K: usize> Table<W, K> {
         }
     }
 
-    /// What belongs to a key, if it is there.
+    /// Returns the slot that holds `key`, if there is one.
     pub(super) fn get(&self, key: [u64; K]) -> Option<[u64; W]> {
         let stripe = self.stripe(stripe_of(key[0]));
         let found = stripe.slots[stripe.find(&key)];
         (found[0] != 0).then_some(found)
     }
 
-    /// The slots of one stripe that are taken.
+    /// Calls `visit` with the number of occupied slots in a stripe and an iterator over them.
     pub(super) fn read_stripe(
         &self,
         stripe: usize,
@@ -119,27 +122,31 @@ impl<const W: usize, const K: usize> Table<W, K> {
         visit(stripe.taken, &mut taken);
     }
 
-    /// Makes room in one stripe, so that nothing grows while it is filled again.
+    /// Reserves room for `count` more keys in a stripe, so that it does not grow while it is
+    /// refilled from a checkpoint.
     pub(super) fn reserve(&self, stripe: usize, count: usize) {
         self.make_room(&mut self.stripe(stripe), count);
     }
 }
 
 impl<const W: usize, const K: usize> Stripe<W, K> {
-    /// The preferred slot of a key, which is proportional to its value.
+    /// Returns a key's home slot, where probing starts. Its index is proportional to the key's
+    /// value.
     fn home(&self, first_word: u64) -> usize {
         let scaled = u128::from(first_word << STRIPE_BITS) * self.slots.len() as u128;
         usize::try_from(scaled >> u64::BITS).expect("below the number of slots")
     }
 
-    /// A key is often a few slots behind its home, in the next line of the processor's cache.
+    /// Prefetches a key's home slot. Also prefetches a few slots further on, because the key is
+    /// often in the next cache line.
     fn foresee(&self, first_word: u64) {
         let home = self.home(first_word);
         prefetch_index(&self.slots, home);
         prefetch_index(&self.slots, home + 6 / W);
     }
 
-    /// Where a key is, or the empty place where it would be.
+    /// Returns the index of the slot that holds `key`, or of the empty slot where it would be
+    /// inserted.
     fn find(&self, key: &[u64; K]) -> usize {
         let mut place = self.home(key[0]);
         loop {
@@ -165,7 +172,7 @@ impl<const W: usize, const K: usize> Stripe<W, K> {
         is_new
     }
 
-    /// Moves to so many slots; by how many bytes they are more.
+    /// Rehashes the stripe into `slots` slots, and returns the number of bytes by which it grew.
     fn grow(&mut self, slots: usize) -> usize {
         let old = std::mem::replace(&mut self.slots, vec![[0; W]; slots]);
         self.taken = 0;
@@ -182,7 +189,8 @@ mod tests {
     use crate::search::fingerprint::mix;
     use std::collections::BTreeMap;
 
-    /// Against a map: random keys, each twice, with what belongs to the first.
+    /// Compares the table with a `BTreeMap` on random keys, many of them inserted twice. The first
+    /// value for a key must be kept.
     #[test]
     fn keeps_what_a_map_keeps() {
         let (table, mut map) = (Table::<2, 1>::new(), BTreeMap::new());
@@ -206,7 +214,8 @@ mod tests {
         assert_eq!(read, map.len());
     }
 
-    /// 8 bytes at a load between 68 and 85 %; at first from 56 %. All keys are in the first stripe.
+    /// A slot takes 8 bytes, and the load stays between 68 and 85 % (from 56 % while the stripe is
+    /// small). All keys in this test go to the first stripe.
     #[test]
     fn costs_less_than_twelve_bytes_a_key_once_it_is_large() {
         let table = Table::<1, 1>::new();
@@ -219,7 +228,7 @@ mod tests {
         }
     }
 
-    /// Keys that all want the last place go around the end.
+    /// Keys whose home is the last slot wrap around to the start of the stripe.
     #[test]
     fn neighbours_and_the_end() {
         let table = Table::<1, 1>::new();

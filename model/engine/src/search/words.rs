@@ -1,4 +1,5 @@
-//! The encoding of what a space saves: little-endian 64-bit words, and lists that begin with their length.
+//! The encoding that a space uses in checkpoints: little-endian 64-bit words, and length-prefixed
+//! lists.
 
 #[derive(Default)]
 pub(crate) struct Writer(pub(crate) Vec<u8>);

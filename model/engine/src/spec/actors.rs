@@ -1,27 +1,29 @@
 //! Gives the traces of stateright's `ActorModel` a column for each actor.
 //!
-//! A [`Spec`](super::Spec) takes any model, so it knows actors only by the `Debug` forms of their states and actions.
+//! A [`Spec`](super::Spec) accepts any model, so it can identify actors only by parsing the `Debug`
+//! output of states and actions.
 
 use ringleader_trace::Step;
 use std::fmt::Debug;
 
-/// A longer message does not fit over the arrow between two neighbouring columns.
+/// The longest message, in characters, that fits above the arrow between two neighboring columns.
 const LABEL_MAX: usize = 30;
 
-/// Whether these are the actions of an `ActorModel`.
+/// Returns whether `Action` is the action type of an `ActorModel`.
 pub(super) fn are_of_actors<Action>() -> bool {
     let name = std::any::type_name::<Action>();
     name.starts_with("stateright::") && name.contains("ActorModelAction<")
 }
 
-/// How many actors a state has.
+/// Returns the number of actors in a state.
 pub(super) fn count(state: &dyn Debug) -> Option<u8> {
     let text = format!("{state:?}");
     let (flags, _) = text.rsplit_once(", crashed: [")?.1.split_once(']')?;
     u8::try_from(flags.split(',').count()).ok()
 }
 
-/// An action as a step of one of so many actors. Returns `None` if the action names some other actor.
+/// Converts an action into a trace step. Returns `None` if the action refers to an actor whose id
+/// is not below `actors`.
 pub(super) fn step(action: &dyn Debug, actors: u8) -> Option<Step> {
     let text = format!("{action:?}");
     let id = |text| take_id(text).filter(|it| it.0 < actors);
@@ -54,8 +56,9 @@ pub(super) fn step(action: &dyn Debug, actors: u8) -> Option<Step> {
     }
 }
 
-/// Rewrites a note on what a step of `node` has changed, so that it fits the node's column. A message that enters the
-/// network becomes a send, and one that leaves it needs no note, because the step itself names it.
+/// Rewrites a note about a change made by a step of `node`, so that it fits the node's column. A
+/// message that enters the network is described as a send. Returns `None` for a message that leaves
+/// the network, because the step itself already names it.
 pub(super) fn rewrite(change: String, node: u8) -> Option<String> {
     if let Some(own) = change.strip_prefix(&format!("actor_states[{node}]")) {
         return Some(own.strip_prefix('.').map_or_else(|| format!("state{own}"), str::to_owned));
@@ -65,7 +68,8 @@ pub(super) fn rewrite(change: String, node: u8) -> Option<String> {
     else {
         return Some(change);
     };
-    // A network that duplicates is a set, and one that does not counts the copies of each message.
+    // A duplicating network is a set of messages. A non-duplicating network is a map that counts
+    // the copies of each message.
     let (envelope, is_sent) = match envelope.rsplit_once(" }]: ") {
         Some((envelope, counts)) => {
             let (was, is) = counts.split_once(" → ")?;
@@ -77,7 +81,7 @@ pub(super) fn rewrite(change: String, node: u8) -> Option<String> {
     is_sent.then(|| format!("sends to {to}: {}", rest.strip_prefix(", msg: ").unwrap_or(rest)))
 }
 
-/// The first actor that a text names, and the text after that name.
+/// Finds the first `Id(n)` in `text`, and returns `n` and the text that follows.
 fn take_id(text: &str) -> Option<(u8, &str)> {
     let (number, rest) = text.split_once("Id(")?.1.split_once(')')?;
     Some((number.parse().ok()?, rest))

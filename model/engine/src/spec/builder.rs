@@ -13,9 +13,9 @@ use std::panic::Location;
 use std::sync::Arc;
 
 impl Spec {
-    /// Begins an entry. The model's `always` properties must hold in every state, and each
-    /// `sometimes` property in at least one. [`Model::format_action`] names the steps of a trace,
-    /// and must tell the actions of one state apart.
+    /// Starts building a spec for `model`. The model's `always` properties must hold in every
+    /// state, and each `sometimes` property in at least one. [`Model::format_action`] names the
+    /// steps of a trace, and must give distinct names to the actions of any one state.
     #[expect(clippy::new_ret_no_self, reason = "the builder needs the model's types")]
     pub fn new<M: Model>(name: &'static str, question: &'static str, model: M) -> Builder<M> {
         Builder {
@@ -56,13 +56,13 @@ pub struct Builder<M: Model> {
     nodes: u8,
     served: bool,
     goals: Vec<(&'static str, usize)>,
-    /// The conditions of all calls of [`Builder::deadlock_free`].
+    /// The `is_final` predicates from all calls of [`Builder::deadlock_free`].
     finals: Vec<Predicate<M>>,
     judged: Option<usize>,
     pub(super) checks: Checks,
-    /// The `always` and `sometimes` properties that the entry adds to the model's.
+    /// The `always` and `sometimes` properties that the spec adds to the model's own.
     added: Vec<Named>,
-    /// What [`Builder::for_each`] appends to the names of properties.
+    /// The suffix that [`Builder::for_each`] appends to property names.
     suffix: String,
     pub(super) typed: Typed<M>,
 }
@@ -71,12 +71,12 @@ impl<M> Builder<M>
 where
     M: Model<State: Hash + Debug + Send + Sync, Action: Debug> + Send + Sync + 'static,
 {
-    /// Sets the protocol under which summaries count the model.
+    /// Sets the protocol under which summaries group the model.
     pub fn subject(self, subject: &'static str) -> Self {
         Self { subject, ..self }
     }
 
-    /// States the bounds.
+    /// Sets the one-line description of the model's bounds.
     pub fn bounds(self, bounds: impl Into<String>) -> Self {
         Self { bounds: bounds.into(), ..self }
     }
@@ -93,8 +93,9 @@ where
         Self { states, pinned_at: Some(Location::caller()), ..self }
     }
 
-    /// Makes a depth part of the model's bounds, for a model whose runs have no end. An initial state has the depth 1,
-    /// and no state beyond `depth` is visited. The report says so if there are any.
+    /// Adds a depth limit to the model's bounds, for a model whose runs never end. An initial state
+    /// has depth 1, and no state beyond `depth` is visited. The report mentions the limit if deeper
+    /// states exist.
     ///
     /// # Panics
     ///
@@ -109,21 +110,23 @@ where
         self
     }
 
-    /// Declares that the `Hash` of the states leaves fields out on purpose, like a `VIEW` in TLC. The check then does
-    /// not compare the states that hash alike, and its report states the assumption.
+    /// Declares that the states' `Hash` omits fields on purpose, like a `VIEW` in TLC. The check
+    /// then does not compare states with equal hashes, and its report lists this assumption.
     pub fn trust_hash(mut self) -> Self {
         self.checks.hash = HashTrust::Assumed;
         self
     }
 
-    /// Declares that the states are plain numbers with a derived `Hash`, so that no two of them hash alike.
+    /// Declares that the states are plain numbers with a derived `Hash`, so that different states
+    /// never feed the same data to the hasher.
     #[doc(hidden)]
     pub fn exact_hash(mut self) -> Self {
         self.checks.hash = HashTrust::Exact;
         self
     }
 
-    /// Lets the command line change the bounds. `remake` must build this entry with all its properties.
+    /// Lets the command line change the bounds. `remake` must build this spec with all its
+    /// properties.
     #[doc(hidden)]
     pub fn remade_by(
         self,
@@ -144,29 +147,32 @@ where
         Self { nodes, ..self }
     }
 
-    /// Shows the state in traces in these words, after each step that changes them. By default a trace shows the
-    /// parts of the state's `Debug` form that each step changes.
+    /// Sets a function that describes a state. A trace shows the description after each step that
+    /// changes it. By default, a trace shows the parts of the state's `Debug` output that each step
+    /// changes.
     pub fn describe(mut self, describe: fn(&M, &M::State) -> String) -> Self {
         self.typed.describe = Some(describe);
         self
     }
 
-    /// Tells each step of a trace with all its notes, for a model whose actions mean nothing without their state.
-    /// It replaces [`Model::format_action`] and the places of [`Self::nodes`].
+    /// Sets a function that builds each step of a trace, including its notes. Use it for a model
+    /// whose actions cannot be understood without their state. It overrides
+    /// [`Model::format_action`] and the `place` function of [`Self::nodes`].
     pub fn narrate(mut self, narrate: fn(&M, &M::State, &M::Action) -> Step) -> Self {
         self.typed.narrate = Some(narrate);
         self
     }
 
-    /// Declares that no server runs the rules that the model checks. `cargo verify` then leaves it out of
-    /// the protocol's row.
+    /// Declares that no server runs the rules that the model checks. `cargo verify` then omits the
+    /// model from its protocol's summary row.
     pub fn unserved(self) -> Self {
         Self { served: false, ..self }
     }
 
-    /// Declares that the `always` property of this name tests something only in states that satisfy
-    /// `reached`. If no state does, the property is *not exercised*, and the check fails. A property may have
-    /// several triggers, and each must be reached.
+    /// Adds a trigger to the `always` property named `property`. A trigger identifies the states in
+    /// which the property tests something: those that satisfy `reached`. If no state does, the
+    /// property is *not exercised*, and the check fails. A property may have several triggers, and
+    /// each must be reached.
     pub fn trigger(
         mut self,
         property: &'static str,
@@ -177,24 +183,27 @@ where
         self
     }
 
-    /// Declares that the bounds exclude the triggers of these properties. They are still evaluated, but
-    /// the verdict does not claim them, and [`Spec::properties`] omits them.
+    /// Declares that the triggers of these properties cannot be reached within the bounds. The
+    /// properties are still evaluated, but the verdict does not claim them, and
+    /// [`Spec::properties`] omits them.
     pub fn disclaim(mut self, properties: impl IntoIterator<Item = &'static str>) -> Self {
         self.checks.disclaimed.extend(properties);
         self
     }
 
-    /// Treats each initial state as a configuration of its own, in which every `sometimes` property must
-    /// hold somewhere.
+    /// Treats each initial state as a separate configuration. Every `sometimes` property must then
+    /// be reachable from each initial state.
     pub fn separate_starts(mut self) -> Self {
         self.typed.separates_starts = true;
         self
     }
 
-    /// Explores one of all states that have the same `representative`. No action and no property may tell
-    /// such states apart. The check tests that on random runs, and is undecided if it finds an exception.
+    /// Enables symmetry reduction: of all states with the same `representative`, only one is
+    /// explored. No action or property may distinguish such states. The check tests this on random
+    /// runs, and is undecided if it finds an exception.
     ///
-    /// A cycle of representatives need not be fair, so a check of a property that assumes fairness ignores the symmetry.
+    /// A cycle among representatives may not correspond to a fair run, so the symmetry is ignored
+    /// when checking a property that assumes fairness.
     pub fn symmetry(mut self, representative: fn(&M::State) -> M::State) -> Self {
         self.typed.representative = Some(representative);
         self
@@ -209,7 +218,8 @@ where
         self.add(name, Expectation::Always, Box::new(holds))
     }
 
-    /// Demands that some state satisfies `holds`. Use it to show that the bounds let something happen.
+    /// Requires that some reachable state satisfies `holds`. Use it to show that a situation can
+    /// occur within the bounds.
     pub fn sometimes(
         self,
         name: &'static str,
@@ -237,9 +247,10 @@ where
         self
     }
 
-    /// Adds the property [`DEADLOCK`](super::DEADLOCK): every state satisfies `is_final`, or has a [reliable](Self::reliable) step.
-    /// As in TLC, a step that changes nothing counts, so an action that must wait should have no next state.
-    /// After several calls, a state without such a step must satisfy every `is_final`.
+    /// Adds the property [`DEADLOCK`](super::DEADLOCK): every state either satisfies `is_final` or
+    /// has a [reliable](Self::reliable) step. As in TLC, a step that changes nothing counts as a
+    /// step, so an action that is blocked should return no next state. If this method is called
+    /// several times, a state without a reliable step must satisfy every `is_final`.
     pub fn deadlock_free(
         mut self,
         is_final: impl Fn(&M, &M::State) -> bool + Send + Sync + 'static,
@@ -260,7 +271,7 @@ where
         self.demand(name, Demand::LeadsTo, from, Box::new(to))
     }
 
-    /// Demands that every fair run reaches a state that satisfies `holds`: `<>P` in TLA+.
+    /// Requires that every fair run reaches a state that satisfies `holds`: `<>P` in TLA+.
     pub fn eventually(
         self,
         name: &'static str,
@@ -269,7 +280,7 @@ where
         self.demand(name, Demand::Eventually, None, Box::new(holds))
     }
 
-    /// Demands that every fair run satisfies `holds` again and again: `[]<>P` in TLA+.
+    /// Requires that every fair run satisfies `holds` infinitely often: `[]<>P` in TLA+.
     pub fn always_eventually(
         self,
         name: &'static str,
@@ -278,7 +289,7 @@ where
         self.demand(name, Demand::LeadsTo, None, Box::new(holds))
     }
 
-    /// Demands that every fair run satisfies `holds` from some point on: `<>[]P` in TLA+.
+    /// Requires that every fair run satisfies `holds` from some point on: `<>[]P` in TLA+.
     pub fn eventually_always(
         self,
         name: &'static str,
@@ -287,7 +298,8 @@ where
         self.demand(name, Demand::Stabilizes, None, Box::new(holds))
     }
 
-    /// Adds properties once for each process. Those that `add` calls `TURN` get the names `TURN[0]`, `TURN[1]` and so on.
+    /// Calls `add` once for each process, and appends the process to the name of each property that
+    /// it adds. For example, `TURN` becomes `TURN[0]`, `TURN[1]` and so on.
     pub fn for_each<I: Debug>(
         mut self,
         processes: impl IntoIterator<Item = I>,
@@ -301,8 +313,8 @@ where
         Self { suffix: outer, ..self }
     }
 
-    /// Says which runs are fair, for the liveness properties other than [`Self::goal`]. By default a run is fair
-    /// unless it stops while an action could change the state.
+    /// Sets the fairness of each action, for all liveness properties except [`Self::goal`]. By
+    /// default, a run is fair unless it stops while an action could still change the state.
     pub fn fairness(
         mut self,
         fairness: impl Fn(&M::Action) -> Fairness + Send + Sync + 'static,
@@ -311,8 +323,9 @@ where
         self
     }
 
-    /// Adds a weaker liveness property: from every state, a state that satisfies `reached` is reachable.
-    /// It finds traps, but no livelock. Each goal of a model is judged by itself.
+    /// Adds a weaker liveness property: from every state, a state that satisfies `reached` is
+    /// reachable. This finds traps (states from which the goal is unreachable), but not livelocks.
+    /// Each goal of a model is checked independently.
     pub fn goal(
         mut self,
         name: &'static str,
@@ -323,12 +336,12 @@ where
         self
     }
 
-    /// Requires the goals only of states that satisfy `judged`. Use it to exempt states that have
-    /// exhausted a bound.
+    /// Requires the goals to be reachable only from states that satisfy `judged`. Use it to exempt
+    /// states that have exhausted a bound.
     ///
     /// # Panics
     ///
-    /// On a second call, because one condition applies to all goals.
+    /// If called twice, because a single condition applies to all goals.
     pub fn judged(
         mut self,
         judged: impl Fn(&M, &M::State) -> bool + Send + Sync + 'static,
@@ -341,19 +354,19 @@ where
         Self { judged: Some(self.register(judged)), ..self }
     }
 
-    /// Allows only actions that satisfy `reliable` on the way to the goal, and out of a deadlock. Use it to exclude
-    /// faults.
+    /// Restricts the actions that count for reaching a goal or escaping a deadlock to those that
+    /// satisfy `reliable`. Use it to exclude faults.
     pub fn reliable(mut self, reliable: fn(&M::Action) -> bool) -> Self {
         self.typed.reliable = reliable;
         self
     }
 
-    /// Finishes the entry.
+    /// Builds the spec.
     ///
     /// # Panics
     ///
-    /// If there are more than 64 properties of states, of steps or of liveness; if a trigger names no `always`
-    /// property; or if a disclaimed property has no trigger.
+    /// If there are more than 64 state properties, step properties or liveness properties; if a
+    /// trigger does not name an `always` property; or if a disclaimed property has no trigger.
     #[must_use]
     pub fn build(self) -> Spec {
         let Self { name, question, subject, bounds, tier, states, expected, nodes, served, .. } =
@@ -432,7 +445,8 @@ where
         self.typed.register(Box::new(predicate))
     }
 
-    /// The name of a property that is added now. Reports hold `&'static str`, so a name with a suffix is leaked.
+    /// Returns `name` with the current `for_each` suffix. Reports hold `&'static str`, so a name
+    /// with a suffix is leaked.
     pub(super) fn name(&self, name: &'static str) -> &'static str {
         if self.suffix.is_empty() { name } else { format!("{name}{}", self.suffix).leak() }
     }
@@ -450,7 +464,7 @@ where
         to: Predicate<M>,
     ) -> Self {
         let (name, to) = (self.name(name), self.typed.register(to));
-        // `[]<>P` and `<>[]P` judge every state, so they say something also if P never fails.
+        // `[]<>P` and `<>[]P` apply to every state, so they are not vacuous even if P always holds.
         let needs_pending = from.is_some() || demand == Demand::Eventually;
         self.checks.liveness.push(Liveness { name, demand, from, to, needs_pending });
         self

@@ -1,4 +1,5 @@
-//! What a [`Spec`] demands of its model, and which of those demands one search checks.
+//! The requirements that a [`Spec`] places on its model, and the subset of them that one search
+//! checks.
 
 use super::typed::{Culprit, Mode};
 use super::{Settings, Spec};
@@ -9,35 +10,37 @@ use std::collections::BTreeSet;
 /// The name of the property that [`Builder::deadlock_free`](super::Builder::deadlock_free) adds.
 pub const DEADLOCK: &str = "NO-DEADLOCK";
 
-/// What a catalog entry adds to the model's properties. Predicates are given by number.
+/// The checks that a spec adds to the model's own properties. Predicates are referred to by index.
 #[derive(Clone, Default)]
 pub(super) struct Checks {
     pub(super) triggers: BTreeSet<(&'static str, usize)>,
     pub(super) disclaimed: BTreeSet<&'static str>,
     pub(super) liveness: Vec<Liveness>,
-    /// The names of the properties of steps, by number.
+    /// The names of the step properties, indexed by rule number.
     pub(super) rules: Vec<&'static str>,
-    /// The predicate of the states in which a run may end, if all others must have a step.
+    /// The predicate for the states in which a run may end, if deadlock is checked. Every other
+    /// state must have a step.
     pub(super) deadlock: Option<usize>,
     pub(super) is_symmetric: bool,
-    /// Whether the entry says in its own words what a step changes.
+    /// Whether the spec has its own function for describing what a step changes.
     pub(super) is_described: bool,
-    /// Whether the columns of its traces are those of an `ActorModel`.
+    /// Whether traces have one column for each actor of an `ActorModel`.
     pub(super) has_actors: bool,
     pub(super) hash: HashTrust,
-    /// The depth at which the model's own bounds end.
+    /// The depth limit that is part of the model's own bounds.
     pub(super) depth_max: Option<usize>,
 }
 
 /// How far a search relies on the `Hash` of the model's states.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum HashTrust {
-    /// The search compares a sample of the states that hash alike.
+    /// The search compares a sample of the states that have equal hashes.
     #[default]
     Sampled,
-    /// The entry declares that states which hash alike are equivalent, and the report says so.
+    /// The spec declares that states with equal hashes are equivalent, and the report lists this
+    /// assumption.
     Assumed,
-    /// The states are plain numbers, so there is nothing to assume.
+    /// The states are plain numbers, so their `Hash` omits nothing and no assumption is needed.
     Exact,
 }
 
@@ -49,7 +52,7 @@ pub(super) enum Demand {
     LeadsTo,
     /// Every fair run leads from its initial state to `to`.
     Eventually,
-    /// Every fair run ends up in `to` for good.
+    /// Every fair run eventually stays in `to` forever.
     Stabilizes,
     /// Every fair run maps to a fair run of a refined model. `to` is the number of the refinement's rule.
     Implements,
@@ -59,10 +62,10 @@ pub(super) enum Demand {
 pub(super) struct Liveness {
     pub(super) name: &'static str,
     pub(super) demand: Demand,
-    /// `None` stands for every state.
+    /// The predicate for the states to which the property applies. `None` means every state.
     pub(super) from: Option<usize>,
     pub(super) to: usize,
-    /// Whether the property says nothing unless `to` is pending in some state.
+    /// Whether the property is vacuous unless some state is still waiting to reach `to`.
     pub(super) needs_pending: bool,
 }
 
@@ -74,26 +77,29 @@ pub(super) struct Witness {
     pub(super) is_trigger: bool,
 }
 
-/// What one search checks.
+/// The properties that one search checks.
 #[derive(Clone)]
 pub(super) struct Selection {
     pub(super) invariants: Vec<(usize, &'static str)>,
     pub(super) witnesses: Vec<Witness>,
     pub(super) liveness: Vec<Liveness>,
-    /// The properties of steps, each with its number.
+    /// The step properties, each with its rule number.
     pub(super) rules: Vec<(usize, &'static str)>,
     /// See [`Checks::deadlock`].
     pub(super) deadlock: Option<usize>,
-    /// Whether the search looks for a state that satisfies its one invariant, as an example of a `sometimes` property.
+    /// Whether the search is for an example of a `sometimes` property. If so, `invariants` holds
+    /// that one property, and the search stops at a state that satisfies it.
     pub(super) is_example: bool,
-    /// The properties that the search must not report, because an earlier search has.
+    /// The properties that the search must not report, because an earlier search already reported
+    /// them.
     ignored: Vec<&'static str>,
-    /// Why the search would judge nothing.
+    /// The reason why the search cannot check anything, if there is one.
     pub(super) unjudged: Option<String>,
 }
 
 impl Selection {
-    /// With a property in the settings, no other property can be violated, except that a panic is always reported.
+    /// Selects the properties to check. If the settings name a property, only that one can be
+    /// reported as violated, except that a panic is always reported.
     pub(super) fn new(spec: &Spec, settings: Settings<'_>) -> Self {
         let Spec { model, checks, expected, .. } = spec;
         let Settings { property, ignored, is_example, .. } = settings;
@@ -101,7 +107,8 @@ impl Selection {
         let is_wanted =
             |name: &str| only.is_none_or(|only| only == name) && !ignored.contains(&name);
         let is_claimed = |name: &str| only.is_some() || !checks.disclaimed.contains(name);
-        // A model that exists for its counterexample does not say what else happens in it.
+        // Skip the `sometimes` properties of a model with an expected violation, which exists only
+        // for its counterexample.
         let sometimes =
             model.named(&Expectation::Sometimes).filter(|_| expected.is_none() && !is_example);
         let sometimes =
@@ -131,19 +138,20 @@ impl Selection {
         selection
     }
 
-    /// The properties that the search can find violated.
+    /// Returns the properties that the search can find violated.
     pub(super) fn names(&self) -> Vec<&'static str> {
         let safety = self.invariants.iter().chain(&self.rules).map(|it| it.1);
         let liveness = self.liveness.iter().map(|it| it.name);
         safety.chain(self.deadlock.map(|_| DEADLOCK)).chain(liveness).collect()
     }
 
-    /// The property that a panic in this code violates, unless the search goes on past such panics.
+    /// Returns the property under which to report a panic in `culprit`, or `None` if the search
+    /// ignores such panics.
     pub(super) fn blame(&self, culprit: Culprit) -> Option<&'static str> {
         Some(culprit.property()).filter(|it| !self.is_example && !self.ignored.contains(it))
     }
 
-    /// Every predicate that the search evaluates, with the name of its property.
+    /// Returns every predicate that the search evaluates, with the name of its property.
     pub(super) fn predicates(&self) -> Vec<(usize, &'static str)> {
         let mut all = self.invariants.clone();
         all.extend(self.witnesses.iter().map(|it| (it.predicate, it.name)));
@@ -156,7 +164,8 @@ impl Selection {
         all
     }
 
-    /// What the search must compute. A cycle of representatives need not be fair, so fairness turns symmetry off.
+    /// Returns what the search must compute. Fairness disables symmetry reduction, because a cycle
+    /// among representatives may not correspond to a fair run.
     pub(super) fn mode(&self, spec: &Spec, settings: Settings<'_>) -> Mode {
         let fairness = self.liveness.iter().any(|it| it.demand != Demand::Reachable);
         Mode {
@@ -170,8 +179,9 @@ impl Selection {
         }
     }
 
-    /// The witnesses that were not seen. `counts` has a row for each separate initial state, and a column for
-    /// each witness. A `sometimes` property must be seen in every row, and a trigger in one.
+    /// Returns the names of the witnesses that were not seen. `counts` has a row for each separate
+    /// initial state, and a column for each witness. A `sometimes` property must be seen in every
+    /// row, and a trigger in at least one.
     pub(super) fn missing(&self, counts: &[u64]) -> Vec<&'static str> {
         let is_missing = |(column, witness): &(usize, &Witness)| {
             let mut unseen = counts.chunks(self.witnesses.len()).map(|row| row[*column] == 0);
@@ -185,7 +195,7 @@ impl Selection {
 }
 
 impl Culprit {
-    /// The property under which a panic in this code is reported.
+    /// Returns the property under which a panic in this code is reported.
     pub(super) fn property(self) -> &'static str {
         match self {
             Self::Model => NO_PANIC,
@@ -194,19 +204,20 @@ impl Culprit {
     }
 }
 
-/// Why a model without properties is undecided.
+/// The reason given when a model is undecided because it has no properties.
 #[doc(hidden)]
 pub const NO_PROPERTY: &str = "the model has no property";
 pub(super) const NO_INITIAL_STATE: &str = "the model has no initial state within its boundary";
 
-/// Says that a model has no property of this name.
+/// Returns the error message for an unknown property name.
 #[doc(hidden)]
 #[must_use]
 pub fn unknown_property(name: &str, known: &[&str]) -> String {
     format!("the model has no property {name:?}; it has {}", known.join(", "))
 }
 
-/// Says that two of these properties have the same name, if so. Options, reports and traces could not tell them apart.
+/// Returns an error message if two of these properties have the same name, because options, reports
+/// and traces could not distinguish them.
 #[doc(hidden)]
 #[must_use]
 pub fn repeated_property(names: &[&str]) -> Option<String> {

@@ -12,7 +12,7 @@ pub(crate) const LEFT_BOUNDARY: &str = "steps that left `within_boundary`";
 pub(super) struct Kind(pub(super) [u8; 32]);
 
 impl Kind {
-    /// Stands for every step that leaves the boundary. No word has these bytes.
+    /// The kind of every step that leaves the boundary. No action name consists of these bytes.
     pub(super) const OUTSIDE: Self = Self([u8::MAX; 32]);
 
     pub(super) fn of(action: &dyn Debug) -> Self {
@@ -21,7 +21,7 @@ impl Kind {
         kind
     }
 
-    /// Reports hold `&'static str`, so each distinct name is leaked once.
+    /// Returns the kind's name. Reports hold `&'static str`, so each distinct name is leaked once.
     pub(super) fn name(&self) -> &'static str {
         static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
         if *self == Self::OUTSIDE {
@@ -39,7 +39,8 @@ impl Kind {
 }
 
 impl Write for Kind {
-    /// Fails on purpose, so that the action's fields are not formatted.
+    /// Stores the first word, and then returns an error on purpose to skip formatting the action's
+    /// fields.
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let word = text.bytes().take_while(u8::is_ascii_alphanumeric);
         self.0.iter_mut().zip(word).for_each(|(slot, byte)| *slot = byte);

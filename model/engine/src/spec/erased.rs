@@ -1,4 +1,5 @@
-//! A model without its types, one state at a time: for traces, and for stateright's checker and explorer.
+//! A type-erased model that is stepped one state at a time. Used for traces, and for stateright's
+//! checker and explorer.
 
 use super::typed::{Culprit, Dynamic, JUDGING, LISTING, Mode, Successors, Transition, Value};
 use crate::search::fingerprint::Fingerprint;
@@ -9,14 +10,15 @@ use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The most properties of one kind that a model may have: one bit each.
+/// The maximum number of properties of one kind in a model. Each property takes one bit of a `u64`.
 pub(super) const PROPERTIES_MAX: usize = 64;
 
 /// A state of any model. States are equal if their fingerprints are.
 #[derive(Clone)]
 pub struct State {
     pub(super) fingerprint: Fingerprint,
-    /// The number of its initial state if the model keeps those apart, and otherwise 0.
+    /// The index of the initial state from which this state was reached, if the model separates its
+    /// initial states. Otherwise 0.
     pub(super) start: u32,
     pub(super) value: Arc<dyn Value>,
 }
@@ -45,14 +47,15 @@ impl Debug for State {
 pub struct Action {
     /// The action as a step of a trace.
     pub step: Step,
-    /// The state after it.
+    /// The state after the action.
     pub next: State,
 }
 
 /// A property of states, with the number of its predicate.
 pub(super) type Named = (&'static str, Expectation, usize);
 
-/// A stateright model that stands for any other, without symmetry reduction.
+/// A stateright model that wraps any other model and erases its types. It applies no symmetry
+/// reduction.
 #[derive(Clone)]
 pub struct Erased {
     pub(super) inner: Arc<dyn Dynamic>,
@@ -68,7 +71,7 @@ impl Erased {
         }
     }
 
-    /// The initial states within the boundary.
+    /// Returns the initial states within the boundary.
     pub(super) fn initial(&self, mode: Mode) -> Vec<(Transition, State)> {
         let mut out = self.buffer();
         self.inner.start(mode, &mut out);
@@ -89,22 +92,22 @@ impl Erased {
         }
     }
 
-    /// The panic of the action at this position, if the action is known to panic.
+    /// Reruns the action at index `action`, which is known to panic, and returns the panic.
     pub(super) fn panic_of(&self, state: &State, action: u32, mode: Mode) -> Option<Panic> {
         let first = if action == LISTING { 0 } else { action };
         caught(|| self.inner.expand(&*state.value, state.start, mode, first, &mut self.buffer()))
             .err()
     }
 
-    /// The transitions of a state, including those that leave the boundary.
+    /// Returns the transitions of a state, including those that leave the boundary.
     pub(super) fn transitions(&self, state: &State, mode: Mode) -> Successors {
         let mut out = self.buffer();
         self.expand(&*state.value, state.start, mode, &mut out);
         out
     }
 
-    /// The transitions of a state that stay within the boundary, each with its target. Those that panic come last,
-    /// and lead back to the state.
+    /// Returns the transitions of a state that stay within the boundary, each with its target.
+    /// Transitions that panic come last, and have `state` itself as their target.
     pub(super) fn successors(&self, state: &State, mode: Mode) -> Vec<(Transition, State)> {
         let mut out = self.transitions(state, mode);
         let mut all = with_states(&mut out);
@@ -113,8 +116,8 @@ impl Erased {
         all
     }
 
-    /// The name of the action at this position. An entry's narration may take the step, so the name is the plain one
-    /// if that panics.
+    /// Describes the action at index `action` as a trace step. A spec's `narrate` function may
+    /// execute the action, so this falls back to the plain name if that function panics.
     pub(super) fn step(&self, state: &State, action: u32, is_plain: bool) -> Step {
         let told = |is_plain| {
             caught(|| self.inner.steps(&*state.value, &|it| it == action, is_plain).pop())
@@ -130,7 +133,7 @@ impl Erased {
         Step { node: 0, from: None, what, notes: Vec::new() }
     }
 
-    /// The names of these transitions of a state.
+    /// Describes the given transitions of a state as trace steps.
     pub(super) fn steps(
         &self,
         state: &State,
@@ -150,18 +153,19 @@ impl Erased {
         self.inner.holds(&*state.value, predicate)
     }
 
-    /// The description of `next`, if the entry has one and it differs from that of `state`.
+    /// Returns the description of `next`, if the spec has a `describe` function and the description
+    /// differs from that of `state`.
     pub(super) fn note(&self, state: &State, next: &State) -> Option<String> {
         let after = self.inner.describe(&*next.value)?;
         (self.inner.describe(&*state.value)? != after).then(|| format!("= {after}"))
     }
 
-    /// The number and name of each property of one kind.
+    /// Returns the predicate index and the name of each property of the given kind.
     pub fn named(&self, kind: &Expectation) -> impl Iterator<Item = (usize, &'static str)> {
         self.properties.iter().filter(move |it| it.1 == *kind).map(|it| (it.2, it.0))
     }
 
-    /// The names of the `always` properties that `state` violates.
+    /// Returns the names of the `always` properties that `state` violates.
     #[must_use]
     pub fn violated(&self, state: &State) -> Vec<&'static str> {
         let always = self.named(&Expectation::Always);
@@ -177,8 +181,8 @@ fn with_states(out: &mut Successors) -> Vec<(Transition, State)> {
     within.zip(out.states.share()).map(pair).collect()
 }
 
-/// One function for each slot below [`PROPERTIES_MAX`], with a name of its own. Stateright's conditions are function
-/// pointers, which cannot capture a number.
+/// Generates a separate named function for each slot below [`PROPERTIES_MAX`]. Stateright's
+/// conditions are function pointers, so they cannot capture the slot number.
 macro_rules! slots {
     (|$model:ident, $state:ident, $slot:ident| $holds:expr) => {
         slots!(@ $model $state $slot $holds;

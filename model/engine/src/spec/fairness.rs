@@ -1,13 +1,14 @@
-//! What a liveness check may assume about an action.
+//! The fairness that a liveness check may assume of an action.
 
 use crate::search::fingerprint::{Width, of_value};
 use std::hash::{Hash, Hasher};
 
-/// The assumption under which an action is taken, as in TLA+.
+/// A fairness assumption about an action, as in TLA+.
 ///
-/// Actions with equal keys form one class, which is *enabled* where one of them would change the state, and
-/// *taken* when one of them does. Pass the action itself to make it a class of its own. Keys of different types are
-/// never equal, except that a reference counts as what it refers to, and a `String` as a `str`.
+/// Actions with equal keys form one *class*. A class is *enabled* in a state if one of its actions
+/// would change that state, and is *taken* when one of them does. To give an action its own class,
+/// pass the action itself as the key. Keys of different types are never equal, except that a
+/// reference equals its referent and a `String` equals a `str`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Fairness(pub(super) u64);
 
@@ -18,17 +19,18 @@ impl Fairness {
     /// The action may never happen. Use it for faults and for client requests.
     pub const NONE: Self = Self(0);
 
-    /// The class of all actions of a model that says nothing about fairness.
+    /// The single weakly fair class of all actions in a model that declares no fairness.
     pub(super) const PROGRESS: Self = Self(FAIR);
 
-    /// A class that stays enabled is eventually taken. Use it for timers and local steps.
+    /// Returns weak fairness: a class that stays enabled is eventually taken. Use it for timers and
+    /// local steps.
     #[must_use]
     pub fn weak(key: impl Hash) -> Self {
         Self(class_of(&key) & !STRONG | FAIR)
     }
 
-    /// A class that is enabled again and again is eventually taken. Use it for the delivery of a message that
-    /// may be lost, but is sent again.
+    /// Returns strong fairness: a class that is enabled infinitely often is eventually taken. Use
+    /// it for the delivery of a message that may be lost, but is retransmitted.
     #[must_use]
     pub fn strong(key: impl Hash) -> Self {
         Self(class_of(&key) | STRONG | FAIR)
@@ -39,12 +41,13 @@ impl Fairness {
     }
 }
 
-/// The number of a key's class. `Hash` alone gives one number to `0_u8`, `false` and the first variant of any enum.
+/// Returns the id of a key's class. The id includes the key's type name, because `Hash` alone can
+/// give the same value for `0_u8`, `false` and the first variant of an enum.
 fn class_of<K: Hash>(key: &K) -> u64 {
     of_value(&(TypeName(std::any::type_name::<K>()), key), Width::Narrow).0[0]
 }
 
-/// The name of a type, which hashes like the name of its borrowed form.
+/// A type name whose hash ignores references and treats `String` as `str`.
 struct TypeName(&'static str);
 
 impl Hash for TypeName {

@@ -1,9 +1,12 @@
 //! The explored graph, and the two liveness checks on it: the search for a trap, and for a fair cycle.
 //!
-//! A run that avoids a goal for ever ends up within one strongly connected component of the states where the
-//! goal is pending. A run that takes every edge of the component is the fairest one. If even that run neglects
-//! a weakly fair class, every run in the component does. If it neglects a strongly fair class, a fair run must
-//! avoid the states that enable the class, so the search removes them and decomposes the rest again.
+//! A goal is *pending* in a state if the run is required to reach the goal and has not yet done so.
+//! A run that avoids the goal forever eventually stays within one strongly connected component of
+//! the pending states. The fairest such run takes every edge of the component.
+//!
+//! If even that run neglects a weakly fair class, then every run in the component does. If it
+//! neglects a strongly fair class, a fair run must avoid the states that enable the class, so the
+//! search removes those states and decomposes the rest again.
 //!
 //! Source: Emerson and Lei, "Modalities for model checking" (1987).
 
@@ -13,10 +16,12 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// The target of an edge that leaves the model's boundary. Its class is enabled, but no cycle takes it.
+/// The target of an edge that leaves the model's boundary. Such an edge enables its fairness class,
+/// but cannot be part of a cycle.
 pub(super) const OUTSIDE: u32 = u32::MAX;
 
-/// Marks of [`Graph::components`]. Any other mark is a position on its stack.
+/// `UNSEEN` and `DONE` are special marks of [`Graph::components`]. Any other mark is a position on
+/// the algorithm's stack.
 const UNSEEN: usize = usize::MAX - 1;
 const DONE: usize = usize::MAX;
 
@@ -31,19 +36,20 @@ pub(super) struct Edge {
 
 #[derive(Clone, Default)]
 pub(super) struct Graph {
-    /// For each state, where its edges are.
+    /// The range in `edges` that holds each state's outgoing edges.
     pub(super) spans: Vec<Range<usize>>,
     pub(super) edges: Vec<Edge>,
 }
 
-/// A run that repeats `cycle` for ever, or stops if that is empty. Steps are given by their actions.
+/// A run that takes `stem` and then repeats `cycle` forever, or stops if `cycle` is empty. Each
+/// step is an action index.
 pub(super) struct Lasso {
     pub(super) start: u32,
     pub(super) stem: Vec<u32>,
     pub(super) cycle: Vec<u32>,
 }
 
-/// What the fair runs do about a goal.
+/// The result of checking a goal on all fair runs.
 pub(super) enum Fate {
     Holds,
     Fails(Lasso),
@@ -54,7 +60,8 @@ pub(super) enum Fate {
 type Set<'a> = &'a dyn Fn(u32) -> bool;
 
 impl Graph {
-    /// Gives a state its edges. Threads expand states in any order.
+    /// Sets the outgoing edges of a state. States may be set in any order, because several threads
+    /// expand them.
     pub(super) fn set(&mut self, state: u32, edges: impl IntoIterator<Item = Edge>) {
         let (state, first) = (state as usize, self.edges.len());
         self.edges.extend(edges);
@@ -74,12 +81,13 @@ impl Graph {
         self.from(state).iter().any(|edge| edge.fairness == class)
     }
 
-    /// Whether a reliable step leads from a state to one that was not explored.
+    /// Returns whether a reliable step leads from `state` to a state that was not explored.
     pub(super) fn leaves(&self, state: u32) -> bool {
         self.from(state).iter().any(|it| it.is_reliable && it.to == OUTSIDE)
     }
 
-    /// The first judged state from which no reliable steps lead to the goal.
+    /// Returns the first state in `is_judged` from which the goal cannot be reached by reliable
+    /// steps.
     pub(super) fn trap(&self, is_judged: Set<'_>, is_goal: Set<'_>) -> Option<u32> {
         let reversed = |from| {
             let usable = self.from(from).iter().filter(|it| it.is_reliable && it.to != OUTSIDE);
@@ -100,7 +108,8 @@ impl Graph {
         self.states().find(|&it| is_judged(it) && !escapes[it as usize])
     }
 
-    /// Decides a demand on the fair runs from the first `initial` states.
+    /// Decides whether `demand` holds on all fair runs. The states numbered below `initial` are the
+    /// initial states.
     pub(super) fn fate(
         &self,
         initial: u32,
@@ -118,9 +127,10 @@ impl Graph {
         }
     }
 
-    /// Looks for a fair run that meets a state of `begins`, no goal from then on, and a state of `recurs` again and
-    /// again. Its stem is as short as possible. Its cycle lies in `cycles`, which is this graph or a copy with
-    /// more edges that lead outside.
+    /// Looks for a fair run that visits a state in `begins`, never reaches the goal from then on,
+    /// and visits states in `recurs` infinitely often. The run's stem is as short as possible. Its
+    /// cycle is taken from `cycles`, which is either this graph or a copy in which some edges have
+    /// been redirected to `OUTSIDE`.
     pub(super) fn lasso(
         &self,
         initial: u32,
@@ -162,7 +172,8 @@ impl Graph {
         Fate::Fails(Lasso { start: at.0, stem, cycle })
     }
 
-    /// Maps each of `states` that a fair run can visit for ever, without leaving them, to a name of its component.
+    /// Finds the states that a fair run can visit infinitely often while staying within `states`,
+    /// and maps each to an id of its component.
     fn fair_components(&self, states: &[u32]) -> FxHashMap<u32, u32> {
         let (mut marks, mut fair) = (vec![DONE; self.spans.len()], FxHashMap::default());
         let mut open = self.components(states, &mut marks);
@@ -175,7 +186,8 @@ impl Graph {
             if neglected.is_empty() {
                 fair.extend(component.iter().map(|&it| (it, component[0])));
             } else {
-                // A neglected weak class is enabled everywhere, so nothing remains then.
+                // Remove the states that enable a neglected class. A neglected weak class is
+                // enabled in every state, so in that case no state remains.
                 let is_exempt = |edge: &Edge| !neglected.contains(&edge.fairness);
                 component.retain(|&it| self.from(it).iter().all(is_exempt));
                 open.extend(self.components(&component, &mut marks));
@@ -184,7 +196,8 @@ impl Graph {
         fair
     }
 
-    /// The classes that make a run unfair if it visits `states` and takes `taken` for ever.
+    /// Returns the classes that make a run unfair if it cycles forever through `states` and takes
+    /// only the classes in `taken`.
     fn neglected(
         &self,
         states: &[u32],
@@ -197,8 +210,8 @@ impl Graph {
         weak.chain(states.iter().flat_map(classes).filter(|it| it.is_strong()).filter(is_owed))
     }
 
-    /// The strongly connected components among `states`, by Gabow's path-based algorithm. Every mark is [`DONE`]
-    /// before and after.
+    /// Returns the strongly connected components among `states`, using Gabow's path-based
+    /// algorithm. Every mark is [`DONE`] before and after the call.
     fn components(&self, states: &[u32], marks: &mut [usize]) -> Vec<Vec<u32>> {
         for &state in states {
             marks[state as usize] = UNSEEN;
@@ -231,7 +244,8 @@ impl Graph {
         found
     }
 
-    /// A fair cycle through `entry` in a fair component. It serves one neglected class after another.
+    /// Builds a fair cycle through `entry` in a fair component, by extending a path to satisfy one
+    /// neglected class after another.
     fn cycle(&self, entry: u32, component: Set<'_>) -> Vec<u32> {
         let (mut states, mut taken, mut actions) = (vec![entry], FxHashSet::default(), Vec::new());
         loop {
@@ -250,7 +264,7 @@ impl Graph {
         }
     }
 
-    /// A shortest path within a component whose last edge is `wanted`.
+    /// Returns a shortest path within a component whose last edge satisfies `wanted`.
     fn path(&self, from: u32, component: Set<'_>, wanted: &dyn Fn(&Edge) -> bool) -> Vec<Edge> {
         let (mut parents, mut open) = (FxHashMap::default(), VecDeque::from([from]));
         loop {

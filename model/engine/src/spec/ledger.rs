@@ -1,7 +1,7 @@
-//! What the search of a `Spec` has found so far, and its form in a checkpoint.
+//! The findings of a `Spec`'s search so far, and their encoding in a checkpoint.
 //!
-//! A model's states need not be serializable. Only the steps between them are saved, and the frontier is rebuilt by
-//! taking the steps that lead to it again.
+//! A model's states need not be serializable. Only the steps between them are saved, and the
+//! frontier is rebuilt by replaying the steps that lead to it.
 
 use super::coverage::Kind;
 use super::fairness::Fairness;
@@ -12,11 +12,12 @@ use crate::search::fingerprint::Fingerprint;
 use crate::search::words::{Reader, Writer, join, split};
 use rustc_hash::FxHashMap;
 
-/// Where a property fails.
+/// The state or step at which a property fails.
 #[derive(Clone, Copy)]
 pub(super) struct Violation {
     pub(super) property: &'static str,
-    /// The failing state, or the state before the failing step. `None` stands for the origin of the initial states.
+    /// The failing state, or the state before the failing step. `None` if the failing step is the
+    /// choice of an initial state.
     pub(super) from: Option<u32>,
     /// The failing step.
     pub(super) action: Option<u32>,
@@ -25,19 +26,21 @@ pub(super) struct Violation {
 #[derive(Default)]
 pub(super) struct Ledger {
     pub(super) trails: Trails,
-    /// How many initial states there are. They have the lowest numbers.
+    /// The number of initial states. These states have the lowest numbers.
     pub(super) initial: u32,
-    /// This field and the next two are filled only for a liveness property.
+    /// The number of each state, by fingerprint. This field and the next two are filled only when a
+    /// liveness property is checked.
     pub(super) numbers: FxHashMap<Fingerprint, u32>,
     pub(super) graph: Graph,
-    /// For each state, one bit per liveness property: whether the state satisfies its `from`, and its `to`.
+    /// Two bit masks for each state, with one bit per liveness property: whether the state
+    /// satisfies the property's `from`, and whether it satisfies `to`.
     pub(super) marks: Vec<[u64; 2]>,
     pub(super) kinds: FxHashMap<Kind, u64>,
     /// How many states satisfy each witness: a row for each separate initial state, and a column for each witness.
     pub(super) witnessed: Vec<u64>,
-    /// One bit per rule: whether some step put it to the test.
+    /// One bit per step property, set if some step exercised it.
     pub(super) tested: u64,
-    /// How many states are not final, but have only steps that change nothing.
+    /// The number of states that are not final but whose steps all leave the state unchanged.
     pub(super) idle: u64,
     pub(super) samples: Samples,
     pub(super) violation: Option<Violation>,
@@ -50,14 +53,15 @@ impl Ledger {
         self.trails.bytes() + numbers + graph + size_of_val(&self.marks[..]) + self.samples.bytes()
     }
 
-    /// The position of an initial state, followed by the actions that lead from there to `from`, and by `action`.
+    /// Returns the index of an initial state, followed by the actions that lead from there to
+    /// `from`, and finally by `action`.
     pub(super) fn path(&self, from: Option<u32>, action: Option<u32>) -> Vec<u32> {
         let mut path = from.map_or_else(Vec::new, |state| self.trails.path(state));
         path.extend(action);
         path
     }
 
-    /// Encodes the ledger, followed by the model's journal.
+    /// Encodes the findings, followed by the model's journal.
     pub(super) fn save(&self, journal: &[u8]) -> Vec<u8> {
         let edge = |it: &Edge| [join(it.to, it.action), it.fairness.0, it.is_reliable.into()];
         let kind = |(kind, count): (&Kind, &u64)| {
@@ -83,7 +87,8 @@ impl Ledger {
         out.0
     }
 
-    /// Decodes a ledger and a journal. A violation must be of one of `properties`.
+    /// Decodes the findings and the journal. Returns `None` if the bytes are malformed, or record a
+    /// violation of a property that is not in `properties`.
     pub(super) fn load<'b>(
         saved: &'b [u8],
         properties: &[&'static str],

@@ -1,8 +1,9 @@
-//! Notices states that differ although they hash alike.
+//! Detects different states that have the same hash.
 //!
-//! A search knows a state only by its `Hash`. A hand-written `Hash` may leave a field out, and stateright's sets hash
-//! no length, so that an element of one set counts as the same element of the next. Either would hide states. The
-//! search therefore compares the `Debug` forms of states that share a fingerprint: at first of all, and later of a sample.
+//! A search identifies a state only by its `Hash`. A hand-written `Hash` may omit a field.
+//! Stateright's sets do not hash their length, so moving an element from one set to the next may
+//! leave the hash unchanged. Either problem would hide states. The search therefore compares the
+//! `Debug` output of states that share a fingerprint: all such states at first, and a sample later.
 
 use super::checks::Selection;
 use super::typed::Mode;
@@ -15,14 +16,15 @@ use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Every state is compared until so many bytes of `Debug` text have been read.
+/// Every state is compared until this many bytes of `Debug` text have been read.
 const BYTES_IN_FULL: usize = 4 << 20;
-/// After that, the states of one in so many fingerprints are compared.
+/// Once `BYTES_IN_FULL` is reached, only one in this many fingerprints is sampled for comparison.
 const SAMPLE_EVERY: u64 = 128;
-/// The search keeps at most so many pairs of merged states.
+/// The maximum number of pairs of merged states that the search keeps.
 const MERGES_MAX: usize = 16;
 
-/// How a search reached a state: the number of the state before it, unless it is an initial state, and the action.
+/// The step by which a search reached a state: the number of the previous state (`None` for an
+/// initial state), and the action.
 pub(super) type Arrival = (Option<u32>, u32);
 
 /// Decides which states are compared. All threads share it without a lock.
@@ -46,7 +48,7 @@ impl Sampler {
 #[derive(Default)]
 pub(super) struct Samples {
     first: FxHashMap<Fingerprint, (Digest, Arrival)>,
-    /// Pairs of states with one fingerprint and different `Debug` forms.
+    /// Pairs of states with the same fingerprint but different `Debug` output.
     pub(super) merges: Vec<[Arrival; 2]>,
     /// Whether some state was not compared.
     pub(super) is_partial: bool,
@@ -92,7 +94,8 @@ impl Samples {
 }
 
 impl Spec {
-    /// Whether a property or a step tells two states apart, so that merging them is certainly wrong.
+    /// Returns whether a property or a step distinguishes two states, in which case merging them is
+    /// certainly wrong.
     pub(super) fn behave_differently(
         &self,
         selection: &Selection,
@@ -109,7 +112,7 @@ impl Spec {
     }
 }
 
-/// Says in what two merged states differ.
+/// Describes how two merged states differ.
 pub(super) fn difference([one, other]: &[State; 2]) -> String {
     changes::between(&format!("{one:?}"), &format!("{other:?}")).join("; ")
 }

@@ -1,7 +1,8 @@
 //! A catalog entry for any stateright model: its name, its bounds and its expected result.
 //!
-//! The model needs no change. Its `always`, `sometimes` and `eventually` properties are checked, the
-//! last also on cycles. The [`Builder`] adds further properties, triggers, fairness and symmetry.
+//! The model needs no changes. Its `always`, `sometimes` and `eventually` properties are checked,
+//! and `eventually` is also checked on cycles. The [`Builder`] adds further properties, triggers,
+//! fairness and symmetry.
 //!
 //! ```
 //! use ringleader_engine::Spec;
@@ -70,15 +71,15 @@ use stateright::Expectation;
 use std::panic::Location;
 use std::sync::Arc;
 
-/// When a model is checked.
+/// A class of models by running time, which determines how often they are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Tier {
-    /// For every change: seconds.
+    /// Takes seconds, and is run for every change.
     Quick,
-    /// After a change to a protocol: minutes.
+    /// Takes minutes, and is run after a change to a protocol.
     Standard,
-    /// Hours.
+    /// Takes hours.
     Deep,
 }
 
@@ -86,36 +87,38 @@ pub enum Tier {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Spec {
-    /// Its name on the command line and in mutants.
+    /// The model's name on the command line and in mutants.
     pub name: &'static str,
-    /// The question that it answers.
+    /// The question that the model answers.
     pub question: &'static str,
-    /// The protocol under which summaries count it.
+    /// The protocol under which summaries group the model.
     pub subject: &'static str,
-    /// Its bounds in one line.
+    /// A one-line description of the model's bounds.
     pub bounds: String,
-    /// When it is checked.
+    /// The tier in which the model is checked.
     pub tier: Tier,
-    /// How many states it has; 0 if they were not counted.
+    /// The expected number of states, or 0 if the count is not pinned.
     pub states: usize,
-    /// The property that must fail, if the model shows what goes wrong without a rule.
+    /// The property that is expected to fail, if the model exists to show what goes wrong when a
+    /// rule is removed.
     pub expected: Option<&'static str>,
-    /// How many nodes its traces show.
+    /// The number of nodes in the model's traces.
     pub nodes: u8,
-    /// The name of its first [goal](Builder::goal), if it has one.
+    /// The name of the model's first [goal](Builder::goal), if it has one.
     pub goal: Option<&'static str>,
     /// The model.
     pub model: Erased,
-    /// Whether the server runs the rules that it checks.
+    /// Whether the server runs the rules that the model checks.
     pub served: bool,
     checks: Checks,
     journal: Option<Arc<dyn Journal>>,
-    /// The call that pinned the number of states.
+    /// The source location of the call that pinned the number of states.
     pub(crate) pinned_at: Option<&'static Location<'static>>,
     pub(crate) remake: Option<Remake<Self>>,
 }
 
-/// Saves and restores the meaning of a model's states, if they hold numbers that the model assigns as it runs.
+/// Saves and restores the data needed to interpret a model's states, for models whose states
+/// contain ids that are assigned at run time.
 #[doc(hidden)]
 pub trait Journal: Send + Sync {
     /// See [`Explore::journal`](crate::search::Explore::journal).
@@ -132,7 +135,8 @@ impl Spec {
         Self { journal: Some(journal), ..self }
     }
 
-    /// The names of the properties that must hold and be exercised, the liveness properties last.
+    /// Returns the names of the properties that must hold and be exercised. Liveness properties
+    /// come last.
     #[must_use]
     pub fn properties(&self) -> Vec<&'static str> {
         let mut names = self.all_properties();
@@ -147,31 +151,32 @@ impl Spec {
         safety.chain(liveness.iter().map(|it| it.name)).collect()
     }
 
-    /// Whether a search for one property alone may use a symmetry that the search for all of them ignores.
+    /// Returns whether the model has a symmetry that a search for a single property may use, but
+    /// the search for all properties cannot.
     pub(crate) fn has_partial_symmetry(&self) -> bool {
         self.checks.is_symmetric
             && self.checks.liveness.iter().any(|it| it.demand != Demand::Reachable)
     }
 
-    /// The names of the [disclaimed](Builder::disclaim) properties.
+    /// Returns the names of the [disclaimed](Builder::disclaim) properties.
     #[must_use]
     pub fn disclaimed(&self) -> Vec<&'static str> {
         self.checks.disclaimed.iter().copied().collect()
     }
 
-    /// Whether a property is about runs, and not about single states.
+    /// Returns whether a property is about whole runs rather than single states.
     #[must_use]
     pub fn is_liveness(&self, property: &str) -> bool {
         self.checks.liveness.iter().any(|it| it.name == property)
     }
 
-    /// Checks the model on one thread and prints its size: for unit tests.
+    /// Checks the model on one thread and prints its size. Intended for unit tests.
     ///
     /// # Panics
     ///
-    /// With the counterexample if a property fails; if an expected counterexample is not found; if a
-    /// property is not exercised or a `sometimes` property never holds; if the check is undecided; or if the number
-    /// of states is not the pinned one.
+    /// If a property fails, in which case the message shows the counterexample. Also panics if an
+    /// expected counterexample is not found, a property is not exercised, a `sometimes` property
+    /// never holds, the check is undecided, or the number of states differs from the pinned count.
     pub fn assert(&self) {
         let name = self.name;
         let Outcome { states, depth, ending, .. } = self.check(None, 1, &mut |_, _| true);

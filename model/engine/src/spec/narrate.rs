@@ -1,4 +1,4 @@
-//! Tells a path of a [`Spec`] as a trace, with what each step changed.
+//! Converts a path of a [`Spec`] into a trace that shows what each step changed.
 
 use super::checks::Demand;
 use super::typed::{Culprit, JUDGING, Mode, Transition};
@@ -7,19 +7,19 @@ use crate::changes;
 use crate::search::panics::{Panic, caught};
 use ringleader_trace::{Step, Trace, VERSION};
 
-/// The states of a run from an initial one on, each with the transition that led to it.
+/// The states of a run, starting with an initial state, each with the transition that led to it.
 pub(super) type Path = Vec<(Transition, State)>;
 
 impl Spec {
-    /// A trace of this model that has these steps.
+    /// Creates a trace of this model with the given steps.
     #[must_use]
     pub fn trace(&self, property: &str, steps: Vec<Step>) -> Trace {
         let (model, property) = (self.name.to_owned(), property.to_owned());
         Trace { version: VERSION, model, nodes: self.nodes, property, steps }
     }
 
-    /// Takes the actions at these positions, after choosing the initial state at the first position. Returns `None` if
-    /// one of the actions is not possible.
+    /// Replays a path given as indexes: the first selects the initial state, and each of the others
+    /// selects an action. Returns `None` if one of the actions is not possible.
     pub(super) fn follow(&self, positions: &[u32], mode: Mode) -> Option<Path> {
         let (start, actions) = positions.split_first()?;
         let mut path = vec![self.model.initial(mode).into_iter().find(|it| it.0.action == *start)?];
@@ -36,7 +36,8 @@ impl Spec {
         Some(path)
     }
 
-    /// The step that evaluates the properties of a state, if one of them panics there.
+    /// Returns a pseudo-step that stands for evaluating the properties, if a property panics in
+    /// `state`.
     pub(super) fn judging(&self, state: &State) -> Option<(Transition, State)> {
         let panics = self.panic_in_properties(state).map(|_| Culprit::Property);
         panics.is_some().then(|| {
@@ -54,7 +55,7 @@ impl Spec {
         caught(|| all.for_each(|predicate| _ = self.model.holds(state, predicate))).err()
     }
 
-    /// The trace of a path.
+    /// Converts a path into a trace.
     pub(super) fn narrate(&self, property: &str, path: &[(Transition, State)]) -> Trace {
         let liveness = self.checks.liveness.iter().find(|it| it.name == property);
         let owed = liveness.filter(|it| it.demand == Demand::Implements).map(|it| it.to);
@@ -96,14 +97,14 @@ impl Spec {
         }
     }
 
-    /// What a step changes in the model that a rule demands this one to refine.
+    /// Describes what a step changes in the abstract model of the refinement `rule`.
     fn abstract_changes(&self, rule: usize, state: &State, next: &State) -> Vec<String> {
         let [before, after] = [state, next].map(|it| self.model.inner.project(&*it.value, rule));
         let changes = before.zip(after).map(|(before, after)| changes::between(&before, &after));
         changes.into_iter().flatten().map(|it| format!("abstractly, {it}")).collect()
     }
 
-    /// A state in a few lines.
+    /// Describes a state in a few lines.
     pub(super) fn describe(&self, state: &State) -> Vec<String> {
         let described = self.model.inner.describe(&*state.value);
         described.map_or_else(|| changes::parts(&format!("{state:?}")), |it| vec![it])

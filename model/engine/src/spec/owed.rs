@@ -1,8 +1,9 @@
 //! Decides whether every fair run of a model maps to a fair run of the model that it refines.
 //!
-//! A run is unfair to a class of the abstract model if, from some point on, it takes no step that maps to the class,
-//! although the class stays enabled (weak fairness) or is enabled again and again (strong fairness). So for each class,
-//! the search removes the edges that take the class, and looks for a fair cycle among the rest.
+//! A run is unfair to a fairness class of the abstract model if, from some point on, it takes no
+//! step that maps to the class, although the class stays enabled (weak fairness) or is enabled
+//! infinitely often (strong fairness). For each class, the search therefore removes the edges that
+//! take the class, and looks for a fair cycle among the remaining edges.
 
 use super::fairness::Fairness;
 use super::graph::{Fate, Graph, OUTSIDE};
@@ -12,26 +13,28 @@ use super::typed::Mode;
 use super::{Spec, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where one class of the abstract model occurs in the graph.
+/// The states and edges of the graph that involve one fairness class of the abstract model.
 #[derive(Default)]
 struct Class {
-    /// The states whose images enable it.
+    /// The states that map to an abstract state in which the class is enabled.
     enabled: BTreeSet<u32>,
-    /// The positions of the edges whose images take it.
+    /// The indexes of the edges that map to an abstract step of the class.
     taken: Vec<usize>,
 }
 
-/// The classes that the abstract model's fairness demands.
+/// The fairness classes of the abstract model, to each of which a run must be fair.
 #[derive(Default)]
 pub(super) struct Owed(BTreeMap<u64, Class>);
 
 impl Owed {
-    /// Whether no state enables a class, so that the fairness demands nothing.
+    /// Returns whether no state enables any class, so that the abstract model's fairness requires
+    /// nothing.
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Decides whether the fair runs from the first `initial` states are fair to every class.
+    /// Decides whether every fair run is also fair to every abstract class. The states numbered
+    /// below `initial` are the initial states.
     pub(super) fn fate(&self, graph: &Graph, initial: u32) -> Fate {
         let mut fate = Fate::Holds;
         for (&class, Class { enabled, taken }) in &self.0 {
@@ -84,8 +87,8 @@ impl Spec {
         }
     }
 
-    /// Finds the classes in the graph of a finished search. The search keeps no states, so each is made again from
-    /// its parent, which has a lower number.
+    /// Finds the abstract classes in the graph of a finished search. The search stores no states,
+    /// so each state is recomputed from its parent, which has a lower number.
     pub(super) fn owed(&self, rule: usize, ledger: &Ledger) -> Owed {
         let (graph, mut owed) = (&ledger.graph, Owed::default());
         let initial = self.model.initial(Mode::PLAIN);

@@ -11,9 +11,9 @@ pub(crate) type Remake<T> = Arc<dyn Fn(&mut Parameters) -> T + Send + Sync>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Parameter {
-    /// Its name in `--set NAME=VALUE`.
+    /// The bound's name in `--set NAME=VALUE`.
     pub name: &'static str,
-    /// Its value in this model.
+    /// The bound's value in this model.
     pub value: u64,
     /// The values that the model accepts.
     pub range: RangeInclusive<u64>,
@@ -30,15 +30,15 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    /// Parameters with these choices.
+    /// Creates parameters from the user's choices.
     #[doc(hidden)]
     #[must_use]
     pub fn new(given: &[(String, u64)]) -> Self {
         Self { given: given.to_vec(), ..Self::default() }
     }
 
-    /// Returns the value that the user has chosen for the bound `name`, or else `default`. A choice outside `range`
-    /// is refused before any search.
+    /// Returns the value that the user has chosen for the bound `name`, or else `default`. A choice
+    /// outside `range` is rejected before the search starts.
     pub fn get<T>(&mut self, name: &'static str, default: T, range: RangeInclusive<T>) -> T
     where
         T: Copy + TryFrom<u64> + TryInto<u64>,
@@ -73,7 +73,7 @@ impl Parameters {
         chosen.filter(|_| is_valid)
     }
 
-    /// The bounds that the model has read.
+    /// Returns the bounds that the model has read.
     #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Vec<Parameter> {
@@ -90,7 +90,7 @@ impl Parameters {
         self.error.map_or(Ok(self.given), Err)
     }
 
-    /// Like [`Self::finish`], for a model that has no further bounds.
+    /// Like [`Self::finish`], but requires that the model has read every choice.
     ///
     /// # Errors
     ///

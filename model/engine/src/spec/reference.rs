@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const SLOTS: Slots<Reference> = slots!(|it, state, slot| it.holds(state, slot));
-/// In so many states, the built-in search looks for states that only hash alike.
+/// The number of states that the built-in search explores first, to detect different states with
+/// equal hashes.
 const SAMPLED_STATES: usize = 10_000;
 
 /// A model with the invariants and witnesses of one selection.
@@ -23,7 +24,7 @@ struct Reference {
     /// The invariants, and then the witnesses.
     predicates: Vec<usize>,
     invariants: usize,
-    /// Whether a step or a property has panicked. Stateright cannot show the way there.
+    /// Whether a step or a property has panicked. Stateright cannot produce a trace to a panic.
     has_panicked: Arc<AtomicBool>,
 }
 
@@ -38,7 +39,7 @@ impl Reference {
 
 impl Model for Reference {
     type State = State;
-    /// Its position, and the state after it.
+    /// The action's index, and the state that it leads to.
     type Action = (u32, State);
 
     fn init_states(&self) -> Vec<State> {
@@ -64,7 +65,8 @@ impl Model for Reference {
             Property { expectation, name, condition }
         };
         let slots = SLOTS.into_iter().take(self.predicates.len()).enumerate();
-        // Stateright does not expand a state in which no property is left to decide.
+        // Add a property that always holds, because stateright stops expanding states once no
+        // property is left to decide.
         slots.map(property).chain([Property::always("explore", |_, _| true)]).collect()
     }
 }
@@ -81,10 +83,12 @@ fn shortest_failure(checker: &impl Checker<Reference>) -> Option<Failure> {
     (0..checker.model().invariants).filter_map(failure).min_by_key(|it: &Failure| it.2.len())
 }
 
-/// Stateright's first counterexample need not be a shortest one, so this searches again with a depth limit.
+/// Returns a shortest counterexample. Stateright's first one may not be shortest, so this repeats
+/// the search with a depth limit until it finds none shorter.
 fn shorten(reference: &Reference, mut failure: Failure) -> Failure {
     loop {
-        // A path of n actions ends at depth n + 1, and states at the target depth are not judged.
+        // A path of n actions ends at depth n + 1, and stateright does not check states at the
+        // target depth.
         let builder = reference.clone().checker().target_max_depth(failure.2.len() + 1);
         let checker = builder.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
         let Some(shorter) = shortest_failure(&checker) else { return failure };
@@ -93,11 +97,13 @@ fn shorten(reference: &Reference, mut failure: Failure) -> Failure {
 }
 
 impl Spec {
-    /// Lets stateright decide the invariants, the `sometimes` properties and the triggers, and count the states. It
-    /// reports no coverage, and keeps a time limit only on several threads.
+    /// Uses stateright to decide the invariants, the `sometimes` properties and the triggers, and
+    /// to count the states. This check reports no coverage, and enforces a time limit only when it
+    /// runs on several threads.
     ///
-    /// Stateright cannot decide liveness, deadlock or properties of steps. If all else holds, the built-in search decides those properties.
-    /// It also takes over if the model panics, has a depth limit, or has states that only hash alike.
+    /// Stateright cannot decide liveness, deadlock or step properties. If everything else holds,
+    /// the built-in search decides those. The built-in search also takes over if the model panics,
+    /// has a depth limit, or has different states with equal hashes.
     #[must_use]
     pub fn check_with_stateright(
         &self,

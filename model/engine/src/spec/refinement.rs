@@ -1,4 +1,4 @@
-//! The methods of [`Builder`] that demand the refinement of another model.
+//! The methods of [`Builder`] that require a model to refine another model.
 
 use super::checks::{Demand, Liveness};
 use super::typed::{EachStep, Rule};
@@ -12,12 +12,13 @@ impl<M> Builder<M>
 where
     M: Model<State: Hash + Debug + Send + Sync, Action: Debug> + Send + Sync + 'static,
 {
-    /// Demands that this model refines `other` under the refinement mapping `map`. Each initial state must map to an
-    /// initial state of `other`. Each step must map to a step of `other`, or leave the mapped state as it is.
+    /// Requires that this model refines `other` under the refinement mapping `map`. Each initial
+    /// state must map to an initial state of `other`. Each step must map to a step of `other`, or
+    /// leave the mapped state unchanged.
     ///
-    /// Every invariant of `other` then holds of the mapped states. That does not follow for liveness, because a
-    /// model that does nothing refines every other. So each `eventually` property `P` of `other` is checked on the
-    /// mapped states, under the name `NAME/P`.
+    /// Every invariant of `other` then holds for the mapped states. Liveness does not carry over in
+    /// the same way, because a model that does nothing refines every other model. Each `eventually`
+    /// property `P` of `other` is therefore checked on the mapped states, under the name `NAME/P`.
     pub fn refines<A>(
         self,
         name: &'static str,
@@ -30,9 +31,10 @@ where
         self.add_refinement(name, &Arc::new((other, map)))
     }
 
-    /// Demands what [`Self::refines`] does, and that every fair run maps to a run of `other` that is fair under
-    /// `fairness`. That second property is called `NAME/FAIRNESS`. Together they are `Spec => Other!Spec` in TLA+, so every
-    /// liveness property that `other` has under this fairness holds of the mapped states.
+    /// Like [`Self::refines`], but also requires that every fair run maps to a run of `other` that
+    /// is fair under `fairness`. That second property is called `NAME/FAIRNESS`. Together, the two
+    /// properties correspond to `Spec => Other!Spec` in TLA+, so every liveness property that
+    /// `other` has under this fairness holds for the mapped states.
     pub fn refines_fairly<A>(
         self,
         name: &'static str,
@@ -113,15 +115,17 @@ where
     }
 }
 
-/// The part of a refinement that [`Builder::refines_fairly`] adds.
+/// The name suffix of the property that [`Builder::refines_fairly`] adds.
 const FAIRNESS: &str = "FAIRNESS";
 
-/// The name of a liveness property of a refinement. Reports hold `&'static str`, so the name is leaked.
+/// Returns the name of a refinement's liveness property. Reports hold `&'static str`, so the name
+/// is leaked.
 fn part_of(refinement: &str, part: &str) -> &'static str {
     format!("{refinement}/{part}").leak()
 }
 
-/// The names of the liveness properties that a refinement of `other` adds, with or without its fairness.
+/// Returns the names of the liveness properties that a refinement of `other` adds. Includes the
+/// fairness property if `is_fair` is set.
 #[doc(hidden)]
 #[must_use]
 pub fn liveness_of_refinement<A: Model>(name: &str, other: &A, is_fair: bool) -> Vec<&'static str> {

@@ -1,4 +1,4 @@
-//! Takes the steps of a recorded trace in today's model, and judges where they lead.
+//! Replays a recorded trace in the current model, and checks the properties on the result.
 
 use super::checks::{DEADLOCK, Demand};
 use super::graph::{Edge, Fate, Graph, OUTSIDE};
@@ -11,14 +11,14 @@ use crate::search::panics::{EVALUATING_PROPERTIES, caught};
 use ringleader_trace::{Step, Trace};
 use stateright::Expectation;
 
-/// The position of an impossible step, and the steps that are possible there.
+/// The index of an impossible step, and the steps that were possible at that point.
 type Impossible = (usize, Vec<Step>);
 
-/// A trace that was taken again.
+/// The result of replaying a trace.
 pub(crate) struct Rerun {
-    /// The initial state in a few lines.
+    /// A description of the initial state, in a few lines.
     pub(crate) initial: Vec<String>,
-    /// The same steps, described anew.
+    /// The replayed steps, with their descriptions recomputed.
     pub(crate) trace: Trace,
     pub(crate) violated: Vec<&'static str>,
     /// Whether the trace's property is a `sometimes` property that the last state satisfies.
@@ -26,21 +26,23 @@ pub(crate) struct Rerun {
 }
 
 impl Rerun {
-    /// Whether the steps show what they were recorded for.
+    /// Returns whether the replay reproduces the violation or example that the trace recorded.
     fn is_confirmed(&self) -> bool {
         self.is_example || self.violated.contains(&&*self.trace.property)
     }
 }
 
 impl Spec {
-    /// Whether `trace` is a [lasso](Trace::lasso) of this model that closes, is fair, and violates its property.
+    /// Returns whether `trace` is a [lasso](Trace::lasso) of this model that closes, is fair, and
+    /// violates its property.
     #[must_use]
     pub fn is_refuted_by(&self, trace: &Trace) -> bool {
         self.is_liveness(&trace.property) && self.rerun(trace).is_ok_and(|it| it.is_confirmed())
     }
 
-    /// Takes the steps of a trace from every initial state that allows them, and prefers a way that violates the
-    /// trace's property. States count as equal if their hashes are, unless only their `Debug` forms show the violation.
+    /// Replays a trace from every initial state that allows it, and prefers a path that violates
+    /// the trace's property. States are first compared by hash. If that does not reproduce the
+    /// violation, the replay is repeated with states also compared by their `Debug` output.
     pub(crate) fn rerun(&self, trace: &Trace) -> Result<Rerun, Impossible> {
         let by_hash = self.rerun_in(trace, Mode::FULL);
         if by_hash.as_ref().is_ok_and(Rerun::is_confirmed) {
@@ -71,7 +73,8 @@ impl Spec {
         Ok(Rerun { initial: self.describe(&path[0].1), trace, violated, is_example })
     }
 
-    /// The properties that a state violates, and those that the step to it broke. A property that panics is left out.
+    /// Returns the properties violated by `state` or by the step that led to it. Omits any property
+    /// that panics.
     pub(super) fn violated_by(&self, transition: &Transition, state: &State) -> Vec<&'static str> {
         let fails = |predicate| caught(|| !self.model.holds(state, predicate)).unwrap_or(false);
         let invariants = self.model.named(&Expectation::Always);
@@ -86,7 +89,8 @@ impl Spec {
         violated
     }
 
-    /// The ways to take a trace's steps. Of those that meet in a state, one is kept for each initial state.
+    /// Returns the paths that match a trace's steps. If several paths from the same initial state
+    /// reach the same state, only one is kept.
     fn paths(&self, trace: &Trace, mode: Mode) -> Result<Vec<Path>, Impossible> {
         let (stem, cycle) = trace.lasso().unwrap_or((&trace.steps, &[]));
         // Earlier releases recorded the traces of an `ActorModel` in one column, under their plain names.
@@ -114,7 +118,8 @@ impl Spec {
                             == (&first, transition.broken, transition.panics, &next)
                     };
                     if !longer.iter().any(is_known) {
-                        // The last way takes the path itself, so that a long trace is not copied at each step.
+                        // Move the path into its last extension instead of cloning it, so that a
+                        // long trace is not copied at each step.
                         let mut way =
                             if left == 0 { std::mem::take(&mut path) } else { path.clone() };
                         way.push((transition, next));
@@ -130,8 +135,8 @@ impl Spec {
         Ok(paths)
     }
 
-    /// Returns the property if it is one of liveness, and the path is a fair lasso that violates it. The cycle
-    /// begins after `stem` steps.
+    /// Returns `property` if it is a liveness property and the path is a fair lasso that violates
+    /// it. The cycle begins after `stem` steps.
     pub(super) fn refutes(
         &self,
         path: &Path,
@@ -158,8 +163,8 @@ impl Spec {
         matches!(fate, Fate::Fails(_)).then_some(liveness.name)
     }
 
-    /// The graph of a lasso's states by position, in which every other step leads outside. Returns `None` if the
-    /// cycle does not close.
+    /// Builds a graph with one node for each position in a lasso. Every step that the lasso does
+    /// not take leads to `OUTSIDE`. Returns `None` if the cycle does not close.
     fn unroll(&self, path: &Path, stem: usize, mode: Mode) -> Option<Graph> {
         let count = (path.len() - 1).max(stem + 1);
         if path[path.len() - 1].1 != path[stem].1 {

@@ -1,7 +1,8 @@
-//! The check of one [`Spec`]: invariants and steps during the search, then liveness on the whole graph.
+//! Checks one [`Spec`]: invariants and step properties during the search, and then liveness on the
+//! whole graph.
 //!
-//! If the search has merged states that differ, or its counterexample does not replay, a second search follows. That one
-//! tells states apart by their `Debug` forms too.
+//! If the search merged different states, or its counterexample does not replay, a second search
+//! follows that also distinguishes states by their `Debug` output.
 
 use super::Spec;
 use super::checks::{HashTrust, Selection};
@@ -17,17 +18,19 @@ use ringleader_trace::Trace;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Begins the reason why a search with a depth limit is undecided.
+/// The prefix of the reason given when a depth limit leaves a search undecided.
 pub(crate) const CUT: &str = "the search was cut at depth ";
 
-/// Says that a search found no violation before its depth limit, and that there are deeper states.
+/// Returns the message for a search that found no violation up to its depth limit, but left deeper
+/// states unchecked.
 #[doc(hidden)]
 #[must_use]
 pub fn cut_at(depth: usize) -> String {
     format!("{CUT}{depth}: nothing is violated up to there, and nothing beyond it was checked")
 }
 
-/// Why a counterexample is not reported.
+/// Returns the message for a counterexample that is not reported because it occurs only under
+/// symmetry reduction.
 #[doc(hidden)]
 #[must_use]
 pub fn wrong_symmetry(property: &str) -> String {
@@ -40,21 +43,21 @@ pub fn wrong_symmetry(property: &str) -> String {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Settings<'a> {
-    /// Look for a violation of this property alone.
+    /// The only property to check, or `None` to check all properties.
     pub property: Option<&'a str>,
-    /// How many threads explore. The default is 1. With more, runs may report different counterexamples, each as
-    /// short as any to its property.
+    /// The number of threads. The default is 1. With more threads, different runs may report
+    /// different counterexamples, but each is a shortest one for its property.
     pub threads: usize,
     /// Whether to use the model's symmetry, if it has one. The default is true.
     pub symmetry: bool,
-    /// How long fingerprints are. The default is 64 bits.
+    /// The width of state fingerprints. The default is 64 bits.
     pub width: Width,
-    /// Visit no state beyond this depth. An initial state has the depth 1. If deeper states exist and nothing is
-    /// violated, the search is undecided.
+    /// The maximum depth of a visited state. An initial state has depth 1. If deeper states exist
+    /// and nothing is violated, the search is undecided.
     pub depth_max: Option<usize>,
-    /// Whether all states are told apart by their `Debug` forms as well as by their `Hash`.
+    /// Whether states are distinguished by their `Debug` output as well as by their `Hash`.
     pub(crate) by_debug: bool,
-    /// The properties that are not judged.
+    /// The properties to skip.
     pub(crate) ignored: &'a [&'static str],
     /// Whether `property` is a `sometimes` property, whose first example counts as its violation.
     pub(crate) is_example: bool,
@@ -79,17 +82,17 @@ impl Default for Settings<'_> {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Outcome {
-    /// Distinct states.
+    /// The number of distinct states.
     pub states: usize,
-    /// Steps between them.
+    /// The number of transitions between states.
     pub transitions: usize,
-    /// The number of states on the longest shortest path.
+    /// The depth of the deepest state, measured in states along a shortest path.
     pub depth: usize,
     /// The verdict.
     pub ending: Ending,
-    /// How often each kind of action was taken, and how many steps left the boundary if any did. Then,
-    /// how many states satisfy each `sometimes` property, and the
-    /// trigger of each property that has one.
+    /// The coverage counts by name. First come the number of times each kind of action was taken
+    /// and, if any, the number of steps that left the boundary. Then come the numbers of states
+    /// that satisfy each `sometimes` property and each trigger.
     pub coverage: Vec<(&'static str, u64)>,
     /// What the verdict assumes or leaves out, besides the model's bounds.
     pub notes: Vec<String>,
@@ -103,26 +106,27 @@ pub enum Ending {
     Holds,
     /// A property fails.
     Violated {
-        /// Its name.
+        /// The name of the property.
         property: &'static str,
-        /// A shortest path to a state that violates it or to a trap, or a [lasso](Trace::lasso).
+        /// A shortest path to a violating state or to a trap, or a [lasso](Trace::lasso).
         trace: Trace,
     },
     /// Nothing fails, but some `sometimes` properties hold in no state, or some properties were not exercised.
     Vacuous {
-        /// Their names.
+        /// The names of those properties.
         missing: Vec<&'static str>,
     },
     /// The caller stopped the search.
     Stopped,
-    /// No violation was found, but the search cannot vouch for the properties.
+    /// No violation was found, but the search cannot confirm that the properties hold.
     Undecided {
-        /// What was not judged, and why.
+        /// A description of what was not checked, and why.
         why: String,
     },
 }
 
-/// The bytes are damaged, or were saved by a search of another model or with other settings.
+/// The error for saved bytes that are corrupt, or that come from a search of another model or with
+/// other settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ResumeError;
@@ -138,27 +142,28 @@ impl std::error::Error for ResumeError {}
 /// A search that can be stopped, continued, and [saved](Search::save).
 pub struct Search<'s> {
     first: Levels<'s>,
-    /// The search that tells states apart by `Debug`, once that has begun.
+    /// The second search, which distinguishes states by `Debug`, if it has started.
     second: Option<Levels<'s>>,
 }
 
 type Levels<'s> = levels::Search<Values<'s>>;
-/// Gets the progress and the bytes in use, and may stop a search.
+/// A callback that receives the progress and the memory use in bytes, and returns false to stop the
+/// search.
 type Proceed<'p> = &'p mut dyn FnMut(Progress, usize) -> bool;
 
 /// The result of [`Spec::search_within`].
 pub(crate) struct Limited {
     pub(crate) outcome: Outcome,
-    /// The limit that stopped the search.
+    /// The resource that ran out, if a limit stopped the search.
     pub(crate) out_of: Option<Resource>,
-    /// The wall time, including that of earlier processes.
+    /// The wall time, including the time before the search was resumed from a checkpoint.
     pub(crate) elapsed: Duration,
     pub(crate) bytes_max: usize,
 }
 
 impl Spec {
-    /// Explores the model. With `property`, looks for a violation of that one alone. `proceed` is
-    /// told the number of states and the depth now and then, and may stop the search.
+    /// Explores the model. If `property` is given, checks only that property. `proceed` is called
+    /// periodically with the number of states and the depth, and returns false to stop the search.
     pub fn check(
         &self,
         property: Option<&str>,
@@ -168,7 +173,7 @@ impl Spec {
         self.search(Settings { property, threads, ..Settings::default() }).run(proceed)
     }
 
-    /// A search that has visited the initial states.
+    /// Starts a search, and returns it once it has visited the initial states.
     #[must_use]
     pub fn search(&self, settings: Settings<'_>) -> Search<'_> {
         let mut search =
@@ -177,7 +182,8 @@ impl Spec {
         Search { first: search, second: None }
     }
 
-    /// Searches within limits, from and to a checkpoint. A second search keeps the limits, but has no checkpoint.
+    /// Searches within the limits in `how`, resuming from and saving to its checkpoint. If a second
+    /// search is needed, it observes the same limits but is not checkpointed.
     pub(crate) fn search_within(
         &self,
         settings: Settings<'_>,
@@ -204,26 +210,28 @@ impl Spec {
 }
 
 impl<'s> Search<'s> {
-    /// Searches until there is a verdict, or until `proceed` returns false. It is told the number of states and
-    /// the depth now and then. A search that was stopped continues with the next call.
+    /// Searches until there is a verdict, or until `proceed` returns false. `proceed` is called
+    /// periodically with the number of states and the depth. A stopped search continues with the
+    /// next call.
     pub fn run(&mut self, proceed: &mut dyn FnMut(usize, usize) -> bool) -> Outcome {
         let proceed = &mut |now: Progress, _| proceed(whole(now.states), now.depth);
         let has_ended = self.first.run(proceed);
         self.conclude(has_ended, proceed)
     }
 
-    /// The progress so far, for [`Self::resume`]. The format may change with any release.
+    /// Serializes the progress so far, for [`Self::resume`]. The format may change with any
+    /// release.
     #[must_use]
     pub fn save(&self) -> Vec<u8> {
         checkpoint::to_bytes(&self.first, &self.identity())
     }
 
-    /// Replaces the progress by what [`Self::save`] returned. The rules of the model must not have changed since:
-    /// of the states that were visited before, only a sample is judged again.
+    /// Restores the progress that [`Self::save`] returned. The model's rules must not have changed
+    /// in the meantime, because only a sample of the previously visited states is checked again.
     ///
     /// # Errors
     ///
-    /// If the bytes are damaged or belong to another search. This one is then unchanged.
+    /// If the bytes are corrupt or belong to another search. `self` is then unchanged.
     pub fn resume(&mut self, saved: &[u8]) -> Result<(), ResumeError> {
         let mut search = self.anew(self.first.space.mode);
         checkpoint::from_bytes(&mut search, &self.identity(), saved).ok_or(ResumeError)?;
@@ -238,25 +246,26 @@ impl<'s> Search<'s> {
         format!("{:?}", (spec.name, &spec.bounds, mode.symmetry, mode.width, depth_max, properties))
     }
 
-    /// A search for the same properties that has visited nothing.
+    /// Creates an empty search for the same properties.
     fn anew(&self, mode: Mode) -> Levels<'s> {
         let Values { spec, selection, depth_max, .. } = &self.first.space;
         let space = Values::new(spec, selection.clone(), mode, *depth_max);
         levels::Search::new(space, self.first.threads(), mode.width)
     }
 
-    /// Whether the search has met states that differ although they hash alike.
+    /// Returns whether the search has found different states with equal hashes.
     pub(super) fn has_merged(&self) -> bool {
         !self.first.space.ledger().samples.merges.is_empty()
     }
 
-    /// Turns the end of the first search into an outcome, with a second search if the first cannot be trusted.
+    /// Converts the result of the first search into an outcome. Runs a second search if the first
+    /// cannot be trusted.
     fn conclude(&mut self, has_ended: bool, proceed: Proceed<'_>) -> Outcome {
         if !has_ended {
             return outcome(&self.first, Ending::Stopped);
         }
         let (space, states) = (&self.first.space, whole(self.first.progress().states));
-        // A `Hash` that leaves out a harmless counter can make the second search endless.
+        // Cap the second search, which can be endless if `Hash` omits a harmless counter.
         let states_max = states.saturating_mul(10).max(200_000);
         let is_trusted = space.spec.checks.hash != HashTrust::Sampled && !space.mode.by_debug;
         let finding = space.finding(&space.ledger(), self.first.is_cut());
@@ -275,7 +284,8 @@ impl<'s> Search<'s> {
         if unconfirmed.is_none() && difference.is_none() {
             return outcome(&self.first, ending);
         }
-        // Without a sign of merged states, a counterexample that does not replay is the fault of the symmetry.
+        // If no merged states were detected, a counterexample that does not replay must come from a
+        // wrong symmetry.
         let blames_symmetry = is_wrong && space.mode.symmetry && difference.is_none();
         let symmetry = space.mode.symmetry && !blames_symmetry;
         let mode = Mode { by_debug: !is_trusted, symmetry, ..space.mode };
@@ -301,7 +311,7 @@ impl<'s> Search<'s> {
             Some(Ending::Holds | Ending::Vacuous { .. }) if blames_symmetry => {
                 return outcome(second, ending);
             }
-            // The count stays that of the first search, because a program may have pinned it.
+            // Report the state count of the first search, because a program may have pinned it.
             Some(Ending::Holds) if !is_wrong && matches!(ending, Ending::Holds) => (
                 outcome(&self.first, ending),
                 "a second search that tells them apart by `Debug` has the same verdict".to_owned(),
@@ -320,7 +330,7 @@ impl<'s> Search<'s> {
     }
 }
 
-/// The ending of a finished search that no other search will follow.
+/// Returns the ending of a finished search, when no further search will follow.
 fn ending_of(search: &Levels<'_>) -> Ending {
     let space = &search.space;
     let finding = space.finding(&space.ledger(), search.is_cut());
@@ -332,11 +342,12 @@ fn ending_of(search: &Levels<'_>) -> Ending {
     }
 }
 
-/// The note of a search that has not compared all the states that share a fingerprint.
+/// The note for a search that compared only a sample of the states that share a fingerprint.
 const SAMPLED: &str =
     "assumes that states with the same `Hash` are equal; a sample of them was compared";
 
-/// The note of a search that has compared them all. A field can still be missing from both.
+/// The note for a search that compared all states that share a fingerprint. A field can still be
+/// missing from both `Hash` and `Debug`.
 const COMPARED: &str =
     "assumes that states with the same `Hash` and the same `Debug` form are equal";
 
@@ -391,7 +402,8 @@ impl Values<'_> {
         kinds.into_iter().chain(witnesses).collect()
     }
 
-    /// If the search has merged states that differ, says in what, and whether a property or a step tells them apart.
+    /// If the search merged different states, returns a description of their difference and whether
+    /// a property or a step distinguishes them.
     fn merged_states(&self) -> Option<(String, bool)> {
         let ledger = self.ledger();
         let state = |(from, action)| {
@@ -408,7 +420,7 @@ impl Values<'_> {
         Some((difference(&pair), is_harmful))
     }
 
-    /// The ending of a search whose counterexample does not replay.
+    /// Returns the undecided ending for a search whose counterexample does not replay.
     fn blame(&self, property: &str) -> Ending {
         let why = if self.mode.symmetry {
             wrong_symmetry(property)
@@ -422,7 +434,8 @@ impl Values<'_> {
     }
 }
 
-/// Counts are kept in 64 bits; no search visits more states than there are addresses.
+/// Converts a 64-bit count to `usize`. The count fits, because no search visits more states than
+/// there are addresses.
 fn whole(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }

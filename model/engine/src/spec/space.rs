@@ -1,4 +1,4 @@
-//! A [`Spec`] as a space of the search. Its waiting states are the model's own values.
+//! Adapts a [`Spec`] to the search loop. The frontier holds the model's own state values.
 //!
 //! A visited state costs its fingerprint and its [trail](super::trails). Edges are kept only for a liveness property.
 
@@ -20,20 +20,21 @@ use crate::search::sieve::Visited;
 use rustc_hash::FxHashMap;
 use std::sync::{Mutex, MutexGuard};
 
-/// A chunk is closed once it has so many states.
+/// The number of states at which a chunk is closed.
 const CHUNK: usize = 128;
-/// Successors that are looked up together.
+/// The number of successors that are collected before they are looked up in the visited set.
 const BATCH: usize = 512;
-/// How many visited states a resumed search judges again, with the paths to them.
+/// The number of visited states that a resumed search checks again, along with the paths to them.
 const SAMPLES: usize = 1_000;
 
-/// One check of a [`Spec`].
+/// The state space for one check of a [`Spec`].
 pub(super) struct Values<'s> {
     pub(super) spec: &'s Spec,
     pub(super) selection: Selection,
     pub(super) mode: Mode,
     pub(super) depth_max: Option<usize>,
-    /// `None` if the states that share a fingerprint need no comparison.
+    /// Selects the states to compare by `Debug` output. `None` if states that share a fingerprint
+    /// need not be compared.
     sampler: Option<Sampler>,
     ledger: Mutex<Ledger>,
 }
@@ -53,9 +54,9 @@ impl Waiting for Chunk {
 
 /// A state whose successors are in a worker's batch.
 struct Parent {
-    /// `None` stands for the origin of the initial states.
+    /// The state's number, or `None` if the successors are the initial states.
     number: Option<u32>,
-    /// Where its transitions end.
+    /// The end index of this state's transitions in the batch.
     end: usize,
     /// See [`Ledger::marks`].
     marks: [u64; 2],
@@ -67,7 +68,7 @@ pub(super) struct Worker {
     found: Found,
     /// The new states that do not fill a chunk yet.
     open: Chunk,
-    /// What this worker has counted since it last reported to the ledger.
+    /// The counts that this worker has not yet added to the shared `Ledger`.
     kinds: FxHashMap<Kind, u64>,
     witnessed: Vec<u64>,
 }
@@ -101,7 +102,8 @@ impl<'s> Values<'s> {
         visit.stop();
     }
 
-    /// Evaluates properties in the state with this number. A panic among them is reported, and gives the default.
+    /// Runs `judge`, which evaluates properties in state `number`. If it panics, reports the panic
+    /// and returns the default value.
     fn guarded<T: Default>(
         &self,
         number: u32,
@@ -119,7 +121,7 @@ impl<'s> Values<'s> {
         })
     }
 
-    /// The property that a step violates, if it panics or breaks a rule.
+    /// Returns the property that a step violates, if the step panics or breaks a step property.
     fn broken_by(&self, transition: &Transition) -> Option<&'static str> {
         match transition.panics {
             Some(culprit) => self.selection.blame(culprit),
@@ -128,7 +130,8 @@ impl<'s> Values<'s> {
         }
     }
 
-    /// Reports the first step of a batch that violates a property. A step beyond the depth limit only cuts the search.
+    /// Reports the first step of a batch that violates a property. If that step lies beyond the
+    /// depth limit, only marks the search as cut.
     fn judge_steps(
         &self,
         parents: &[Parent],
@@ -147,7 +150,7 @@ impl<'s> Values<'s> {
         self.report(Violation { property, from, action: Some(transitions[at].action) }, visit);
     }
 
-    /// Compares some states of a batch with the earlier states of their fingerprints.
+    /// Compares a sample of the batch's states with earlier states that had the same fingerprint.
     fn sample(&self, origins: &[(Option<u32>, &Transition)], states: &dyn Pile) {
         let Some(sampler) = &self.sampler else { return };
         let mut digests = Vec::new();
@@ -198,7 +201,8 @@ impl<'s> Values<'s> {
         marks
     }
 
-    /// Looks the batch up, and judges and keeps the states that are new.
+    /// Looks up the batch in the visited set. Checks the new states, and adds them to the next
+    /// level.
     fn settle(&self, worker: &mut Worker, visit: &mut Visit<'_, Chunk>) {
         let Worker { batch, parents, found, open, kinds, witnessed } = worker;
         let (mut origins, mut first) = (Vec::with_capacity(batch.transitions.len()), 0);
@@ -220,7 +224,8 @@ impl<'s> Values<'s> {
             }
         }
         self.sample(&origins, &*batch.states);
-        // An edge needs the number of its target. So for a graph, no other thread may see a state before it has one.
+        // An edge needs the number of its target. When building a graph, lock first, so that no
+        // other thread sees a state as visited before it has a number.
         let has_graph = !self.selection.liveness.is_empty();
         let early = has_graph.then(|| self.ledger());
         let fresh = visit.sift(found);
@@ -293,8 +298,8 @@ impl<'s> Values<'s> {
         invariants.iter().find(|it| self.holds(state, it.0) == *is_example).map(|it| it.1)
     }
 
-    /// Whether a saved search can have taken these transitions: it knows their targets, and has not overlooked
-    /// a violation there.
+    /// Checks that these transitions are consistent with a saved search: their targets are in the
+    /// visited set, and they contain no violation that the search missed.
     fn agrees(&self, ledger: &Ledger, out: &Successors, visited: &Visited) -> bool {
         let is_good = |state| self.selection.invariants.iter().all(|it| self.holds(state, it.0));
         let within = out.transitions.iter().filter_map(|it| Some((it.to?, it.broken)));
@@ -304,8 +309,9 @@ impl<'s> Values<'s> {
         })
     }
 
-    /// Makes the waiting states again, by taking the steps that lead to them. The same build may run the model with
-    /// other parameters, so the initial states, these paths and the paths to a sample of states are judged again.
+    /// Rebuilds the frontier by replaying the steps that lead to its states. The same build may be
+    /// running the model with different parameters, so this also rechecks the initial states, the
+    /// replayed paths, and the paths to a sample of visited states.
     fn rebuild(
         &self,
         ledger: &Ledger,
@@ -321,7 +327,7 @@ impl<'s> Values<'s> {
         for (number, trail) in trails.iter().enumerate().rev() {
             is_needed[trail.parent as usize] |= is_needed[number];
         }
-        // Each state lies alone in a pile, from which it can be moved to its chunk.
+        // Keep each state in a `Pile` of its own, so that it can be moved to its chunk later.
         let mut states = FxHashMap::<u32, (Box<dyn Pile>, u32)>::default();
         let mut out = model.buffer();
         for (number, trail) in (0..).zip(&trails).filter(|it| is_needed[it.0 as usize]) {
@@ -446,7 +452,7 @@ impl Space for Values<'_> {
     }
 }
 
-/// Whether none of a state's transitions is a reliable step.
+/// Returns whether none of a state's transitions is a reliable step.
 pub(super) fn is_stuck(transitions: &[Transition]) -> bool {
     !transitions.iter().any(|it| it.is_reliable)
 }

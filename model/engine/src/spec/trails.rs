@@ -1,26 +1,29 @@
-//! For each visited state, the step that first reached it, in about two bytes.
+//! Records the step that first reached each visited state (its *trail*), in about two bytes per
+//! state.
 //!
-//! States are numbered in the order of their discovery, so a state's parent is usually that of the state before it,
-//! or the next one. Each entry therefore holds the difference between the two parents.
+//! States are numbered in order of discovery, so consecutive states usually have the same parent or
+//! consecutive parents. Each entry therefore stores only the difference from the previous entry's
+//! parent.
 
 use crate::search::packed::{put_number, take_number};
 
-/// So many entries share one offset. A look-up decodes at most that many.
+/// The number of entries that share one offset. A lookup decodes at most this many entries.
 const BLOCK: u32 = 64;
 
 /// How a state was first reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Trail {
-    /// An initial state is its own parent.
+    /// The number of the previous state. An initial state is its own parent.
     pub(super) parent: u32,
-    /// The position of the action that leads here from the parent, or that of an initial state.
+    /// The index of the action that leads here from the parent. For an initial state, its index
+    /// among the initial states.
     pub(super) action: u32,
 }
 
 #[derive(Default)]
 pub(super) struct Trails {
     bytes: Vec<u8>,
-    /// Where each block begins.
+    /// The start offset of each block in `bytes`.
     offsets: Vec<usize>,
     count: u32,
     last_parent: u32,
@@ -56,7 +59,8 @@ impl Trails {
         self.offsets.iter().flat_map(|&offset| self.block(offset)).collect()
     }
 
-    /// The position of an initial state, followed by the actions that lead from there to `state`.
+    /// Returns the index of an initial state, followed by the actions that lead from there to
+    /// `state`.
     pub(super) fn path(&self, mut state: u32) -> Vec<u32> {
         let mut path = Vec::new();
         loop {

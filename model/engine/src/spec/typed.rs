@@ -16,14 +16,14 @@ use std::sync::Arc;
 pub(super) trait Value: Any + Debug + Send + Sync {}
 impl<T: Any + Debug + Send + Sync> Value for T {}
 
-/// States of one model, side by side in memory.
+/// A type-erased vector of one model's states.
 pub(super) trait Pile: Any + Send + Sync {
     fn get(&self, at: usize) -> &dyn Value;
-    /// Moves the states at the ascending positions `kept` to `other`, and drops the rest.
+    /// Moves the states at the indexes `kept`, which must be ascending, to `other`. Drops the rest.
     fn move_to(&mut self, kept: &[usize], other: &mut dyn Pile);
-    /// Takes all states out.
+    /// Removes all states, and returns each in its own `Arc`.
     fn share(&mut self) -> Vec<Arc<dyn Value>>;
-    /// The memory of the states, without what they own on the heap.
+    /// Returns the memory that the states use, excluding their heap allocations.
     fn bytes(&self) -> usize;
 }
 
@@ -60,7 +60,7 @@ fn typed<T: Value>(state: &dyn Value) -> &T {
     (state as &dyn Any).downcast_ref().expect("a state of this model")
 }
 
-/// What a search wants computed with each step.
+/// Options that select what to compute for each step.
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "the switches are independent")]
 pub(super) struct Mode {
@@ -73,13 +73,13 @@ pub(super) struct Mode {
     pub(super) fairness: bool,
     /// Whether [`Transition::is_change`] is needed.
     pub(super) changes: bool,
-    /// The [`Rule`]s to judge, one bit each.
+    /// The bit mask of the [`Rule`]s to check.
     pub(super) rules: u64,
     pub(super) width: Width,
 }
 
 impl Mode {
-    /// Tells all states apart, and judges nothing.
+    /// Uses no symmetry reduction, and computes neither fairness nor step properties.
     pub(super) const PLAIN: Self = Self {
         symmetry: false,
         by_debug: false,
@@ -89,17 +89,17 @@ impl Mode {
         rules: 0,
         width: Width::Wide,
     };
-    /// Tells all states apart, and judges everything.
+    /// Uses no symmetry reduction, and computes fairness and all step properties.
     pub(super) const FULL: Self =
         Self { fairness: true, changes: true, rules: u64::MAX, ..Self::PLAIN };
 }
 
-/// Stands in the place of an action for the listing of a state's actions, which can panic too.
+/// A pseudo action index that stands for listing a state's actions, which can panic too.
 pub(super) const LISTING: u32 = u32::MAX - 1;
-/// Stands in the place of an action for the evaluation of a state's properties.
+/// A pseudo action index that stands for evaluating a state's properties.
 pub(super) const JUDGING: u32 = u32::MAX - 2;
 
-/// The code that panics in a step.
+/// The code that caused a panic during a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Culprit {
     Model,
@@ -109,38 +109,44 @@ pub(super) enum Culprit {
 /// A step to a state, or the choice of an initial state.
 #[derive(Clone, Copy)]
 pub(super) struct Transition {
-    /// Its position in [`Model::actions`], or among the initial states.
+    /// The index of the action in [`Model::actions`], or of the initial state among the initial
+    /// states.
     pub(super) action: u32,
-    /// The number of its initial state if the model keeps those apart, and otherwise 0.
+    /// The index of the run's initial state, if the model separates its initial states.
+    /// Otherwise 0.
     pub(super) start: u32,
     pub(super) kind: Kind,
     pub(super) is_reliable: bool,
     pub(super) is_change: bool,
     pub(super) fairness: Fairness,
     pub(super) panics: Option<Culprit>,
-    /// `None` outside the model's boundary, and if the step panics.
+    /// The fingerprint of the target. `None` if the target is outside the model's boundary or the
+    /// step panics.
     pub(super) to: Option<Fingerprint>,
-    /// The rules that it puts to the test, and those that it breaks.
+    /// The bit mask of the rules that this step exercises. `broken` is the mask of the rules that
+    /// it violates.
     pub(super) tested: u64,
     pub(super) broken: u64,
 }
 
-/// Receives transitions, and the states of those that stay within the boundary.
+/// A buffer of transitions, and of the target states that are within the boundary.
 pub(super) struct Successors {
     pub(super) transitions: Vec<Transition>,
     pub(super) states: Box<dyn Pile>,
-    /// The action that is being taken, and whose code is running. After a panic, these say where it happened.
+    /// The action being taken, and whether model or property code is running. After a panic, this
+    /// identifies where the panic happened.
     pub(super) cursor: (u32, Culprit),
 }
 
-/// What the search needs from a model.
+/// The type-erased interface through which the search uses a model.
 pub(super) trait Dynamic: Send + Sync {
     fn pile(&self) -> Box<dyn Pile>;
     fn start(&self, mode: Mode, out: &mut Successors);
-    /// Takes the actions of a state from the position `first` on.
+    /// Takes the actions of a state, starting at index `first`.
     fn expand(&self, state: &dyn Value, start: u32, mode: Mode, first: u32, out: &mut Successors);
     fn holds(&self, state: &dyn Value, predicate: usize) -> bool;
-    /// The names of the actions whose positions are `wanted`. Plain names come from [`Model::format_action`] alone.
+    /// Describes the actions whose indexes satisfy `wanted` as trace steps. If `is_plain` is set,
+    /// uses only [`Model::format_action`].
     fn steps(&self, state: &dyn Value, wanted: &dyn Fn(u32) -> bool, is_plain: bool) -> Vec<Step>;
     /// See [`Rule::abstract_steps`].
     fn abstract_steps(
@@ -150,12 +156,13 @@ pub(super) trait Dynamic: Send + Sync {
         next: Option<&dyn Value>,
         each: EachStep<'_>,
     );
-    /// The state in the words of the catalog entry, if that has any.
+    /// Describes a state with the spec's `describe` function, if it has one.
     fn describe(&self, state: &dyn Value) -> Option<String>;
-    /// What a rule sees of a state, if it judges something other than the state itself.
+    /// Formats the abstract state to which a refinement rule maps `state`. Returns `None` for any
+    /// other rule.
     fn project(&self, state: &dyn Value, rule: usize) -> Option<String>;
     fn representative(&self, state: &dyn Value) -> Option<Arc<dyn Value>>;
-    /// The wide fingerprint of a state's representative.
+    /// Returns the wide fingerprint of a state's representative.
     fn class(&self, state: &dyn Value, start: u32) -> Fingerprint;
 }
 
@@ -164,7 +171,7 @@ type Action<M> = <M as Model>::Action;
 pub(super) type Predicate<M> = Box<dyn Fn(&M, &State<M>) -> bool + Send + Sync>;
 type Judge<M> = Box<dyn Fn(&M, &State<M>, &Action<M>, &State<M>) -> Option<bool> + Send + Sync>;
 type Project<M> = Box<dyn Fn(&M, &State<M>) -> String + Send + Sync>;
-/// Receives an action of an abstract model with its class.
+/// A callback that receives an action of an abstract model and its fairness class.
 pub(super) type EachStep<'e> = &'e mut dyn FnMut(Fairness, &dyn Debug);
 type AbstractSteps<M> = Box<dyn Fn(&M, &State<M>, Option<&State<M>>, EachStep<'_>) + Send + Sync>;
 type Classify<M> = Box<dyn Fn(&Action<M>) -> Fairness + Send + Sync>;
@@ -175,26 +182,29 @@ pub(super) type Narrate<M> = fn(&M, &State<M>, &Action<M>) -> Step;
 
 /// A property of steps.
 pub(super) struct Rule<M: Model> {
-    /// Whether a step that changes the state obeys the rule, or `None` if the step does not put it to the test.
+    /// Returns whether a state-changing step obeys the rule, or `None` if the step does not
+    /// exercise the rule.
     pub(super) judge: Judge<M>,
-    /// What each initial state must satisfy.
+    /// A predicate that each initial state must satisfy.
     pub(super) initially: Option<Predicate<M>>,
     pub(super) project: Option<Project<M>>,
-    /// Lists the actions of the refined model that change the image of a state. If a second state is given, it lists
-    /// only those that lead to the image of the second.
+    /// Lists the actions of the abstract model that change the mapped form of a state. If a second
+    /// state is given, lists only the actions that lead to the mapped form of that state.
     pub(super) abstract_steps: Option<AbstractSteps<M>>,
 }
 
-/// A model with the functions that its catalog entry adds.
+/// A model together with the functions that its spec adds.
 pub(super) struct Typed<M: Model> {
     pub(super) model: M,
-    /// Predicates are numbered: first the conditions of the model's properties, and then those of the entry.
+    /// The conditions of the model's own properties. Predicate indexes count these first, and then
+    /// the spec's `predicates`.
     conditions: Vec<Condition<M>>,
     predicates: Vec<Predicate<M>>,
     pub(super) rules: Vec<Rule<M>>,
     pub(super) place: fn(&M::Action) -> (u8, Option<u8>),
     pub(super) narrate: Option<Narrate<M>>,
-    /// The number of actors, if the model is an `ActorModel` whose entry does not place its steps.
+    /// The number of actors, if the model is an `ActorModel` and its spec does not assign steps to
+    /// nodes itself.
     pub(super) actors: Option<u8>,
     pub(super) reliable: fn(&M::Action) -> bool,
     pub(super) fairness: Option<Classify<M>>,
@@ -221,7 +231,7 @@ impl<M: Model> Typed<M> {
         }
     }
 
-    /// Returns the number by which [`Dynamic::holds`] knows the predicate.
+    /// Registers a predicate, and returns the index to pass to [`Dynamic::holds`].
     pub(super) fn register(&mut self, predicate: Predicate<M>) -> usize {
         self.predicates.push(predicate);
         self.conditions.len() + self.predicates.len() - 1
@@ -233,7 +243,7 @@ impl<M: Model> Typed<M> {
         actions
     }
 
-    /// The rules that `mode` selects, each with its bit.
+    /// Returns the rules that `mode` selects, each with its bit.
     fn rules(&self, mode: Mode) -> impl Iterator<Item = (u64, &Rule<M>)> {
         let numbered = self.rules.iter().enumerate().map(|(number, rule)| (1 << number, rule));
         numbered.filter(move |(bit, _)| mode.rules & bit != 0)
@@ -241,7 +251,8 @@ impl<M: Model> Typed<M> {
 }
 
 impl<M: Model<State: Hash + Debug>> Typed<M> {
-    /// Under symmetry the search keeps the state itself, so that a trace needs no renaming.
+    /// Returns a state's fingerprint. Under symmetry this is the fingerprint of the representative,
+    /// but the search keeps the state itself, so that traces need no renaming.
     fn fingerprint(&self, state: &M::State, start: u32, mode: Mode) -> Fingerprint {
         let representative = self.representative.filter(|_| mode.symmetry).map(|it| it(state));
         let state = representative.as_ref().unwrap_or(state);

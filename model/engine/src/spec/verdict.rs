@@ -11,27 +11,30 @@ use crate::search::panics::caught;
 use rustc_hash::FxHashSet;
 use std::collections::VecDeque;
 
-/// The search for a way out of a trap visits at most so many states beyond the model's boundary.
+/// The maximum number of states to visit when looking beyond the model's boundary for a way out of
+/// a trap.
 const BEYOND_MAX: usize = 20_000;
 
-/// What a search believes to have found.
+/// The preliminary result of a search, before any counterexample is replayed.
 pub(super) enum Finding {
     Violation(Claim),
-    /// No property fails. The ending says whether that means anything.
+    /// No property fails. The ending says whether the properties hold, or the check is vacuous or
+    /// undecided.
     Other(Ending),
 }
 
 /// A counterexample that has not been replayed yet.
 pub(super) struct Claim {
     pub(super) property: &'static str,
-    /// The position of an initial state, and those of the actions.
+    /// The index of an initial state, followed by the indexes of the actions.
     positions: Vec<u32>,
     /// For a lasso, the number of steps before its cycle.
     stem: Option<usize>,
 }
 
 impl Values<'_> {
-    /// The finding once a property is violated or every state is visited. With `is_cut`, the depth limit has hidden states.
+    /// Returns the finding of a search that has found a violation or visited every state. `is_cut`
+    /// says whether the depth limit excluded any states.
     pub(super) fn finding(&self, ledger: &Ledger, is_cut: bool) -> Finding {
         if let Some(Violation { property, from, action }) = ledger.violation {
             return Finding::Violation(Claim {
@@ -67,8 +70,9 @@ impl Values<'_> {
         )
     }
 
-    /// Decides a liveness property. Unless it is violated, returns `None` if it demands nothing, and otherwise whether
-    /// the explored states suffice to show that it holds.
+    /// Decides a liveness property. Returns `Err` with a counterexample if the property is
+    /// violated, and `Ok(None)` if it is vacuous. Otherwise returns whether the explored states
+    /// suffice to show that it holds.
     fn decide(
         &self,
         ledger: &Ledger,
@@ -90,7 +94,8 @@ impl Values<'_> {
                 let Some(trap) = graph.trap(&is_from, &is_to).map(claim) else {
                     return Ok(Some(true));
                 };
-                // The goal may lie beyond a step that leaves the bounds. If it does, only a trap without such a step counts.
+                // The goal may be reachable through a step that leaves the bounds. In that case,
+                // report only a trap from which no such step can be reached.
                 let is_open = graph.states().any(|it| graph.leaves(it));
                 if !is_open || !is_cut && !self.leads_out_to_the_goal(&trap, liveness) {
                     return Err(trap);
@@ -120,8 +125,9 @@ impl Values<'_> {
         }
     }
 
-    /// Takes the steps of a claim without symmetry, and returns the violation if it occurs. With `by_debug`, states that
-    /// only hash alike count as different. The search for a way out of a trap gives up after `states_max` states.
+    /// Replays a claim without symmetry, and returns the violation if it occurs. If `by_debug` is
+    /// set, states with equal hashes but different `Debug` output count as different. The search
+    /// for a way out of a trap gives up after `states_max` states.
     pub(super) fn replay(
         &self,
         claim: &Claim,
@@ -148,13 +154,14 @@ impl Values<'_> {
         Some(Ending::Violated { property, trace })
     }
 
-    /// Whether the last state of a path is judged, and no reliable steps lead from it to the goal.
+    /// Returns whether the goal applies to the last state of a path, and cannot be reached from
+    /// there by reliable steps.
     fn is_trap(&self, path: &Path, goal: &Liveness, mode: Mode, states_max: usize) -> bool {
         let (model, last) = (&self.spec.model, &path[path.len() - 1].1);
         if goal.from.is_some_and(|it| !model.holds(last, it)) || model.holds(last, goal.to) {
             return false;
         }
-        // Without a sign that states were merged, the graph of the search already is the unreduced one.
+        // Without symmetry or merged states, the search already explored the unreduced graph.
         if !self.mode.symmetry && self.ledger().samples.merges.is_empty() {
             return true;
         }
@@ -163,7 +170,8 @@ impl Values<'_> {
             == Some(false)
     }
 
-    /// Whether a short search beyond the model's boundary finds a way from a trap to its goal.
+    /// Returns whether a limited search beyond the model's boundary finds a path from a trap to its
+    /// goal.
     fn leads_out_to_the_goal(&self, trap: &Claim, goal: &Liveness) -> bool {
         let Some((_, last)) =
             self.spec.follow(&trap.positions, Mode::PLAIN).and_then(|mut it| it.pop())
@@ -174,7 +182,8 @@ impl Values<'_> {
             == Some(true)
     }
 
-    /// Whether reliable steps lead from a state to the goal. Returns `None` if so many states do not settle that.
+    /// Returns whether reliable steps lead from a state to the goal, or `None` if that is still
+    /// unknown after `states_max` states.
     fn reaches(
         &self,
         from: &State,

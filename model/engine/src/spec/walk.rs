@@ -1,4 +1,5 @@
-//! Random walks through a [`Spec`], without symmetry: to look for violations, and to test the model's symmetry.
+//! Random walks through a [`Spec`] without symmetry reduction. They look for violations, and test
+//! the model's symmetry.
 
 use super::checks::Selection;
 use super::narrate::Path;
@@ -9,14 +10,15 @@ use crate::search::random::Random;
 use ringleader_trace::Trace;
 use std::collections::BTreeSet;
 
-/// How many states the test of a symmetry samples, and the longest walk that it takes.
+/// The number of states that the symmetry test samples. `SAMPLE_STEPS_MAX` limits the length of
+/// each of its walks.
 const SAMPLES: usize = 2_000;
 const SAMPLE_STEPS_MAX: usize = 100;
 
 /// A random run.
 pub(crate) struct Walk {
     path: Path,
-    /// The properties that its last state or its last step violates.
+    /// The properties that the last state or the last step violates.
     pub(crate) violated: Vec<&'static str>,
 }
 
@@ -27,8 +29,8 @@ impl Walk {
 }
 
 impl Spec {
-    /// Walks until a property is violated, no step changes the state, or `steps_max` are taken. Returns `None` if
-    /// the model has no initial state.
+    /// Walks until a property is violated, no step changes the state, or `steps_max` steps have
+    /// been taken. Returns `None` if the model has no initial state.
     pub(crate) fn walk(&self, random: &mut Random, steps_max: usize) -> Option<Walk> {
         let mut pick =
             |mut all: Vec<_>| (!all.is_empty()).then(|| all.swap_remove(random.below(all.len())));
@@ -59,7 +61,8 @@ impl Spec {
         depth_max: Option<usize>,
     ) -> Option<String> {
         let (mut random, mut sampled) = (Random::new(1), 0);
-        // A violation beyond the depth limit would be no fault of the symmetry.
+        // Stay within the depth limit, because a violation beyond it would not show that the
+        // symmetry is wrong.
         let steps_max =
             depth_max.map_or(SAMPLE_STEPS_MAX, |it| SAMPLE_STEPS_MAX.min(it.saturating_sub(1)));
         while sampled < SAMPLES {
@@ -101,13 +104,15 @@ impl Spec {
             let moves = self.model.transitions(state, mode).transitions.into_iter();
             moves.map(|it| (it.broken, it.to)).filter(|it| *it != (0, Some(own))).collect()
         };
-        // A representative need not be the same for all symmetric states. Such states still unfold alike.
+        // Symmetric states need not all have the same representative. If the successors' classes
+        // differ, compare how the two states behave over two steps instead.
         let is_alike = classes(one) == classes(other)
             || self.unfolding(selection, one, 2) == self.unfolding(selection, other, 2);
         (!is_alike).then_some("a step")
     }
 
-    /// A hash of all that can be seen from a state within `depth` steps, whatever the order of its actions.
+    /// Hashes everything that is observable from a state within `depth` steps, regardless of the
+    /// order of its actions.
     fn unfolding(&self, selection: &Selection, state: &State, depth: usize) -> Fingerprint {
         let holds: Vec<_> =
             selection.predicates().iter().map(|it| self.model.holds(state, it.0)).collect();

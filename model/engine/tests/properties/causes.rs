@@ -1,4 +1,5 @@
-//! Every verdict leads to its cause: a panic has a trace, and a depth limit is named.
+//! Tests that every verdict points to its cause: a panic comes with a trace, and a depth limit is
+//! named in the report.
 
 use crate::search::verdict;
 use ringleader_engine::check::{Listed, specs};
@@ -10,7 +11,7 @@ use ringleader_engine::{Model, Spec};
 #[derive(Default)]
 pub(crate) struct Walk {
     end: u32,
-    /// The count at which the step panics, and the one at which the listing of the actions does.
+    /// The count at which `next_state` panics, and the count at which `actions` panics.
     traps: [Option<u32>; 2],
 }
 
@@ -41,7 +42,8 @@ pub(crate) fn panicking(traps: [Option<u32>; 2]) -> Builder<Walk> {
     Spec::new("walk", "", Walk { end: 9, traps }).always("ANY", |_, _| true)
 }
 
-/// The violated property, the number of steps, and the last step with its first note. A replay must agree.
+/// Checks a spec, and summarizes the violated property, the number of steps, and the last step with
+/// its first note. Asserts that a replay gives the same result.
 fn cause(spec: &Spec, property: Option<&str>) -> String {
     let ending = spec.check(property, 2, &mut |_, _| true).ending;
     let Ending::Violated { property, trace } = ending else { panic!("{ending:?}") };

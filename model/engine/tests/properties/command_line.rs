@@ -1,4 +1,4 @@
-//! The options of `check` on a catalog of one's own.
+//! Tests the options of `check` on a user-defined catalog.
 
 use crate::causes::{panicking, walk};
 use clap::{FromArgMatches, Subcommand};
@@ -19,12 +19,12 @@ impl Scratch {
         Self(path)
     }
 
-    /// Runs `check`, which writes its traces here.
+    /// Runs `check` with this directory as the destination for traces.
     fn check(&self, catalog: &cli::Catalog, options: &[&str]) -> Result<ExitCode, String> {
         run(catalog, &[&["check", "--traces", self.0.to_str().unwrap()], options].concat())
     }
 
-    /// The property and the length of the trace in each file.
+    /// Returns the property and the length of the trace in each file.
     fn traces(&self) -> Vec<(String, usize)> {
         let read = |path: &Path| Trace::from_json(&std::fs::read_to_string(path).unwrap()).unwrap();
         let traces = std::fs::read_dir(&self.0).unwrap().map(|it| read(&it.unwrap().path()));

@@ -1,4 +1,4 @@
-//! A check that has judged nothing, or has relied on a false claim, is undecided.
+//! Tests that a check is undecided if it checked nothing or relied on a false declaration.
 
 use crate::causes::walk;
 use crate::search::{grid, verdict};

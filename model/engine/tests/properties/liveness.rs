@@ -1,4 +1,5 @@
-//! The search for fair cycles agrees with brute force on random graphs, and takes existing models as they are.
+//! Tests that the search for fair cycles agrees with brute force on random graphs, and accepts
+//! existing models unchanged.
 
 use ringleader_engine::search::fingerprint::{Width, of_value};
 use ringleader_engine::spec::{Ending, Fairness, Spec};
@@ -9,19 +10,20 @@ use std::borrow::Cow;
 
 const STATES: u8 = 5;
 const EDGES: u8 = 10;
-/// Class 0 is unfair, 1 and 2 are weakly fair, and the others strongly.
+/// The number of fairness classes. Class 0 is unfair, classes 1 and 2 are weakly fair, and the
+/// others are strongly fair.
 const CLASSES: u8 = 5;
 
 #[derive(Clone, Copy, Debug)]
 struct Edge {
     number: u8,
     from: u8,
-    /// [`STATES`] is outside the boundary.
+    /// The target state. The value [`STATES`] means outside the boundary.
     to: u8,
     class: u8,
 }
 
-/// State 0 is the initial one. Sets of states are bit masks.
+/// A random graph whose initial state is 0. Sets of states are bit masks.
 #[derive(Clone, Debug)]
 struct Random {
     edges: Vec<Edge>,
@@ -94,7 +96,8 @@ impl Random {
             .build()
     }
 
-    /// The states of `within` that `edges` lead to from `from`, without leaving it.
+    /// Returns the states that are reachable from the set `from` along `edges`, without leaving the
+    /// set `within`.
     fn reach(edges: &[Edge], from: u8, within: u8) -> u8 {
         let step = |set, _| {
             edges.iter().filter(|it| has(set, it.from)).fold(set, |set, it| set | 1 << it.to)
@@ -103,7 +106,8 @@ impl Random {
         (0..STATES).fold(from & within, step)
     }
 
-    /// Whether a run is fair that visits `states` and takes `taken` again and again: the definition.
+    /// Returns whether a run that visits `states` and takes `taken` infinitely often is fair,
+    /// directly from the definition of fairness.
     fn is_fair(&self, states: u8, taken: &[Edge]) -> bool {
         (1..CLASSES).all(|class| {
             let moves = |it: &Edge| it.class == class && it.from != it.to;
@@ -114,13 +118,15 @@ impl Random {
         })
     }
 
-    /// Tries every state in which a run could stop, and every set of edges that it could repeat.
-    /// The run must stay in `pending`, and visit a state of `recurring` again and again.
+    /// Returns whether some fair run stays in `pending` and visits a state of `recurring`
+    /// infinitely often. Tries every state in which a run could stop, and every set of edges that
+    /// it could repeat.
     fn has_fair_run(&self, pending: u8, recurring: u8) -> bool {
         self.has_fair_run_that(pending, &|states, _| states & recurring != 0)
     }
 
-    /// The same for any condition on the states and the edges that the run repeats.
+    /// Like `has_fair_run`, but with an arbitrary condition on the states and edges that the run
+    /// repeats.
     fn has_fair_run_that(&self, pending: u8, is_wanted: &dyn Fn(u8, &[Edge]) -> bool) -> bool {
         let all = (1 << STATES) - 1;
         let repeats = |set: u16| {
@@ -137,13 +143,15 @@ impl Random {
             || (1..1 << EDGES).any(repeats)
     }
 
-    /// The states that a run reaches from a reachable state of `begins`, without meeting one of `goals`.
+    /// Returns the states that a run can reach from a reachable state in `begins` without passing
+    /// through a state in `goals`.
     fn pending(&self, begins: u8, goals: u8) -> u8 {
         let all = (1 << STATES) - 1;
         Self::reach(&self.edges, Self::reach(&self.edges, 1, all) & begins, all & !goals)
     }
 
-    /// Checks a lasso against the definition, and returns the length of its cycle.
+    /// Checks that a lasso is a fair counterexample according to the definition, and returns the
+    /// length of its cycle.
     fn confirm(&self, trace: &Trace, is_eventually: bool) -> usize {
         let (stem, cycle) = trace.lasso().unwrap();
         let edge = |step: &ringleader_trace::Step| self.edges[step.what.parse::<usize>().unwrap()];
@@ -213,11 +221,13 @@ fn eventually_always_agrees_with_brute_force_on_random_graphs() {
 }
 
 impl Random {
-    /// Whether a run that repeats `taken` among `states` neglects a class of the same graph with other classes.
+    /// Returns whether a run that repeats `taken` among `states` is unfair in the abstract model,
+    /// which is the same graph with different fairness classes.
     fn is_abstractly_unfair(&self, states: u8, taken: &[Edge]) -> bool {
         let other = |it: &Edge| Edge { class: it.number % CLASSES, ..*it };
         let edges: Vec<_> = self.edges.iter().map(other).collect();
-        // The mapping sees only states, so a step stands for every edge with the same ends.
+        // The refinement mapping sees only states, so a step counts as taking every edge with the
+        // same endpoints.
         let is_taken = |it: &&Edge| taken.iter().any(|own| (own.from, own.to) == (it.from, it.to));
         let taken: Vec<_> = edges.iter().filter(is_taken).copied().collect();
         !Self { edges, ..*self }.is_fair(states, &taken)
@@ -253,7 +263,8 @@ fn the_fairness_of_a_refined_model_agrees_with_brute_force_on_random_graphs() {
     assert!(refuted > 100 && kept > 100, "{refuted}, {kept}");
 }
 
-/// A ring of four states, with an exit to the goal from state 1 in this class.
+/// Returns a ring of four states, with an edge from state 1 to the goal in the fairness class
+/// `exit`.
 fn ring(exit: u8) -> Spec {
     let edge = |number, from, to, class| Edge { number, from, to, class };
     let edges = (0..4).map(|it| edge(it, it, (it + 1) % 4, 1)).chain([edge(4, 1, 4, exit)]);
@@ -283,7 +294,7 @@ struct Polite;
 
 impl Actor for Polite {
     type Msg = &'static str;
-    /// Whether it has gone through the door.
+    /// Whether the actor has gone through the door.
     type State = bool;
     type Timer = ();
     type Random = ();

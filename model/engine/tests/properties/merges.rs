@@ -1,4 +1,4 @@
-//! States that only hash alike are not taken for one.
+//! Tests that different states with equal hashes are not merged.
 
 use crate::search::verdict;
 use ringleader_engine::check::Listed;
@@ -57,7 +57,8 @@ fn adjacent_sets_of_stateright_are_told_apart() {
     assert_eq!(Tests::generate(&Jobs, 10).unwrap().states(), 2);
 }
 
-/// Flips a bit, and counts the flips up to `end` in a field that its `Hash` leaves out.
+/// A model that flips a bit, and counts the flips up to `end` in a field that the state's `Hash`
+/// omits.
 struct Flips {
     end: u32,
 }

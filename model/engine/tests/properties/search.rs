@@ -1,4 +1,5 @@
-//! The search agrees with stateright, and finds violations, traps and unreached properties.
+//! Tests that the search agrees with stateright, and finds violations, traps and unreached
+//! properties.
 
 use crate::liveness;
 use ringleader_engine::search::fingerprint::Width;
@@ -52,7 +53,7 @@ pub(crate) fn grid(side: u8) -> Builder<Grid> {
     Spec::new("grid", "", Grid { side, is_even: false })
 }
 
-/// The violated property and the length of its counterexample.
+/// Returns the violated property and the length of its counterexample.
 fn violation(builder: Builder<Grid>) -> Option<(&'static str, usize)> {
     let ending = builder.build().check(None, 2, &mut |_, _| true).ending;
     let Ending::Violated { property, trace } = ending else { return None };
@@ -91,7 +92,7 @@ fn a_property_that_never_holds_makes_the_model_vacuous() {
     assert!(matches!(ending, Ending::Vacuous { missing } if missing == ["the third column"]));
 }
 
-/// The verdict in words. Both engines must agree on it.
+/// Returns the verdict as text, and asserts that both engines agree on it.
 pub(crate) fn verdict(spec: &Spec, property: Option<&str>) -> String {
     let mut settings = Settings::default();
     settings.property = property;

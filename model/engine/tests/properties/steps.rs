@@ -1,4 +1,4 @@
-//! Deadlock, properties of steps and of each process, and refinement.
+//! Tests deadlock detection, step properties, per-process properties and refinement.
 
 use crate::search::{Move, grid, verdict};
 use ringleader_engine::check::{Listed, specs};
@@ -7,7 +7,7 @@ use ringleader_engine::spec::{Builder, DEADLOCK, Ending};
 use ringleader_engine::trace::{Trace, diagram};
 use ringleader_engine::{Model, Spec};
 
-/// Two processes take two locks, in these orders, and then release both.
+/// Two processes that each take two locks in the given order, and then release both.
 struct Locks([[usize; 2]; 2]);
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -29,7 +29,7 @@ impl Model for Locks {
         actions.extend([0, 1]);
     }
 
-    /// A process that must wait has no step, and one that is done takes a step that changes nothing.
+    /// A blocked process has no step. A finished process takes a step that changes nothing.
     fn next_state(&self, state: &State, process: usize) -> Option<State> {
         let mut next = state.clone();
         match self.0[process].get(state.steps[process]) {
@@ -47,7 +47,7 @@ fn locks(second: [usize; 2]) -> Builder<Locks> {
     Spec::new("locks", "", Locks([[0, 1], second]))
 }
 
-/// The counterexample, which a replay must confirm.
+/// Returns the spec's counterexample, and asserts that a replay confirms it.
 fn counterexample(spec: &Spec) -> Trace {
     let ending = spec.check(None, 1, &mut |_, _| true).ending;
     let Ending::Violated { property, trace } = ending else { panic!("{ending:?}") };

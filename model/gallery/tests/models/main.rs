@@ -1,4 +1,5 @@
-//! The gallery finds what its papers report, and one line gives it the whole command line.
+//! Tests that the gallery's models find what their papers report, and that `main!` gives the
+//! gallery the whole command line.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -15,7 +16,7 @@ use tempfile::TempDir;
 
 const GALLERY: &str = env!("CARGO_BIN_EXE_gallery");
 
-/// Runs the program in a directory, demands an exit code, and returns all output.
+/// Runs the program in a directory, asserts its exit code, and returns all its output.
 #[track_caller]
 fn gallery(directory: &TempDir, arguments: &str, code: i32) -> String {
     let output =

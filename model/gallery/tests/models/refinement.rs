@@ -1,4 +1,5 @@
-//! The gallery's two-phase commit refines `proofs/two_phase.proof`. `docs/guide/proofs.md` explains this test.
+//! Tests that the gallery's two-phase commit refines `proofs/two_phase.proof`.
+//! `docs/guide/proofs.md` explains this test.
 
 use ringleader_engine::Model;
 use ringleader_gallery::two_phase::{Action, TwoPhase};

@@ -1,12 +1,14 @@
-//! Tests, on random runs, the claims by which a world merges states. A false claim would hide states from the
-//! search, so a check that finds one is undecided.
+//! Uses random runs to test the assumptions under which a world merges states. A false assumption
+//! would hide states from the search, so a check that finds one is undecided.
 //!
-//! * **`rebase`.** Beside each machine runs a *plain* copy, whose clock and I/O numbers are never moved back. It must
-//!   have the same effects, allow the same requests and, once it is rebased, have the same state.
-//! * **Symmetry.** A state under other names must satisfy the same properties, and have the same successors under
-//!   those names.
-//! * **Equality.** Nodes and messages that are equal must have the same `Debug` form.
-//! * **Forgetting.** A forgotten message must have no effect: see [`forgetting`].
+//! * **`rebase`.** Each machine runs alongside a *plain* copy, whose clock and I/O numbers are
+//!   never moved back. The copy must have the same effects, allow the same requests and, once it is
+//!   rebased, have the same state.
+//! * **Symmetry.** A state with renamed nodes must satisfy the same properties, and have the same
+//!   successors under that renaming.
+//! * **Equality.** Nodes and messages that are equal must have the same `Debug` output.
+//! * **Forgetting.** A message that the world drops as obsolete must have no effect: see
+//!   [`forgetting`].
 
 use super::forgetting;
 use crate::report::replay::Run;
@@ -27,15 +29,17 @@ use std::fmt::Debug;
 
 const WALKS: usize = 60;
 const STEPS: usize = 60;
-/// See [`repeat`].
+/// The number of consecutive walks without a new step after which the audit stops. See [`repeat`].
 pub(super) const STALE_WALKS_MAX: usize = 6;
-/// The symmetry is tested in one of so many states, because the test takes every step twice.
+/// The symmetry is tested in only one of this many states, because the test takes every step twice.
 const SYMMETRY_EVERY: usize = 6;
-/// What the clock of a plain copy shows at a start. A deadline that `recover` sets then differs at once.
+/// The initial clock value of a plain copy. It is nonzero, so that a deadline set by `recover`
+/// immediately differs between the copies.
 const FIRST_TICK: u64 = 1_000;
-/// The requests are also compared after these times without a step, because a timeout may be longer than a walk.
+/// The idle times, in ticks, after which the allowed requests are also compared. A timeout may be
+/// longer than a whole walk.
 const WAITS: [u64; 4] = [1, 10, 1_000, 1 << 30];
-/// How to write a timeout that survives `rebase`.
+/// Advice on how to write a timeout that stays correct after `rebase`.
 const ADVICE: &str =
     "a rebased time stops at 0, so store deadlines and test them with `now() >= deadline`";
 
@@ -46,8 +50,9 @@ pub(crate) enum Equality {
     Assumed,
 }
 
-/// Makes a verdict that found no violation undecided, if the samples show a false claim. That includes an incomplete
-/// search, because a time that is never rebased can be the reason why the search has no end.
+/// Runs the audit on a verdict without a violation, and makes the verdict undecided if the audit
+/// finds a false assumption. An incomplete search is audited too, because a time that is never
+/// rebased may be the reason why the search does not end.
 pub(crate) fn confirm<P: Protocol>(
     verdict: Verdict,
     world: &dyn Fn() -> World<P>,
@@ -56,7 +61,8 @@ pub(crate) fn confirm<P: Protocol>(
     let doubt = match verdict {
         Verdict::Holds | Verdict::Vacuous { .. } => doubt(&world(), equality),
         Verdict::Unusable { .. } if !verdict.is_cut() => None,
-        // A run may go further than such a search, and what it meets there is beyond the verdict.
+        // A random run may go further than this partial search did. Ignore its panics, which lie
+        // outside the scope of the verdict.
         Verdict::Incomplete { .. } | Verdict::Unusable { .. } => {
             caught(|| doubt(&world(), equality)).ok().flatten()
         }
@@ -65,10 +71,11 @@ pub(crate) fn confirm<P: Protocol>(
     doubt.map_or(verdict, |why| Verdict::undecided(&why))
 }
 
-/// Describes a false claim, if the samples show one.
+/// Runs the audit, and describes the first false assumption that it finds.
 pub(crate) fn doubt<P: Protocol>(world: &World<P>, equality: Equality) -> Option<String> {
     let mut random = Random::new(1);
-    // With clocks, a step that was taken before may show something new, because the plain copies are at another time.
+    // With clocks, take all the walks. A repeated step may still reveal a problem, because the
+    // plain copies are at a different time.
     let stale_walks_max =
         if world.protocol().clocks() == Clocks::Off { STALE_WALKS_MAX } else { WALKS };
     let walks = repeat(stale_walks_max, &mut |taken| walk(world, equality, taken, &mut random));
@@ -78,7 +85,8 @@ pub(crate) fn doubt<P: Protocol>(world: &World<P>, equality: Equality) -> Option
 /// The steps that the walks have taken.
 pub(super) type Taken = FxHashSet<(State, Action)>;
 
-/// Takes the walks. In a small world, they end once `stale_walks_max` of them in a row have taken no new step.
+/// Takes up to `WALKS` walks. Stops early once `stale_walks_max` consecutive walks have taken no
+/// new step, as happens in a small world.
 pub(super) fn repeat(
     stale_walks_max: usize,
     walk: &mut dyn FnMut(&mut Taken) -> Result<(), String>,
@@ -144,7 +152,7 @@ fn walk<P: Protocol>(
     Ok(())
 }
 
-/// Takes one step of the world on the twins of its nodes.
+/// Applies one step of the world to the `Twins` of its nodes.
 fn take<P: Protocol>(
     world: &World<P>,
     twins: &mut [Twins<P>],
@@ -164,7 +172,8 @@ fn take<P: Protocol>(
         }
         twins[at].follow(protocol, calls)?;
     }
-    // A host or a reduction may have changed a machine between its calls.
+    // The host or a reduction may have changed a machine between calls. If so, restart both copies
+    // from that machine.
     for (twins, node) in twins.iter_mut().zip(kept) {
         if twins.rebased != node.machine {
             *twins = Twins::new(node);
@@ -173,7 +182,8 @@ fn take<P: Protocol>(
     Ok(())
 }
 
-/// Fails if the world keeps a value in the place of another that is equal, but prints differently.
+/// Returns an error if the value that the world kept equals the value that a step made, but has
+/// different `Debug` output.
 fn test_equality<T: PartialEq + Debug>(made: &T, kept: &T) -> Result<(), String> {
     if made != kept || Digest::of(made) == Digest::of(kept) {
         return Ok(());
@@ -185,8 +195,8 @@ fn test_equality<T: PartialEq + Debug>(made: &T, kept: &T) -> Result<(), String>
     ))
 }
 
-/// Picks an action. It prefers one that changes the state, but a step that changes nothing here may still change a
-/// plain copy.
+/// Picks a random action, and returns it with the next state. Prefers an action that changes the
+/// state, but sometimes picks one that does not, because it may still change a plain copy.
 pub(super) fn choose<P: Protocol>(
     world: &World<P>,
     state: &State,
@@ -210,13 +220,15 @@ pub(super) fn choose<P: Protocol>(
 /// Two copies of one node's machine that get the same inputs.
 struct Twins<P: Protocol> {
     id: ReplicaId,
-    /// This one is rebased whenever the world's machine is.
+    /// The copy that is rebased whenever the world's machine is.
     rebased: P::Machine,
     plain: P::Machine,
-    /// How far the plain copy's clock and I/O numbers are ahead.
+    /// How far the plain copy's clock is ahead of the rebased copy's. `io` is the same offset for
+    /// I/O numbers.
     time: Tick,
     io: IoNumber,
-    /// A machine that has halted need not rebase any more, so the copies are not compared until it restarts.
+    /// Whether the machine has halted. A halted machine need not rebase, so the copies are not
+    /// compared until it restarts.
     has_halted: bool,
 }
 
@@ -275,8 +287,9 @@ impl<P: Protocol> Twins<P> {
         self.compare("state", &own, &plain)
     }
 
-    /// Compares the requests that the copies allow, each at its own time. The search makes only those of the rebased
-    /// copy, so no step would show a request that the plain copy alone allows.
+    /// Compares the requests that the two copies allow, each at its own time. The search makes only
+    /// the rebased copy's requests, so stepping alone would never reveal a request that only the
+    /// plain copy allows.
     fn compare_requests(
         &self,
         protocol: &P,
@@ -287,7 +300,8 @@ impl<P: Protocol> Twins<P> {
             _ if self.has_halted => return Ok(()),
             Clocks::Off => return Ok(()),
             Clocks::Free { .. } => &WAITS,
-            // Time passes only until a timer is due.
+            // With prompt clocks, time advances only until the next timer is due, so no waits are
+            // tested.
             Clocks::Prompt => &[],
         };
         let mut plain = self.plain.clone();

@@ -7,14 +7,14 @@ use crate::world::protocol::Protocol;
 use crate::world::{Bounds, State, World};
 use ringleader_trace::Trace;
 
-/// Why a counterexample is not reported.
+/// The reason why a counterexample could not be confirmed.
 pub(crate) enum Doubt {
-    /// It does not occur once the nodes keep their names.
+    /// The counterexample does not occur without symmetry reduction.
     Symmetry,
     Other(String),
 }
 
-/// Replays the counterexample to an invariant, and returns it as the replay tells it.
+/// Replays a counterexample to an invariant, and returns the trace of the replay.
 pub(crate) fn invariant<P: Protocol>(world: &World<P>, trace: &Trace) -> Result<Trace, Doubt> {
     let is_bad = |world: &World<P>, state: &State| {
         violated(world, state).is_ok_and(|it| it.contains(&&*trace.property))
@@ -22,11 +22,12 @@ pub(crate) fn invariant<P: Protocol>(world: &World<P>, trace: &Trace) -> Result<
     counterexample(world, trace, &is_bad, &is_bad)
 }
 
-/// Whether a state of a world shows the violation.
+/// A predicate that checks whether a state of a world shows the violation.
 type IsBad<'b, P> = &'b dyn Fn(&World<P>, &State) -> bool;
 
-/// Replays a counterexample three times: without symmetry, also without forgetting, and beside machines that are never
-/// rebased. `is_bad` judges the last state of the first replay, and `stays_bad` that of the second.
+/// Replays a counterexample three times: without symmetry, without symmetry or forgetting, and
+/// alongside machines that are never rebased. The last state of the first replay must satisfy
+/// `is_bad`, and that of the second must satisfy `stays_bad`.
 pub(crate) fn counterexample<P: Protocol>(
     world: &World<P>,
     trace: &Trace,

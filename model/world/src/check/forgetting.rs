@@ -1,8 +1,10 @@
-//! Tests, on random runs, the claim that a forgotten message can have no further effect.
+//! Uses random runs to test the assumption that a *forgotten* message, one that the world has
+//! dropped as obsolete, can have no further effect.
 //!
-//! A run keeps every message that its world has forgotten, and delivers some of them in each later state. Such a delivery
-//! must leave its receiver and the history as they are, or as a few deliveries of the world's own messages would. What the
-//! receiver sends in reply joins the forgotten messages.
+//! A run keeps every message that its world has forgotten, and delivers some of them in each later
+//! state. Such a delivery must either leave the receiver and the history unchanged, or have the
+//! same result as a few deliveries of messages that the world still has. Any replies are added to
+//! the forgotten messages.
 
 use super::audit::{STALE_WALKS_MAX, Taken, choose, repeat};
 use crate::report::counterexample::tell;
@@ -17,14 +19,16 @@ use rustc_hash::FxHashSet;
 use stateright::Model;
 
 const STEPS: usize = 80;
-/// In each state, so many of the older forgotten messages are tried, besides those that the last step forgot.
+/// The number of older forgotten messages to try in each state, in addition to those that the last
+/// step forgot.
 const OLDER_TRIED: usize = 3;
-/// So many steps of the world may stand for one forgotten message: a request, its write, and the reply.
+/// The maximum number of world steps that may reproduce the effect of one forgotten message: a
+/// request, its write, and the reply.
 const DETOUR_MAX: usize = 3;
-/// Longer than any timeout of a model.
+/// A duration longer than any timeout in a model.
 const LONG_AFTER: Tick = Tick(1 << 20);
 
-/// Returns an error that names a forgotten message which still has an effect, if the samples show one.
+/// Returns an error if the random runs find a forgotten message that still has an effect.
 pub(super) fn test<P: Protocol>(world: &World<P>, random: &mut Random) -> Result<(), String> {
     if !world.bounds().collect {
         return Ok(());
@@ -40,7 +44,7 @@ pub(super) fn test<P: Protocol>(world: &World<P>, random: &mut Random) -> Result
 struct Walk<'w, P: Protocol> {
     world: &'w World<P>,
     state: State,
-    /// The deliveries that only a world which forgets nothing would offer.
+    /// The deliveries of all messages that the world has forgotten in this run.
     forgotten: Vec<Action>,
 }
 
@@ -73,7 +77,7 @@ impl<P: Protocol> Walk<'_, P> {
         Ok(())
     }
 
-    /// The deliveries of the messages that a node has sent.
+    /// Returns a delivery action for each message that node `id` has sent.
     fn deliveries(&self, id: u8, out: Outbox<P>) -> Vec<Action> {
         out.sends
             .into_iter()
@@ -81,7 +85,7 @@ impl<P: Protocol> Walk<'_, P> {
             .collect()
     }
 
-    /// The deliveries of the messages that an action sends in the present state.
+    /// Returns a delivery action for each message that `action` sends in the current state.
     fn sent_by(&self, action: &Action) -> Vec<Action> {
         let Self { world, state, .. } = self;
         let Some((id, what)) = world.stimulus(state, action) else { return Vec::new() };
@@ -89,7 +93,7 @@ impl<P: Protocol> Walk<'_, P> {
         self.deliveries(id.0, node.after(world.protocol(), &what, world.fsync_of(state, action)).1)
     }
 
-    /// Keeps those of these deliveries that the present state lacks.
+    /// Records as forgotten each of these deliveries that the current state does not offer.
     fn note_forgotten(&mut self, deliveries: Vec<Action>) {
         let left: Vec<_> = self.world.arrivals(&self.state).collect();
         for delivery in deliveries {
@@ -102,8 +106,8 @@ impl<P: Protocol> Walk<'_, P> {
         }
     }
 
-    /// Whether the protocol says that a message does change its receiver, but in no way that matters. A few steps cannot
-    /// test that claim.
+    /// Returns whether the protocol declares that a message changes its receiver only in ways that
+    /// do not matter. A few steps are not enough to test that claim.
     fn has_no_gist(&self, delivery: &Action) -> bool {
         let Self { world, state, .. } = self;
         let Some((to, Stimulus::Deliver { from, message })) = world.stimulus(state, delivery)
@@ -117,7 +121,8 @@ impl<P: Protocol> Walk<'_, P> {
             && protocol.gist(&message, receiver).is_none()
     }
 
-    /// Tries the delivery of a forgotten message, and stays in the present state.
+    /// Checks that delivering a forgotten message has no new effect. Does not advance the current
+    /// state.
     fn deliver(&mut self, delivery: &Action) -> Result<(), String> {
         let (Some(to), Some(next)) = (delivery.subject(), self.world.moved(&self.state, delivery))
         else {
@@ -140,8 +145,10 @@ impl<P: Protocol> Walk<'_, P> {
         ))
     }
 
-    /// The history, and a node without the messages that wait for its disk. With clocks, the node is taken long
-    /// afterwards, because a repeated message may renew a timeout, which only makes the node ignore more for a while.
+    /// Returns the parts of a state that are compared: the history, and node `id` without the
+    /// messages that wait for its disk. With clocks, the node is first advanced far into the
+    /// future. A repeated message may renew a timeout, but that only makes the node ignore more for
+    /// a while.
     fn lasting(&self, state: &State, id: u8) -> (Node<P>, &P::Ghost) {
         let (protocol, node) = (self.world.protocol(), self.world.nodes_of(state)[usize::from(id)]);
         let mut node = node.without_sends(&|_, _| true);
@@ -151,7 +158,8 @@ impl<P: Protocol> Walk<'_, P> {
         (node, self.world.ghost_of(state))
     }
 
-    /// Whether a few deliveries and writes lead from the present state to one that is wanted.
+    /// Returns whether a few deliveries and writes lead from the current state to one that
+    /// satisfies `is_wanted`.
     fn can_reach(&self, is_wanted: &dyn Fn(&State) -> bool) -> bool {
         let (mut level, mut seen, mut actions) =
             (vec![self.state.clone()], FxHashSet::default(), Vec::new());

@@ -10,8 +10,9 @@
 //! A path to the goal may not depend on a crash or a stop, or on an implicit message that no real message
 //! would deliver.
 //!
-//! One path is enough to prove reachability, so most states are settled by trying a few fair
-//! schedules. Only the rest are explored exhaustively, and only that search can report a trap.
+//! One path is enough to prove reachability, so most states are decided by trying a few fair
+//! schedules. Only the remaining states are explored exhaustively, and only that search can report
+//! a trap.
 //!
 //! Source: AG EF in CTL (Clarke & Emerson 1981), by backward reachability.
 
@@ -30,14 +31,15 @@ use stateright::Model;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// What to look for.
+/// A goal that must remain reachable.
 #[derive(Clone)]
 pub struct Goal<P: Protocol> {
-    /// The property, by name.
+    /// The name of the property.
     pub name: &'static str,
-    /// Whether a state is good.
+    /// Returns whether a state satisfies the goal.
     pub reached: fn(&World<P>, &State) -> bool,
-    /// Whether a state is within the bounds proper, and so must be able to reach a good one.
+    /// Returns whether a state is within the bounds without using their reserve, and so must be
+    /// able to reach the goal.
     pub judged: fn(&World<P>, &State) -> bool,
 }
 
@@ -48,19 +50,20 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 #[derive(Default)]
 struct Graph {
     states: Vec<State>,
-    /// Where each state was first reached from. Only the graph of the states within the bounds has them.
+    /// The state from which each state was first reached. Filled only by `explore_within`.
     parents: Vec<Option<u32>>,
-    /// `(to, from)`. Only the graph of the ways out has them.
+    /// The edges as `(to, from)`. Filled only in the search for paths to the goal.
     edges: Vec<(u32, u32)>,
     transitions: usize,
     depth: usize,
-    /// Whether the time sufficed.
+    /// Whether the exploration finished before the deadline.
     complete: bool,
-    /// Whether the depth limit has hidden a state.
+    /// Whether the depth limit has excluded a state.
     is_cut: bool,
 }
 
-/// Looks for a trap. The result is vacuous if no state is judged, or if every state is good.
+/// Looks for a trap. The result is vacuous if no state satisfies `judged`, or if every such state
+/// already satisfies the goal.
 pub fn check<P: Protocol>(
     name: &str,
     world: &World<P>,
@@ -74,8 +77,8 @@ pub fn check<P: Protocol>(
     Report { verdict, ..report }
 }
 
-/// The search of [`check`], without the guards that follow a pass. It judges no state beyond `depth_max`, but a way out
-/// of a state may be of any length.
+/// Runs the search of [`check`], without the audit that follows a pass. No state beyond `depth_max`
+/// is checked, but a path from a checked state to the goal may have any length.
 pub(crate) fn search<P: Protocol>(
     name: &str,
     world: &World<P>,
@@ -85,7 +88,8 @@ pub(crate) fn search<P: Protocol>(
 ) -> Report {
     let (started, before) = (Instant::now(), cpu_time());
     let deadline = time_limit.and_then(|limit| started.checked_add(limit));
-    // First what the bounds proper reach, then what follows once every message was lost.
+    // First explore the states within the bounds. Then explore what follows from each of them once
+    // every message is lost.
     let within = |state: &State| (goal.judged)(world, state);
     let bounded = explore_within(world, &within, (deadline, depth_max), progress);
     let mut cleared: FxHashMap<State, u32> = FxHashMap::default();
@@ -142,7 +146,7 @@ pub(crate) fn search<P: Protocol>(
     }
 }
 
-/// Explores the reliable steps from some states, as far as the good states.
+/// Explores the reliable steps from `starts`, and stops at states that satisfy the goal.
 fn explore_ways_out<P: Protocol>(
     world: &World<P>,
     goal: &Goal<P>,
@@ -156,7 +160,8 @@ fn explore_ways_out<P: Protocol>(
     explore(world, starts, &is_needed, deadline, progress)
 }
 
-/// The verdict on a trap or a halt, once its trace is replayed without the world's reductions.
+/// Replays the trace of a trap or a halt without the world's reductions, and returns the resulting
+/// verdict.
 fn replayed<P: Protocol>(
     world: &World<P>,
     goal: &Goal<P>,
@@ -164,14 +169,15 @@ fn replayed<P: Protocol>(
     trace: &Trace,
 ) -> Verdict {
     let is_trap = |named: &World<P>, state: &State| {
-        // Without symmetry, the search has already explored all that follows this state.
+        // Without symmetry, the search has already explored everything reachable from this state.
         !world.is_symmetric() || {
             let future =
                 explore_ways_out(named, goal, vec![named.judged(state.clone())], None, &mut |_| ());
             !future.states.iter().any(|it| (goal.reached)(named, it))
         }
     };
-    // All that follows a state is too much for a world that forgets nothing, so only the state itself is judged there.
+    // In a world that forgets nothing, the states reachable from here are too many to explore, so
+    // check only that this state does not satisfy the goal.
     let is_pending =
         |whole: &World<P>, state: &State| !(goal.reached)(whole, &whole.judged(state.clone()));
     let confirmed = if property == NO_HALT {
@@ -186,7 +192,8 @@ fn replayed<P: Protocol>(
     }
 }
 
-/// The verdict on a world without a trap: whether that means anything.
+/// Returns the verdict on a world without a trap. The world still fails if a node halts, and the
+/// check is vacuous if no checked state has yet to reach the goal.
 fn confirm<P: Protocol>(name: &str, world: &World<P>, goal: &Goal<P>, bounded: &Graph) -> Verdict {
     let halts = world.property_names().iter().position(|it| it.0 == NO_HALT);
     let has_halted = |state: &State| halts.is_some_and(|bit| !world.holds(state, bit));
@@ -201,7 +208,7 @@ fn confirm<P: Protocol>(name: &str, world: &World<P>, goal: &Goal<P>, bounded: &
     Verdict::Holds
 }
 
-/// Whether an action may be part of a way out.
+/// Returns whether an action may be part of a path to the goal.
 fn is_reliable<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> bool {
     let Action::Hear { from, to } = *action else {
         return !matches!(action, Action::Crash(_)) && !action.is_stop();
@@ -211,14 +218,16 @@ fn is_reliable<P: Protocol>(world: &World<P>, state: &State, action: &Action) ->
         && world.protocol().is_told(nodes[usize::from(from)], nodes[usize::from(to)])
 }
 
-/// Rounds of a schedule, and deliveries in a round: ample for an election and a few appends among
-/// five nodes, and a schedule that needs more only costs time.
+/// The maximum number of rounds in a schedule. `DELIVERIES_MAX` limits the deliveries in a round.
+/// Both are ample for an election and a few appends among five nodes. If a schedule needs more, the
+/// exhaustive search takes over, which only costs time.
 const ROUNDS_MAX: usize = 16;
 const DELIVERIES_MAX: usize = 400;
 
-/// Whether one of a few schedules leads from `state` to a good state: deliver all there is, let
-/// clients ask, and let time pass for one chosen node. Schedules from different states soon meet, so `saved` keeps the
-/// states through which one has succeeded.
+/// Returns whether one of a few fixed schedules leads from `state` to the goal. Each round of a
+/// schedule delivers all messages, and then makes a client request or lets time pass for one chosen
+/// node. Schedules from different states soon converge, so `saved` caches the states on successful
+/// schedules.
 fn is_saved_by_a_schedule<P: Protocol>(
     world: &World<P>,
     goal: &Goal<P>,
@@ -256,7 +265,8 @@ fn deliver_all<P: Protocol>(world: &World<P>, state: &mut State) {
     }
 }
 
-/// Takes the first action of a kind that changes the state.
+/// Takes the first reliable action that matches `kind` and changes the state. Returns whether there
+/// was one.
 fn take_one<P: Protocol>(
     world: &World<P>,
     state: &mut State,
@@ -271,8 +281,8 @@ fn take_one<P: Protocol>(
     true
 }
 
-/// Explores the states that are `within` the bounds, breadth first. These are most of the work, so their successors come
-/// from the engine's tables, which do not tell the actions.
+/// Explores the states that are `within` the bounds, breadth-first. This is most of the work, so it
+/// uses the engine's fast successor tables, which do not record actions.
 fn explore_within<P: Protocol>(
     world: &World<P>,
     within: &dyn Fn(&State) -> bool,
@@ -284,7 +294,7 @@ fn explore_within<P: Protocol>(
     let first = found.take_raw().remove(0);
     let (packed, state) = world.finished(&mut worker, &first);
     let mut graph = Graph { states: vec![state], parents: vec![None], ..Graph::default() };
-    // For each state that was met: whether it is in the graph.
+    // Maps each state seen so far to whether it is in the graph.
     let mut known = FxHashMap::from_iter([(first, true)]);
     let (mut open, mut reported) = (VecDeque::from([(0, 0, packed)]), Instant::now());
     while let Some((number, depth, packed)) = open.pop_front() {
@@ -320,7 +330,8 @@ fn explore_within<P: Protocol>(
     graph
 }
 
-/// Explores breadth first, one state of each that differ only in names, along the steps that it `follows`.
+/// Explores breadth-first from `starts`, taking only the steps that satisfy `follows`. States that
+/// differ only in node names are merged.
 fn explore<P: Protocol>(
     world: &World<P>,
     starts: Vec<State>,
@@ -366,7 +377,8 @@ fn explore<P: Protocol>(
     graph
 }
 
-/// Walks backward from the good states: a judged state that is not met is a trap.
+/// Searches backward from the goal states. A state in `judged` that this search does not reach is a
+/// trap.
 fn judge<P: Protocol>(
     name: &str,
     world: &World<P>,
@@ -395,7 +407,8 @@ fn judge<P: Protocol>(
             }
         }
     }
-    // The judged states come first in `future`, and in the order of their distance.
+    // The states of `judged` come first in `future`, ordered by their distance from the initial
+    // state.
     let trap = judged.iter().zip(&can_reach).find(|(_, can_reach)| !**can_reach);
     match trap {
         None => Verdict::Holds,
@@ -408,8 +421,9 @@ fn judge<P: Protocol>(
     }
 }
 
-/// The actions that lead to a state of the graph. If a rule depends on names, the world may lack a step that the tables
-/// have. The path then ends before that step, and will not replay.
+/// Returns the actions that lead to a state of the graph. If a rule depends on node names, the
+/// engine's tables may contain a step that the world does not have. The path then ends before that
+/// step, and will not replay.
 fn path_to<P: Protocol>(world: &World<P>, graph: &Graph, state: u32) -> Vec<Action> {
     let back = std::iter::successors(Some(state), |&it| graph.parents[it as usize]);
     let mut states: Vec<_> = back.map(|it| &graph.states[it as usize]).collect();

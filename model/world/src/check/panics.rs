@@ -1,7 +1,8 @@
 //! Finds the steps that lead to a panic.
 //!
-//! The fast search cannot say where it was when a machine panicked, and catching every step would slow it down. So after
-//! a panic, a plain search takes the steps again, one at a time.
+//! The fast search does not know which state it was in when a machine panicked, and catching panics
+//! at every step would slow it down. After a panic, a simple search therefore repeats the steps one
+//! at a time.
 
 use crate::report::counterexample::narrate;
 use crate::report::replay::{STARTING, panicking, replay};
@@ -21,7 +22,7 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Instant;
 
-/// The longest random walk.
+/// The maximum number of steps in one random walk.
 const STEPS_MAX: usize = 1_000;
 
 /// A panic in a state or in one of its steps.
@@ -32,7 +33,8 @@ enum Failure {
     Other(&'static str, Step),
 }
 
-/// Runs a check. If that panics, searches the world that `make` returns for a shortest path to a panic.
+/// Runs a check. If the check panics, searches the world that `make` returns for a shortest path to
+/// a panic.
 ///
 /// # Panics
 ///
@@ -49,7 +51,8 @@ pub(crate) fn explained<P: Protocol, T: From<Report>>(
     })
 }
 
-/// Searches for a panic, and replays its trace without symmetry. If that fails, searches again without symmetry.
+/// Searches for a panic, and replays its trace without symmetry. If the replay does not panic,
+/// searches again without symmetry.
 fn confirmed<P: Protocol>(name: &str, world: &World<P>) -> Option<Report> {
     let report = search(name, world)?;
     let (Verdict::Violated { property, trace }, named) = (&report.verdict, world.with_names())
@@ -64,7 +67,7 @@ fn confirmed<P: Protocol>(name: &str, world: &World<P>) -> Option<Report> {
         .or_else(|| Some(Report::empty(Verdict::undecided(&wrong_symmetry(property)))))
 }
 
-/// The successors of a state, or its first panic.
+/// Returns the successors of a state, or the first panic that occurs while computing them.
 fn expand<P: Protocol>(world: &World<P>, state: &State) -> Result<Vec<(Action, State)>, Failure> {
     let other = |property, what| move |panic| Failure::Other(property, panicking(what, &panic));
     caught(|| world.judged(state.clone()))
@@ -80,7 +83,7 @@ fn expand<P: Protocol>(world: &World<P>, state: &State) -> Result<Vec<(Action, S
     Ok(successors)
 }
 
-/// The trace of a failure after these actions.
+/// Returns the violated property and the trace for a failure that follows `actions`.
 fn told<P: Protocol>(
     name: &str,
     world: &World<P>,
@@ -99,7 +102,7 @@ fn told<P: Protocol>(
     (property, trace)
 }
 
-/// The first state, or the trace of a panic in a node's first start.
+/// Returns the initial state, or a trace of the panic if a node panics when it first starts.
 fn start<P: Protocol>(name: &str, world: &World<P>) -> Result<State, (&'static str, Trace)> {
     caught(|| world.started()).map(|it| world.representative(&it).0).map_err(|panic| {
         let (model, property, steps) =
@@ -150,11 +153,12 @@ fn search<P: Protocol>(name: &str, world: &World<P>) -> Option<Report> {
     None
 }
 
-/// Takes random walks. If they panic, takes others until one of those meets a panic.
+/// Runs `walks`. If that panics, takes slower random walks until one of them hits a panic, and
+/// returns its trace.
 ///
 /// # Panics
 ///
-/// If the walks panic, and ten times as many steps do not.
+/// If `walks` panics, but ten times as many steps of the slower walks do not reproduce a panic.
 pub(crate) fn explained_walks<P: Protocol>(
     name: &str,
     make: &dyn Fn() -> World<P>,

@@ -21,17 +21,17 @@ pub use ringleader_engine::check::{Engine, Options, Progress, Report, Resource, 
 
 /// How often progress is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
-/// How often the end of a search is looked for.
+/// How often to poll whether stateright's search has finished.
 const POLL_EVERY: Duration = Duration::from_millis(2);
 
-/// Explores a world. `make` makes it, anew for each search that is needed.
+/// Explores a world. `make` creates a fresh world for each search that is needed.
 ///
 /// The verdict is [undecided](Verdict::undecided) if the world has no property, or if random runs show that its
 /// `rebase`, its symmetry or its forgetting is wrong. A counterexample is replayed without those reductions before it is
 /// reported. A step that panics violates [`NO_PANIC`](crate::NO_PANIC).
 ///
-/// A time limit binds stateright only if it searches on several threads. No limit binds the search for the way to
-/// a violation that was found.
+/// A time limit applies to stateright only if it searches on several threads. Once a violation is
+/// found, no limit applies to the search for a path to it.
 ///
 /// # Panics
 ///
@@ -57,7 +57,7 @@ pub fn check<P: Protocol>(
     })
 }
 
-/// The search of [`check`], without the guards that follow a pass.
+/// The search of [`check`], without the audit that follows a pass.
 #[derive(Clone, Copy)]
 pub(crate) struct Search<'s> {
     pub(crate) name: &'s str,
@@ -67,7 +67,8 @@ pub(crate) struct Search<'s> {
 }
 
 impl Search<'_> {
-    /// Searches, and replays the counterexample. If that needs the symmetry, searches again without the symmetry.
+    /// Searches, and replays any counterexample. If the counterexample occurs only under symmetry
+    /// reduction, searches again without it.
     pub(crate) fn run<P: Protocol>(
         self,
         make: &dyn Fn() -> World<P>,
@@ -141,11 +142,13 @@ fn by_own_engine<P: Protocol>(
     }
 }
 
-/// Walks through a world at random: what came of it, and a walk to a state that breaks a property.
+/// Takes random walks through a world. Returns a report and, if a walk violated a property, the
+/// property's name and the trace.
 ///
 /// # Panics
 ///
-/// If the protocol panics, or if that walk occurs only because a reduction other than the symmetry is wrong.
+/// If the protocol panics, or if the violation occurs only because a reduction other than symmetry
+/// is wrong.
 pub fn random_walk<P: Protocol>(
     name: &str,
     world: &World<P>,
@@ -162,11 +165,12 @@ pub fn random_walk<P: Protocol>(
     }
 }
 
-// The name of version 0.1.0.
+// An alias for compatibility with version 0.1.0.
 pub use random_walk as roam;
 
-/// The name of a property that the engine saw fail, and the way there. The engine computes a step for one naming of the
-/// nodes only. If a rule depends on names, the world may thus lack a step, and the trace ends before it and will not replay.
+/// Converts a violation that the engine found into the property's name and a trace. The engine
+/// computes each step for only one naming of the nodes. If a rule depends on names, the world may
+/// therefore not have that step, in which case the trace ends before it and will not replay.
 fn told<P: Protocol>(
     name: &str,
     world: &World<P>,
@@ -178,7 +182,8 @@ fn told<P: Protocol>(
     (property, narrate(world, name, property, &actions))
 }
 
-/// Counts are kept in 64 bits; no search visits more states than there are addresses.
+/// Converts a 64-bit count to `usize`. The count fits, because no search visits more states than
+/// there are addresses.
 fn whole(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }
@@ -193,7 +198,7 @@ fn by_stateright<P: Protocol>(
     let started = Instant::now();
     let mut builder =
         make().checker().threads(options.threads).finish_when(HasDiscoveries::AnyFailures);
-    // One thread never looks at the limit, and so what it finds is complete.
+    // Stateright ignores the time limit on a single thread, so its search is then always complete.
     let limit = options.time_limit.filter(|_| options.threads > 1).map(|it| it.min(CENTURY));
     if let Some(limit) = limit {
         builder = builder.timeout(limit);
@@ -214,7 +219,8 @@ fn by_stateright<P: Protocol>(
     }
     let out_of_time = limit.is_some_and(|limit| started.elapsed() > limit);
     let world = checker.model();
-    // Now, for to ask about a discovery takes its steps again.
+    // Read the coverage first, because asking stateright for a discovery replays its steps, which
+    // would be counted again.
     let coverage = world.coverage();
     let verdict = match first_failure(&checker) {
         Some((property, actions)) => {
@@ -230,7 +236,7 @@ fn by_stateright<P: Protocol>(
     let states = checker.unique_state_count();
     Report {
         states,
-        // It counts the initial states among what it generated.
+        // Stateright's count of generated states includes the initial states.
         transitions: checker.state_count() - world.init_states().len(),
         depth: checker.max_depth(),
         elapsed: started.elapsed(),
@@ -242,7 +248,7 @@ fn by_stateright<P: Protocol>(
     }
 }
 
-/// The shortest counterexample among those that were found.
+/// Returns the shortest of the counterexamples that stateright found.
 fn first_failure<P: Protocol>(
     checker: &impl Checker<World<P>>,
 ) -> Option<(&'static str, Vec<Action>)> {
@@ -253,8 +259,8 @@ fn first_failure<P: Protocol>(
     paths.min_by_key(|(_, actions)| actions.len())
 }
 
-/// Looks for shorter and shorter ways to violate `property`, on one thread with a bound on the
-/// length, until there is none: stateright's first counterexample need not be the shortest.
+/// Returns a shortest counterexample to `property`. Stateright's first one may not be shortest, so
+/// this repeats the search on one thread with a depth limit until it finds none shorter.
 fn shortest<P: Protocol>(
     name: &str,
     make: &dyn Fn() -> World<P>,
@@ -275,7 +281,9 @@ fn shortest<P: Protocol>(
     }
 }
 
-/// A run in which something that should happen never did has tested nothing about it.
+/// Returns the verdict for a search without a violation. The verdict is vacuous if an expected
+/// situation, kind of step or coverage mark never occurred, because the search then tested nothing
+/// about it.
 fn judge_vacuity<P: Protocol>(
     world: &World<P>,
     seen: &dyn Fn(usize) -> bool,
@@ -298,7 +306,8 @@ fn judge_vacuity<P: Protocol>(
     }
 }
 
-/// The kinds of steps and the marks that the bounds exclude, and the marks that were hit before the first step.
+/// Returns the names that may be missing from the coverage: the kinds of steps and the marks that
+/// the bounds exclude, and the marks that were hit before the first step.
 fn excused<P: Protocol>(world: &World<P>) -> Vec<&'static str> {
     let (has_crashes, has_fsyncs) =
         (world.bounds().crashes > 0, world.bounds().fsync != Fsync::Immediate);

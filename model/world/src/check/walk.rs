@@ -8,15 +8,15 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_engine::search::random::Random;
 use stateright::Model;
 
-/// The calls of one run of so many steps, in order, each with the node whose machine was called.
-/// The same seed gives the same run.
+/// Takes a random run of up to `steps` steps, and returns its calls in order, each with the node
+/// whose machine was called. The same seed gives the same run.
 ///
-/// The world must tell states apart that differ only in names ([`crate::world::Bounds`]
-/// `symmetry` off): a machine keeps its name for the whole run.
+/// Symmetry reduction must be off (`symmetry` in [`crate::world::Bounds`]), so that each machine
+/// keeps its id for the whole run.
 ///
 /// # Panics
 ///
-/// If the world merges names.
+/// If the world uses symmetry reduction.
 pub fn walk<P: Protocol>(world: &World<P>, seed: u64, steps: usize) -> Vec<(ReplicaId, Call<P>)> {
     assert!(!world.bounds().symmetry, "in a world without names there is no one to follow");
     let protocol = world.protocol();

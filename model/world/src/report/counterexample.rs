@@ -11,16 +11,16 @@ use ringleader_trace::{Step, Trace, VERSION};
 pub use super::replay::replay;
 pub use ringleader_engine::check::{ReplayError, Replayed};
 
-/// The name of the step [`Action::Persist`].
+/// The label of an [`Action::Persist`] step in a trace.
 const PERSISTS: &str = "its oldest write is durable";
-/// Begins the note of a step that names a message and its receivers.
+/// The prefix of a step's note that lists a sent message and its receivers.
 pub(crate) const SENDS: &str = "sends to ";
 
-/// Tells a path of actions as a trace.
+/// Converts a path of actions into a trace.
 ///
-/// The explorer visits one representative of states that differ only in the names of replicas, and
-/// so names change from step to step; the trace keeps the names of the first state throughout. It also
-/// has the steps that a [`Reduction`](crate::Reduction) has joined to others, so it is a run of the world without one.
+/// Under symmetry reduction, the search renames replicas from step to step. The trace undoes this,
+/// and uses the names of the first state throughout. It also includes the steps that a
+/// [`Reduction`](crate::Reduction) merged into others, so it is a valid run of the unreduced world.
 pub fn narrate<P: Protocol>(
     world: &World<P>,
     model: &str,
@@ -29,7 +29,7 @@ pub fn narrate<P: Protocol>(
 ) -> Trace {
     let mut told = world.started();
     let (mut explored, permutation) = world.representative(&told);
-    // Renames the explorer's state into the one that is reported.
+    // The permutation that maps the search's state to the state shown in the trace.
     let mut names = world.permutations().after_undoing(0, permutation);
     let mut steps = Vec::new();
     for action in actions {
@@ -55,7 +55,8 @@ pub fn narrate<P: Protocol>(
     Trace { version: VERSION, model, nodes: world.protocol().nodes(), property, steps }
 }
 
-/// The state before a trace's first step: a line for each node, and one for each message on its way.
+/// Describes the state before a trace's first step, with a line for each node and for each message
+/// in flight.
 pub(crate) fn describe_start<P: Protocol>(world: &World<P>) -> Vec<String> {
     let (protocol, Ok(state)) = (world.protocol(), caught(|| world.started())) else {
         return Vec::new();
@@ -75,7 +76,7 @@ pub(crate) fn describe_start<P: Protocol>(world: &World<P>) -> Vec<String> {
         .collect()
 }
 
-/// One action in words, and what follows from it.
+/// Describes an action and its effects as a trace step.
 pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
     let mut step = name(world, state, action);
     let protocol = world.protocol();
@@ -84,7 +85,8 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
         Err(panic) => return Step { notes: panic.notes(), ..step },
     };
     let Some((id, stimulus)) = world.stimulus(state, action) else {
-        // Time changes every node. A protocol's own words mostly show what is left of a span, which the step implies.
+        // Time changes every node. Skip the protocol's own node descriptions, whose changes would
+        // mostly be remaining durations that the step already implies.
         for (before, after) in world.nodes_of(state).into_iter().zip(world.nodes_of(&next)) {
             let changes = changed_parts(protocol, before, after).into_iter().flatten();
             step.notes.extend(changes.map(|it| format!("node {}: {it}", before.id.0)));
@@ -95,7 +97,7 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
     let (after, out) =
         match caught(|| before.after(protocol, &stimulus, world.fsync_of(state, action))) {
             Ok(result) => result,
-            // The world skips the steps that panic.
+            // This can panic even though `moved` did not, if the world skips steps that panic.
             Err(panic) => return Step { notes: panic.notes(), ..step },
         };
     let mut sends: Vec<(Vec<u8>, String)> = Vec::new();
@@ -121,7 +123,8 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
     step
 }
 
-/// The parts of a machine that a step changed. Returns `None` if the protocol describes nodes in its own words.
+/// Returns the parts of a machine that a step changed, or `None` if the protocol has its own way of
+/// describing nodes.
 fn changed_parts<P: Protocol>(
     protocol: &P,
     before: &Node<P>,
@@ -131,7 +134,8 @@ fn changed_parts<P: Protocol>(
     (protocol.describe_node(after) == is).then(|| changes::between(&was, &is))
 }
 
-/// What an action is called. Among the actions of one state each name is unique.
+/// Returns an action as a trace step without notes. The actions of one state all have different
+/// names.
 pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
     let protocol = world.protocol();
     let step = |node: u8, from: Option<u8>, what: String| Step { node, from, what, notes: vec![] };
@@ -170,7 +174,7 @@ pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action
     }
 }
 
-/// An action in one line, with the node to which it happens.
+/// Describes an action on one line, including the node at which it happens.
 pub(crate) fn in_words<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> String {
     show(&name(world, state, action))
 }

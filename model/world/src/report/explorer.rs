@@ -8,15 +8,16 @@ use std::borrow::Borrow;
 use std::fmt::{self, Write as _};
 use std::hash::{Hash, Hasher};
 
-/// The same states and steps as the world's. The explorer asks for the name of an action without its state, and
-/// "the second timer" has none then: so each action carries its words.
+/// A model with the same states and steps as the world, in which each action carries its
+/// description. Stateright's explorer formats an action without its state, and an action such as
+/// "the second timer" cannot be described on its own.
 ///
-/// `Explorer(world).checker().serve(address)` serves it. In a world with symmetry the names of replicas change from
-/// step to step.
+/// Serve it with `Explorer(world).checker().serve(address)`. In a world with symmetry, the names of
+/// replicas change from step to step.
 pub struct Explorer<P: Protocol>(pub World<P>);
 
 impl<P: Protocol> Explorer<P> {
-    /// A line for each node, and one for each message on its way.
+    /// Describes a state, with a line for each node and for each message in flight.
     fn describe(&self, state: &State) -> String {
         let (world, mut text) = (&self.0, String::new());
         for (id, node) in world.nodes_of(state).into_iter().enumerate() {
@@ -71,8 +72,8 @@ impl<P: Protocol> Model for Explorer<P> {
     }
 }
 
-/// An [`Explorer`] whose states print as words. The browser shows the `Debug` form of a state, which for a world's own
-/// states is a list of numbers.
+/// An [`Explorer`] whose states print as readable text. The browser shows a state's `Debug` output,
+/// which for a world's own states is only a list of interned ids.
 pub(crate) struct Readable<P: Protocol>(pub(crate) Explorer<P>);
 
 /// A state with its description.

@@ -1,4 +1,4 @@
-//! Takes the steps of a trace again, by their names.
+//! Replays a trace by matching the names of its steps.
 
 use super::counterexample::{name, tell};
 use crate::world::protocol::{Kind, Protocol};
@@ -13,10 +13,10 @@ use stateright::Model;
 
 /// The only step of a trace in which a node panics when it first starts.
 pub(crate) const STARTING: &str = "the nodes start";
-/// A replay follows at most so many ways to take the same steps.
+/// The maximum number of alternative runs that a replay follows for the same steps.
 const WAYS_MAX: usize = 10_000;
 
-/// One way to take the steps of a trace. The properties of its states are not evaluated.
+/// One run that matches the steps of a trace. The properties of its states are not evaluated.
 #[derive(Clone)]
 pub(crate) struct Run {
     /// Each action, with the state before it.
@@ -30,12 +30,14 @@ pub(crate) struct Run {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Matching {
     ByName,
-    /// If no message has the name, any message on the same link may arrive. A world that forgets replaces a message by its
-    /// [gist](Protocol::gist), which a world that forgets nothing never sends.
+    /// If no message matches the step's name, any message on the same link may be delivered. A
+    /// world that forgets messages replaces some by their [gist](Protocol::gist), which never
+    /// appears in a world that forgets nothing.
     OrByLink,
 }
 
-/// The ways to take these steps. There are several if actions share a name.
+/// Returns the runs that match these steps. There are several if different actions have the same
+/// name.
 pub(crate) fn follow<P: Protocol>(
     world: &World<P>,
     steps: &[Step],
@@ -46,7 +48,7 @@ pub(crate) fn follow<P: Protocol>(
         let (mut longer, mut possible, mut seen) = (Vec::new(), Vec::new(), FxHashSet::default());
         for run in runs.into_iter().filter(|it| !it.has_panicked) {
             let mut actions = Vec::new();
-            // A state whose actions cannot be listed has none.
+            // If listing the actions panics, treat the state as having none.
             let _ = caught(|| world.actions(&run.last, &mut actions));
             actions.extend(world.can_lose_all().then_some(Action::LoseAll));
             let names: Vec<_> = actions.iter().map(|it| name(world, &run.last, it)).collect();
@@ -83,7 +85,7 @@ pub(crate) fn follow<P: Protocol>(
     Ok(runs)
 }
 
-/// The invariants that a state violates, or the panic of a property there.
+/// Returns the invariants that a state violates, or the panic if a property panics there.
 pub(crate) fn violated<P: Protocol>(
     world: &World<P>,
     state: &State,
@@ -95,16 +97,16 @@ pub(crate) fn violated<P: Protocol>(
     Ok(broken.map(|(_, (name, _))| *name).collect())
 }
 
-/// The last step of a trace whose panic is in no action.
+/// Builds the last step of a trace whose panic happens outside any action.
 pub(crate) fn panicking(what: &str, panic: &Panic) -> Step {
     Step { node: 0, from: None, what: what.to_owned(), notes: panic.notes() }
 }
 
-/// Takes the steps of a trace, one after another.
+/// Replays the steps of a trace.
 ///
 /// # Errors
 ///
-/// When a step names something that cannot happen there.
+/// If a step is not possible at its position in the trace.
 pub fn replay<P: Protocol>(world: &World<P>, trace: &Trace) -> Result<Replayed, ReplayError> {
     let replayed = |steps, violated| Replayed { trace: Trace { steps, ..trace.clone() }, violated };
     if let Err(panic) = caught(|| world.started()) {

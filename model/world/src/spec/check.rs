@@ -1,4 +1,4 @@
-//! Checks a [`WorldSpec`], with the guards against a verdict that has judged nothing.
+//! Checks a [`WorldSpec`], and guards against reporting a pass when nothing was really checked.
 
 use super::WorldSpec;
 use crate::check::audit::{self, Equality};
@@ -12,16 +12,17 @@ use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, caught};
 use ringleader_engine::spec::{NO_PROPERTY, repeated_property, unknown_property};
 use ringleader_trace::diagram;
 
-/// Why the second search takes no reduction.
+/// The reason given for using no reductions in the search for properties of runs.
 const OF_RUNS: &str = "only for the properties of runs, which need every order of steps";
 
 impl<P: Bounded> WorldSpec<P> {
-    /// Checks the model on one thread and prints its size: for unit tests.
+    /// Checks the model on one thread and prints its size. Intended for unit tests.
     ///
     /// # Panics
     ///
-    /// With the counterexample if a property fails; if an expected counterexample is not found; if the result is
-    /// vacuous or undecided; or if the number of states is not the pinned one.
+    /// If a property fails, in which case the message shows the counterexample. Also panics if an
+    /// expected counterexample is not found, the result is vacuous or undecided, or the number of
+    /// states differs from the pinned count.
     pub fn assert(&self) {
         let name = self.name;
         let options = Options { threads: 1, ..Options::default() };
@@ -59,7 +60,7 @@ impl<P: Bounded> WorldSpec<P> {
         self.of_runs.iter().any(|it| it.name == property)
     }
 
-    /// The model for the properties of runs in a world without symmetry.
+    /// Builds the spec that checks the properties of runs in `world`, which must not use symmetry.
     pub(super) fn runs(&self, world: World<P>) -> Spec {
         Runs::spec(self.name, world, self.assumptions.clone(), |builder| {
             let builder = builder.bounds(self.describe_bounds());
@@ -67,7 +68,8 @@ impl<P: Bounded> WorldSpec<P> {
         })
     }
 
-    /// The invariant whose counterexamples are the examples of a `sometimes` property.
+    /// Returns the negation of a `sometimes` property as an invariant, so that a counterexample to
+    /// it is an example of the property.
     pub(super) fn never(&self, situation: &str) -> Vec<Property<P>> {
         let all = self.of_states().into_iter();
         all.filter(|it| it.kind == Kind::Sometimes && it.name == situation)
@@ -76,7 +78,7 @@ impl<P: Bounded> WorldSpec<P> {
             .collect()
     }
 
-    /// What the first search of a query evaluates.
+    /// Returns the properties that the first search of a query evaluates.
     fn selection(&self, query: &Query<'_>) -> Vec<Property<P>> {
         let property = query.property;
         let mut properties = self.of_states();
@@ -97,7 +99,7 @@ impl<P: Bounded> WorldSpec<P> {
         properties
     }
 
-    /// The world in which the first search of a query runs.
+    /// Creates the world in which the first search of a query runs.
     pub(super) fn world_for(&self, query: &Query<'_>) -> World<P> {
         let mut world = self.world_with(query.options.symmetry && self.bounds.symmetry);
         if query.is_example || query.ignored.contains(&NO_PANIC) {
@@ -114,7 +116,8 @@ impl<P: Bounded> WorldSpec<P> {
         world
     }
 
-    /// Says why a query cannot be decided, if its property or the model's properties are at fault.
+    /// Returns the reason why a query cannot be decided, if the requested property is unknown or
+    /// the model's properties conflict.
     fn refusal(&self, property: Option<&str>) -> Option<String> {
         let known = [self.properties(), self.disclaimed(), self.built_in()].concat();
         let (situations, invariants): (Vec<_>, Vec<_>) =
@@ -135,7 +138,7 @@ impl<P: Bounded> WorldSpec<P> {
             })
     }
 
-    /// Answers a query. A panic is passed on.
+    /// Answers a query. Does not catch panics.
     pub(super) fn decide(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
         if query.is_example {
             return self.check_states(query, &|| self.world_for(query), progress).into();
@@ -156,7 +159,8 @@ impl<P: Bounded> WorldSpec<P> {
             }
             None => self.check_both(query, progress),
         };
-        // An earlier query has met a panic, which the audit's runs would meet again.
+        // Skip the audit if an earlier query hit a panic, because the audit's runs would hit it
+        // again.
         if ![NO_PANIC, NO_PROPERTY_PANIC].iter().any(|it| query.ignored.contains(it)) {
             let world = || self.world_with(query.options.symmetry && self.bounds.symmetry);
             answer.report.verdict = audit::confirm(answer.report.verdict, &world, self.equality);
@@ -169,7 +173,8 @@ impl<P: Bounded> WorldSpec<P> {
         answer
     }
 
-    /// Checks the invariants and, if they hold and no single property is wanted, the properties of runs.
+    /// Checks the invariants. If they hold and the query does not name a single property, also
+    /// checks the properties of runs.
     fn check_both(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
         let Answer { report, notes, .. } = self.check_invariants(query, progress);
         let has_passed = matches!(report.verdict, Verdict::Holds | Verdict::Vacuous { .. })
@@ -197,7 +202,8 @@ impl<P: Bounded> WorldSpec<P> {
         let (property, depth_max, mut options) =
             (query.property, query.depth_max, query.options.clone());
         if let Some(at) = &mut options.checkpoint {
-            // What is explored, and for what: a file of another search is refused.
+            // Record what is explored and for which property, so that a checkpoint of a different
+            // search is rejected.
             let names = if options.symmetry { "" } else { "; symmetry off" };
             let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
             let reductions: String = make().reductions().flat_map(|it| ["; ", it.name()]).collect();
@@ -219,7 +225,8 @@ impl<P: Bounded> WorldSpec<P> {
             triggers.retain(|it| missing.contains(&it.reached.name));
             let mut unexercised = self.triggered_by(&triggers);
             unexercised.retain(|name| property.is_none_or(|property| property == *name));
-            // Such a model is there for its violation, and does not say what else happens in it.
+            // A model with an expected violation exists only for its counterexample, so it need not
+            // reach anything else.
             if self.expected.is_some() && unexercised.is_empty() {
                 report.verdict = Verdict::Holds;
             } else {
@@ -229,8 +236,9 @@ impl<P: Bounded> WorldSpec<P> {
         report
     }
 
-    /// Checks one property of runs. A node that has halted goes on in a world, and could reach a goal that a real one
-    /// never would. So the property is undecided if it holds in a world with a halt.
+    /// Checks one property of runs. In a world, a node that has halted keeps running, and so could
+    /// reach a goal that a real node never would. The property is therefore undecided if it holds
+    /// in a world where a node can halt.
     fn check_runs_alone(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
         let mut for_halts = query.clone();
         for_halts.property = Some(NO_HALT);
@@ -255,7 +263,8 @@ impl<P: Bounded> WorldSpec<P> {
         answer
     }
 
-    /// Checks the properties of runs, and adds the result to the report on the states.
+    /// Checks the properties of runs, and merges the result with `before`, the report of the
+    /// preceding search.
     fn check_runs(
         &self,
         query: &Query<'_>,
@@ -274,7 +283,8 @@ impl<P: Bounded> WorldSpec<P> {
         let verdict = match (before.verdict, report.verdict) {
             (open @ (Verdict::Vacuous { .. } | Verdict::Unusable { .. }), Verdict::Holds) => open,
             (cut @ Verdict::Unusable { .. }, Verdict::Vacuous { .. }) => cut,
-            // A run that never gets anywhere is also what a timeout looks like if `rebase` keeps it from expiring.
+            // Run the audit before reporting a violation. A run that makes no progress may be the
+            // result of a wrong `rebase` that keeps a timeout from expiring.
             (_, violated @ Verdict::Violated { .. }) => {
                 let doubt = caught(|| audit::doubt(&self.world_with(false), self.equality));
                 doubt.ok().flatten().map_or(violated, |why| Verdict::undecided(&why))

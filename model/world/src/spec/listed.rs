@@ -1,4 +1,4 @@
-//! A [`WorldSpec`] as the command line knows it.
+//! Implements the command line's interface for a [`WorldSpec`].
 
 use super::WorldSpec;
 use crate::check::{panics, safety};
@@ -20,11 +20,12 @@ use std::net::SocketAddr;
 use std::panic::Location;
 
 impl<P: Bounded> WorldSpec<P> {
-    /// This model with the crashes and the stops that the user has chosen.
+    /// Returns this model with the numbers of crashes and stops that the user has chosen.
     fn with_parameters(&self, parameters: &mut Parameters) -> Self {
         let mut spec = self.clone();
         spec.bounds.crashes = parameters.get("crashes", self.bounds.crashes, 0..=u8::MAX);
-        // The goal of a search for traps is written for the nodes that its model lets stop.
+        // A search for traps has no adjustable `stops`, because its goal is written for the model's
+        // own number of stops.
         if self.goal.is_none() {
             spec.stops =
                 parameters.get("stops", self.stops, 0..=self.protocol.nodes().max(self.stops));
@@ -167,7 +168,7 @@ impl<P: Bounded> Listed for WorldSpec<P> {
             return of_runs();
         }
         let of_states = replay(&self.world_with(false), trace);
-        // Either search may have met a panic.
+        // A panic may have been found by either search, so try both replays.
         let shows = |it: &Replayed| it.violated.contains(&trace.property.as_str());
         if [NO_PANIC, NO_PROPERTY_PANIC].contains(&trace.property.as_str())
             && !of_states.as_ref().is_ok_and(shows)

@@ -17,18 +17,22 @@ use std::fmt::Debug;
 use std::panic::Location;
 use std::sync::Arc;
 
-/// A world with what must hold in it. It is a [`Listed`](ringleader_engine::check::Listed) model, so the command line
-/// can check, replay and explore it.
+/// A world together with the properties that must hold in it. It implements
+/// [`Listed`](ringleader_engine::check::Listed), so the command line can check, replay and explore
+/// it.
 ///
-/// Invariants are checked first. The properties of runs, which are liveness, deadlock, steps and refinement, get a
-/// second search, without symmetry. That search assumes the following, and nothing else:
+/// Invariants are checked first. The *properties of runs* (liveness, deadlock, step properties and
+/// refinement) are checked in a second search, without symmetry. That search makes only these
+/// assumptions:
 ///
-/// * A message that is sent again and again arrives in the end. Any other may be lost, unless the network is
-///   [reliable](Self::reliable_network). A message is duplicated only finitely often.
+/// * A message that is sent infinitely often eventually arrives. Any other message may be lost,
+///   unless the network is [reliable](Self::reliable_network). A message is duplicated only
+///   finitely often.
 /// * Time passes, writes become durable, and a timer that stays armed fires.
 /// * The [fair requests](Self::fair_requests) are made if they stay possible.
 ///
-/// A crash or a stop may fall inside a step: after the node has taken a message, or before it has sent some.
+/// A crash or a stop may happen in the middle of a step: after the node has received a message, or
+/// before it has sent some of its messages.
 #[derive(Clone)]
 #[must_use]
 pub struct WorldSpec<P: Bounded> {
@@ -45,11 +49,11 @@ pub struct WorldSpec<P: Bounded> {
     pinned_at: Option<&'static Location<'static>>,
     tier: Tier,
     goal: Option<Goal<P>>,
-    /// The properties of states that are added to the protocol's.
+    /// The state properties that this spec adds to the protocol's own.
     added: Vec<Property<P>>,
     of_runs: Vec<OfRuns<P>>,
     assumptions: Assumptions<P>,
-    /// What [`Self::for_each`] appends to the names of properties.
+    /// The suffix that [`Self::for_each`] appends to property names.
     suffix: String,
 }
 
@@ -58,13 +62,15 @@ pub struct WorldSpec<P: Bounded> {
 struct OfRuns<P: Bounded> {
     name: &'static str,
     is_liveness: bool,
-    /// Adds it under this name. Each search has a world of its own, and so a builder of its own.
+    /// Adds the property to a builder under the given name. This is a function because each search
+    /// has its own world, and therefore its own builder.
     add: Add<P>,
 }
 
 type Add<P> = Arc<dyn Fn(Builder<Runs<P>>, &'static str) -> Builder<Runs<P>> + Send + Sync>;
 
-/// Makes a predicate of a snapshot one of a state, as often as it is called.
+/// Converts a function of a snapshot into a function of a state. Borrows the `Arc`, so that it can
+/// be called once for each search.
 fn lift<P: Bounded, T>(
     ask: &Arc<impl Fn(&P, &Snapshot<'_, P>) -> T + Send + Sync + 'static>,
 ) -> impl Fn(&Runs<P>, &crate::State) -> T + Send + Sync + 'static {
@@ -73,7 +79,7 @@ fn lift<P: Bounded, T>(
 }
 
 impl<P: Bounded> WorldSpec<P> {
-    /// A model with the protocol's own properties.
+    /// Creates a model with the protocol's own properties.
     pub fn new(name: &'static str, question: &'static str, protocol: P, bounds: Bounds) -> Self {
         Self {
             name,
@@ -96,7 +102,7 @@ impl<P: Bounded> WorldSpec<P> {
         }
     }
 
-    /// The world of this model.
+    /// Creates the world of this model.
     pub fn world(&self) -> World<P> {
         self.world_with(self.bounds.symmetry)
     }
@@ -113,8 +119,8 @@ impl<P: Bounded> WorldSpec<P> {
         [self.protocol.properties(), self.added.clone()].concat()
     }
 
-    /// Excuses kinds of steps, marks and `sometimes` properties that cannot occur in this model. Without an excuse,
-    /// their absence makes the result vacuous.
+    /// Declares kinds of steps, coverage marks and `sometimes` properties that cannot occur in this
+    /// model. Otherwise their absence would make the result vacuous.
     pub fn unreachable(mut self, names: &[&'static str]) -> Self {
         self.unreachable.extend(names);
         self
@@ -125,28 +131,32 @@ impl<P: Bounded> WorldSpec<P> {
         Self { expected: Some(property), ..self }
     }
 
-    /// Pins the number of states, so that an unintended change to the protocol is noticed. It is the sum of both searches.
+    /// Pins the number of states, so that an unintended change to the protocol is noticed. The
+    /// number is the sum over the search for invariants and the search for properties of runs.
     /// `check --repin` rewrites the number in this call.
     #[track_caller]
     pub fn states(self, pinned: usize) -> Self {
         Self { pinned, pinned_at: Some(Location::caller()), ..self }
     }
 
-    /// Lets so many nodes stop for good, each at any moment. Such a node takes no further step, and the messages to it
-    /// vanish. Properties tell the others from it with [`Snapshot::has_stopped`].
+    /// Allows up to `stops` nodes to stop permanently, each at any moment. A stopped node takes no
+    /// further steps, and messages to it are dropped. Properties can identify stopped nodes with
+    /// [`Snapshot::has_stopped`].
     pub fn stops(self, stops: u8) -> Self {
         Self { stops, ..self }
     }
 
-    /// Lets the search for invariants take a reduction, which changes its number of states. The report has a line for
-    /// each reduction, which says what it assumes, or why it is off. The properties of runs and the search for traps take none.
+    /// Enables a reduction in the search for invariants, which changes the number of states. The
+    /// report has a line for each reduction that says what it assumes, or why it was turned off.
+    /// The checks of properties of runs and the search for traps use no reductions.
     pub fn reduce(mut self, reduction: Reduction) -> Self {
         self.reductions.push(reduction);
         self
     }
 
-    /// Declares that the `PartialEq` and `Hash` of nodes or messages leave fields out on purpose, like a `VIEW` in TLC. The
-    /// check then does not compare the values that are equal, and its report states the assumption.
+    /// Declares that the `PartialEq` and `Hash` of nodes or messages omit fields on purpose, like a
+    /// `VIEW` in TLC. The check then does not compare the `Debug` output of equal values, and its
+    /// report lists this assumption.
     pub fn trust_hash(self) -> Self {
         Self { equality: Equality::Assumed, ..self }
     }
@@ -156,27 +166,29 @@ impl<P: Bounded> WorldSpec<P> {
         Self { tier, ..self }
     }
 
-    /// Replaces all other checks by the [search for traps](crate::check::liveness). That search uses symmetry and
-    /// shortcuts, so it reaches larger worlds than a check under fairness, but it finds no livelock. The protocol's own
-    /// invariants are not judged. A model that also adds an invariant or a property of runs is undecided.
+    /// Replaces all other checks with the [search for traps](crate::check::liveness). That search
+    /// uses symmetry and shortcuts, so it handles larger worlds than a check under fairness, but it
+    /// cannot find livelocks. The protocol's own invariants are not checked. A model that also adds
+    /// an invariant or a property of runs is undecided.
     ///
     /// # Panics
     ///
-    /// On a second call, because that search has one goal.
+    /// If called twice, because the search for traps has a single goal.
     pub fn only_traps(self, goal: Goal<P>) -> Self {
         assert!(self.goal.is_none(), "{}: `only_traps` takes one goal for each model", self.name);
         Self { goal: Some(goal), ..self }
     }
 
-    /// Assumes for the properties of runs that no message is lost, once it is sent and until it is taken. Equal messages that are on their way at the same
-    /// time still count as one.
+    /// Assumes that no message is lost in the network when properties of runs are checked. Equal
+    /// messages that are in flight at the same time still count as one.
     pub fn reliable_network(mut self) -> Self {
         self.assumptions.is_lossy = false;
         self
     }
 
-    /// Selects, by node and request, the requests that are made eventually if they stay possible. By default none is.
-    /// The requests of a [`Process`](crate::Process) are its actions.
+    /// Selects the fair requests, which are eventually made if they stay possible. `is_fair`
+    /// receives a node's id and a request. By default no request is fair. The requests of a
+    /// [`Process`](crate::Process) are its actions.
     pub fn fair_requests(mut self, is_fair: fn(u8, &Request<P>) -> bool) -> Self {
         self.assumptions.is_fair = is_fair;
         self
@@ -191,7 +203,8 @@ impl<P: Bounded> WorldSpec<P> {
         self.add_of_states(name, Kind::Always, Predicate::Nodes(Arc::new(holds)))
     }
 
-    /// Demands that some state satisfies `holds`. Use it to show that the bounds let something happen.
+    /// Requires that some reachable state satisfies `holds`. Use it to show that a situation can
+    /// occur within the bounds.
     pub fn sometimes(
         self,
         name: &'static str,
@@ -221,7 +234,7 @@ impl<P: Bounded> WorldSpec<P> {
         )
     }
 
-    /// Demands that this world refines `other` under the mapping `map`: see [`Builder::refines`].
+    /// Requires that this world refines `other` under the mapping `map`: see [`Builder::refines`].
     pub fn refines<A>(
         self,
         name: &'static str,
@@ -237,7 +250,8 @@ impl<P: Bounded> WorldSpec<P> {
         self.add_of_runs(name, false, add).with_parts(parts)
     }
 
-    /// Demands that this world refines `other` with its fairness: see [`Builder::refines_fairly`].
+    /// Requires that this world refines `other`, including its fairness: see
+    /// [`Builder::refines_fairly`].
     pub fn refines_fairly<A>(
         self,
         name: &'static str,
@@ -255,16 +269,17 @@ impl<P: Bounded> WorldSpec<P> {
         self.add_of_runs(name, false, add).with_parts(parts)
     }
 
-    /// Lists the liveness properties that the last refinement adds to its builder.
+    /// Records the names of the liveness properties that the last refinement will add to the
+    /// builder.
     fn with_parts(mut self, names: Vec<&'static str>) -> Self {
         let part = |name| OfRuns { name, is_liveness: true, add: Arc::new(|it, _| it) };
         self.of_runs.extend(names.into_iter().map(part));
         self
     }
 
-    /// Adds the property [`DEADLOCK`]: every state satisfies `is_final`, or has a step that is no fault. As in TLC,
-    /// an action that changes nothing counts.
-    /// After several calls, a state without such a step must satisfy every `is_final`.
+    /// Adds the property [`DEADLOCK`]: every state either satisfies `is_final` or has a step that
+    /// is not a fault. As in TLC, an action that changes nothing counts as a step. If this method
+    /// is called several times, a state without such a step must satisfy every `is_final`.
     pub fn deadlock_free(
         mut self,
         is_final: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
@@ -279,7 +294,8 @@ impl<P: Bounded> WorldSpec<P> {
         self
     }
 
-    /// Demands that in every fair run, each state that satisfies `from` satisfies `to`, or is followed by one that does.
+    /// Requires that in every fair run, each state that satisfies `from` either satisfies `to` or
+    /// is followed by a state that does.
     pub fn leads_to(
         self,
         name: &'static str,
@@ -294,7 +310,7 @@ impl<P: Bounded> WorldSpec<P> {
         )
     }
 
-    /// Demands that every fair run reaches a state that satisfies `holds`.
+    /// Requires that every fair run reaches a state that satisfies `holds`.
     pub fn eventually(
         self,
         name: &'static str,
@@ -304,7 +320,7 @@ impl<P: Bounded> WorldSpec<P> {
         self.add_of_runs(name, true, Arc::new(move |it, name| it.eventually(name, lift(&holds))))
     }
 
-    /// Demands that every fair run satisfies `holds` again and again.
+    /// Requires that every fair run satisfies `holds` infinitely often.
     pub fn always_eventually(
         self,
         name: &'static str,
@@ -318,7 +334,7 @@ impl<P: Bounded> WorldSpec<P> {
         )
     }
 
-    /// Demands that every fair run satisfies `holds` from some point on.
+    /// Requires that every fair run satisfies `holds` from some point on.
     pub fn eventually_always(
         self,
         name: &'static str,
@@ -332,7 +348,8 @@ impl<P: Bounded> WorldSpec<P> {
         )
     }
 
-    /// Adds properties once for each of these nodes. Those that `add` calls `TURN` get the names `TURN[1]`, `TURN[2]` and so on.
+    /// Calls `add` once for each of `nodes`, and appends the node to the name of each property that
+    /// it adds. For example, `TURN` becomes `TURN[1]`, `TURN[2]` and so on.
     pub fn for_each(
         mut self,
         nodes: impl IntoIterator<Item = u8>,
@@ -346,7 +363,8 @@ impl<P: Bounded> WorldSpec<P> {
         Self { suffix: outer, ..self }
     }
 
-    /// The name of a property that is added now. Reports hold `&'static str`, so a name with a suffix is leaked.
+    /// Returns `name` with the current `for_each` suffix. Reports hold `&'static str`, so a name
+    /// with a suffix is leaked.
     fn suffixed(&self, name: &'static str) -> &'static str {
         if self.suffix.is_empty() { name } else { format!("{name}{}", self.suffix).leak() }
     }

@@ -1,4 +1,5 @@
-//! Checks the invariants of a [`WorldSpec`] with its [`Reduction`]s, and turns off those that could mislead.
+//! Checks the invariants of a [`WorldSpec`] with its [`Reduction`]s, and turns off any reduction
+//! that could give a misleading result.
 
 use super::WorldSpec;
 use crate::check::{confirm, shorten};
@@ -10,12 +11,14 @@ use ringleader_engine::search::{Checkpoint, RandomWalk, random_walk};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// If a reduced search meets a violation within so many states, the whole world is searched for a shortest one.
+/// If a reduced search finds a violation within this many states, the unreduced world is searched
+/// again for a shortest counterexample.
 const SEARCH_AGAIN_MAX: usize = 100_000;
-/// The walks through the whole world that test the assumption of [`Reduction::DoomedNode`].
+/// The random walks through the unreduced world that test the assumption of
+/// [`Reduction::DoomedNode`].
 const WALKS: RandomWalk = RandomWalk { steps: 4_000, seed: 1, threads: 1 };
 
-/// The report's line for a reduction that is taken.
+/// Returns the report's line for a reduction that is in use.
 fn describe(reduction: Reduction) -> String {
     let effect = if reduction == Reduction::DoomedNode {
         "assumes that no violation needs pending writes on several nodes at once, unless that many can still crash"
@@ -29,7 +32,8 @@ fn describe_off(reduction: Reduction, why: &str) -> String {
     format!("{} is off: {why}", reduction.name())
 }
 
-/// Returns the report's line for the symmetry, if any set has several nodes.
+/// Returns the report's line about symmetry, if any set of interchangeable nodes has more than one
+/// member.
 fn describe_symmetry(sets: &[ReplicaSet]) -> Option<String> {
     let list =
         |set: &ReplicaSet| set.iter().map(|it| it.0.to_string()).collect::<Vec<_>>().join(", ");
@@ -39,8 +43,8 @@ fn describe_symmetry(sets: &[ReplicaSet]) -> Option<String> {
         .then(|| format!("symmetry: assumes that nothing tells apart the nodes {sets}"))
 }
 
-/// Returns the checkpoint of a search that is repeated without some reductions. It has a file of its own, so that a later
-/// run can tell that the reduced search is over.
+/// Returns the checkpoint for a search that is repeated without the `dropped` reductions. It uses a
+/// separate file, so that a later run can tell that the reduced search is finished.
 fn without(checkpoint: &Checkpoint, dropped: &[Reduction]) -> Checkpoint {
     let mut checkpoint = checkpoint.clone();
     for reduction in dropped {
@@ -49,7 +53,8 @@ fn without(checkpoint: &Checkpoint, dropped: &[Reduction]) -> Checkpoint {
     checkpoint
 }
 
-/// Returns the reductions that an earlier run has turned off, judging by the file that the run has left.
+/// Returns the reductions that an earlier run turned off, based on the name of the checkpoint file
+/// that it left.
 fn dropped_earlier(checkpoint: Option<&Checkpoint>, taken: &[Reduction]) -> Vec<Reduction> {
     let mut candidates = [taken].into_iter().chain(taken.chunks(1));
     let saved =
@@ -58,7 +63,7 @@ fn dropped_earlier(checkpoint: Option<&Checkpoint>, taken: &[Reduction]) -> Vec<
 }
 
 impl<P: Bounded> WorldSpec<P> {
-    /// The reductions that the model or the query asks for.
+    /// Returns the reductions that the model or the query requests.
     fn wanted(&self, query: &Query<'_>) -> Vec<Reduction> {
         let mut wanted = [&self.reductions[..], &query.added_reductions].concat();
         wanted.retain(|it| !query.removed_reductions.contains(it));
@@ -67,13 +72,14 @@ impl<P: Bounded> WorldSpec<P> {
         wanted
     }
 
-    /// Adds to the answer of a search that takes no reduction why it does not.
+    /// Adds a note to `answer` for each requested reduction, saying why this search does not use
+    /// it.
     pub(super) fn unreduced(&self, mut answer: Answer, query: &Query<'_>, why: &str) -> Answer {
         answer.notes.extend(self.wanted(query).into_iter().map(|it| describe_off(it, why)));
         answer
     }
 
-    /// Checks the invariants with the reductions that respect them.
+    /// Checks the invariants with those of the requested reductions that are safe for them.
     pub(super) fn check_invariants(
         &self,
         query: &Query<'_>,
@@ -142,7 +148,8 @@ impl<P: Bounded> WorldSpec<P> {
         answer
     }
 
-    /// Says why the search of a query cannot take a reduction, if that is known beforehand.
+    /// Returns the reason why a query's search cannot use a reduction, if that is known before the
+    /// search.
     fn obstacle_to(&self, reduction: Reduction, query: &Query<'_>) -> Option<&'static str> {
         let whole = self.world_for(query);
         let is_refuted = || random_walk(&whole, WALKS, &mut |_| ()).violated.is_some();
@@ -155,7 +162,8 @@ impl<P: Bounded> WorldSpec<P> {
             })
     }
 
-    /// Makes the counterexample of a reduced search short. Also returns whether it is a shortest one.
+    /// Shortens the counterexample of a reduced search. Also returns whether the result is known to
+    /// be a shortest one.
     fn shortened(
         &self,
         mut report: Report,
@@ -183,7 +191,7 @@ impl<P: Bounded> WorldSpec<P> {
     }
 }
 
-/// A reduction that may have caused this verdict, and the reason.
+/// Returns a reduction that may have distorted this verdict, and the reason to suspect it.
 fn doubt(
     taken: &[Reduction],
     verdict: &Verdict,
@@ -212,7 +220,7 @@ fn doubt(
     .filter(is_taken)
 }
 
-/// Prepares a query for a further search, which gets the time that is left, but not the checkpoint of the last search.
+/// Prepares a query for another search, which gets the remaining time but no checkpoint.
 fn begin_again(query: &mut Query<'_>, last: &Report) {
     query.options.checkpoint = None;
     query.options.time_limit = query.options.time_limit.map(|it| it.saturating_sub(last.elapsed));

@@ -16,14 +16,14 @@ pub enum Action {
         from: u8,
         /// The receiver.
         to: u8,
-        /// The number of what it says.
+        /// The interned id of the message.
         message: u32,
     },
-    /// `to` learns from `from` what needs no message.
+    /// `to` receives the implicit message of `from`, which does not travel through the network.
     Hear {
-        /// The node whose implicit message is heard.
+        /// The node whose implicit message is received.
         from: u8,
-        /// The node that hears it.
+        /// The node that receives it.
         to: u8,
     },
     /// The oldest write of a node becomes durable.
@@ -32,11 +32,11 @@ pub enum Action {
     Crash(u8),
     /// The n-th armed timer of a node fires.
     Fire(u8, u8),
-    /// The n-th request that a client may make of a node.
+    /// A client makes the n-th of the requests that are possible at a node.
     Ask(u8, u8),
-    /// Every message on its way is lost. Only in worlds that look for traps.
+    /// Every message in flight is lost. Used only in the search for traps.
     LoseAll,
-    /// The n-th thing that a node's host may do in its own time.
+    /// A node's host takes the n-th of its possible background actions.
     Chore(u8, u8),
     /// Time passes; see [`crate::world::clock::Clocks::ways`].
     Pass(u8),
@@ -48,27 +48,28 @@ pub enum Action {
 }
 
 impl Action {
-    /// The action by which a node stops for good. This enum is released, so it cannot get a further variant.
+    /// Returns the action by which a node stops permanently. It is encoded as a `Cut`, because this
+    /// enum is part of the released API and cannot get a new variant.
     pub(crate) fn stop(id: u8) -> Self {
         Self::Cut(id, 1 << id)
     }
 
-    /// Whether a node stops for good.
+    /// Returns whether this action stops a node permanently.
     pub(crate) fn is_stop(&self) -> bool {
         matches!(*self, Self::Cut(id, _) if *self == Self::stop(id))
     }
 
-    /// The action by which the clock of a node runs ahead.
+    /// Returns the action by which a node's clock runs ahead.
     pub(crate) fn run_ahead(id: u8) -> Self {
         Self::Cut(id, 0)
     }
 
-    /// Whether the clock of a node runs ahead.
+    /// Returns whether this action makes a node's clock run ahead.
     pub(crate) fn is_run_ahead(&self) -> bool {
         matches!(self, Self::Cut(_, 0))
     }
 
-    /// Where it is counted, among [`ACTION_KINDS`].
+    /// Returns the action's index in [`ACTION_KINDS`], under which coverage counts it.
     pub(super) fn kind(&self) -> Option<u8> {
         match self {
             Self::Deliver { .. } => Some(0),
@@ -85,7 +86,8 @@ impl Action {
         }
     }
 
-    /// As one word: its kind, the node that it happens to, the other node, and [`detail`].
+    /// Encodes the action as one word that holds its kind, the node at which it happens, the other
+    /// node, and its [`detail`].
     #[inline]
     pub(super) fn code(&self) -> u32 {
         let (id, other, more) = match *self {
@@ -103,7 +105,7 @@ impl Action {
         u32::from(kind) | u32::from(id) << 4 | u32::from(other) << 7 | detail(more)
     }
 
-    /// The action with this [`Action::code`]; nothing if there is none.
+    /// Decodes an [`Action::code`]. Returns `None` if the code is not valid.
     pub(super) fn of_code(code: u32) -> Option<Self> {
         let bits = |from: u32, mask: u8| (code >> from).to_le_bytes()[0] & mask;
         let (id, other, which) = (bits(4, 7), bits(7, 7), bits(DETAIL_FROM, u8::MAX));
@@ -122,7 +124,7 @@ impl Action {
         })
     }
 
-    /// The node that it happens to, if it is one.
+    /// Returns the node at which the action happens, or `None` if it affects the whole world.
     pub(crate) fn subject(&self) -> Option<u8> {
         match *self {
             Self::Deliver { to: id, .. }
@@ -143,21 +145,21 @@ impl Action {
 pub const ACTION_KINDS: [&str; 10] =
     ["deliver", "hear", "persist", "crash", "timer", "request", "time", "pause", "cut", "chore"];
 
-/// In a code: no kind of action.
+/// The kind field of a code that stands for no action.
 pub(super) const NO_KIND: u8 = 15;
 /// The bit of a code at which its detail begins.
 const DETAIL_FROM: u32 = 10;
-/// A detail, such as the number of a message, is below this.
+/// The exclusive upper bound on a detail, such as a message id.
 pub(super) const DETAILS_MAX: u32 = 1 << (u32::BITS - DETAIL_FROM);
 
-/// The part of a code that says which message, timer or request is meant.
+/// Encodes the detail of a code, which identifies the message, timer or request.
 #[inline]
 pub(super) fn detail(number: u32) -> u32 {
     number << DETAIL_FROM
 }
 
 impl<P: Protocol> World<P> {
-    /// What may happen in a state.
+    /// Appends the actions that are enabled in a state.
     pub(super) fn actions_at(&self, state: &State, actions: &mut Vec<Action>) {
         let (count, first) = (self.protocol.nodes(), actions.len());
         actions.extend(self.overdue(state).map(Action::Persist));
@@ -165,7 +167,8 @@ impl<P: Protocol> World<P> {
             return;
         }
         if self.protocol.clocks().is_prompt() {
-            // What was said arrives, in one order, before anything else happens.
+            // With prompt clocks, the messages in flight arrive in a fixed order before anything
+            // else happens.
             let deliveries = self.deliveries(&state.links);
             let first = deliveries.min_by_key(|&(from, to, it)| (to, from, self.messages.get(it)));
             if let Some((from, to, message)) = first {
@@ -190,19 +193,20 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// Whether a node has stopped for good.
+    /// Returns whether a node has stopped permanently.
     pub(crate) fn has_stopped(&self, state: &State, id: u8) -> bool {
         self.stops > 0 && self.node(state.nodes[usize::from(id)]).has_stopped()
     }
 
-    /// Whether the bounds let one more node stop for good.
+    /// Returns whether the bounds allow one more node to stop permanently.
     pub(crate) fn may_stop(&self, state: &State) -> bool {
         (0..self.protocol.nodes()).filter(|&id| self.has_stopped(state, id)).count()
             < self.stops.into()
     }
 
-    /// Who has writes on their way that no crash can take back any more: they become durable before
-    /// anything else happens. In any order, for who comes first must not depend on names.
+    /// Returns the nodes with pending writes that can no longer be lost, because no crash is left.
+    /// These writes become durable before anything else happens. Every order is explored, because
+    /// the order must not depend on node names.
     fn overdue(&self, state: &State) -> impl Iterator<Item = u8> + use<'_, P> {
         let is_past_last_crash = self.hurries_writes() && state.crashes_left == 0;
         let count = if is_past_last_crash { self.protocol.nodes() } else { 0 };
@@ -210,12 +214,13 @@ impl<P: Protocol> World<P> {
         (0..count).filter(move |&id| self.node(nodes[usize::from(id)]).is_writing())
     }
 
-    /// Whether writes cease to be steps of their own after the last crash.
+    /// Returns whether writes become durable immediately once the last crash has happened.
     pub(super) fn hurries_writes(&self) -> bool {
         matches!(self.bounds.fsync, Fsync::OwnStepUntilLastCrash { .. })
     }
 
-    /// What a node may do or suffer by itself.
+    /// Appends the actions that involve only node `id`, such as crashes, fsyncs, timers and
+    /// requests.
     pub(super) fn own_actions(&self, state: &State, id: u8, actions: &mut Vec<Action>) {
         let node = self.node(state.nodes[usize::from(id)]);
         if self.may_crash(state, id) {
@@ -228,7 +233,8 @@ impl<P: Protocol> World<P> {
         actions.extend(firing.map(|(nth, _)| Action::Fire(id, nth)));
         self.disturbances(node, actions);
         let requests = self.protocol.requests(self.ghosts.get(state.ghost), node);
-        // An action numbers its request in one byte, so any further one would never be explored.
+        // An action stores the index of its request in one byte, so additional requests would never
+        // be explored.
         assert!(
             requests.len() < 256,
             "{WRONG_SETUP}a node may offer at most 255 actions or requests at a time"
@@ -246,7 +252,7 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// What a node learns from another without a message in the network.
+    /// Returns the implicit message of `from`, if it has one that would have an effect on `to`.
     pub(super) fn heard(&self, from: &Node<P>, to: &Node<P>) -> Option<Message<P>> {
         self.protocol.hearsay(from).filter(|said| self.protocol.minds_hearsay(to, said))
     }
@@ -258,7 +264,7 @@ impl<P: Protocol> World<P> {
         node.armed().filter(|&timer| self.protocol.may_fire(&node.machine, timer))
     }
 
-    /// The ways in which time may pass.
+    /// Returns an action for each way in which time may pass.
     fn passings(&self, state: &State) -> impl Iterator<Item = Action> {
         let clocks = self.protocol.clocks();
         let ways = if self.may_pass(state) { clocks.ways(self.protocol.nodes()) } else { 0 };
@@ -267,18 +273,20 @@ impl<P: Protocol> World<P> {
         (0..ways).filter(move |way| way & fast == fast).map(Action::Pass)
     }
 
-    /// Whether a node's clock is fast in the next step of time, where clocks may differ.
+    /// Returns whether a node's clock must be fast in the next time step. Always false if all
+    /// clocks run at the same rate.
     pub(super) fn is_fast(&self, node: &Node<P>) -> bool {
         self.protocol.clocks().ways(self.protocol.nodes()) > 1
             && (node.is_ahead() || !self.protocol.may_be_slow(node))
     }
 
-    /// Whether a clock may run ahead of the others.
+    /// Returns whether a clock may run ahead of the others.
     pub(crate) fn has_early_ticks(&self) -> bool {
         self.protocol.clocks().lead().0 > 0 && !self.protocol.ticks_together()
     }
 
-    /// Whether time may pass: where it is prompt, nothing else may be due.
+    /// Returns whether time may pass. With prompt clocks, it may pass only if no write is pending
+    /// and no timer is due.
     fn may_pass(&self, state: &State) -> bool {
         let is_idle = |node: &&Node<P>| {
             let mut due = node.due();
@@ -288,7 +296,8 @@ impl<P: Protocol> World<P> {
         !self.protocol.clocks().is_prompt() || self.nodes_of(state).iter().all(is_idle)
     }
 
-    /// What a node may do or suffer because of time and cuts, by itself.
+    /// Appends the timing and link faults that may happen to a node: a pause, its clock running
+    /// ahead, or cut links.
     fn disturbances(&self, node: &Node<P>, actions: &mut Vec<Action>) {
         let (id, count) = (node.id.0, self.protocol.nodes());
         if node.may_pause() && self.protocol.may_pause(node) {

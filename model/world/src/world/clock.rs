@@ -1,42 +1,44 @@
 //! Clocks and timing assumptions.
 //!
-//! Clocks are relative: after each step a node's clock shows 0 again, and the machine is re-based,
-//! so that states which differ only in when they were reached are one. A node that is *paused* is
-//! the exception: its clock runs on, and the next thing that happens to it happens late.
+//! Clocks are relative. After each step, the machine is rebased and its clock reads 0 again, so
+//! that states that differ only in absolute time are equal. A *paused* node is the exception: its
+//! clock keeps running, and its next input is handled late.
 //!
-//! * **Off.** No clock is read; timers fire at any moment.
-//! * **Free.** Time passes in steps in which each clock advances by 1 or by more, and otherwise
-//!   nothing is known about it: messages and timers take as long as they like. For what must hold
-//!   however slow anything is, as long as the *rates* of clocks are bounded. A fast clock may also *run ahead*: it
-//!   makes all but the last of its ticks before the step of time, so that its node can act while no slow clock has moved.
-//! * **Prompt.** Clocks agree, messages arrive and timers fire on time: what is said arrives, once
-//!   and in one order, before anything else happens, and time passes only when no timer is due. For
-//!   what must hold when all is well but the links that are cut.
+//! * **Off.** Time is not modeled, and a timer may fire at any step.
+//! * **Free.** Time passes in steps, in each of which a clock advances by 1 or, if it is fast, by
+//!   more. Messages and timers may be delayed arbitrarily. Use this for properties that must hold
+//!   however slow anything is, as long as clock *rates* are bounded. A fast clock may also *run
+//!   ahead*: it makes all but the last of its ticks before the time step, so that its node can act
+//!   before any slow clock has moved.
+//! * **Prompt.** Clocks agree, and messages and timers are on time. Each message arrives exactly
+//!   once, in a fixed order, before anything else happens, and time passes only when no timer is
+//!   due. Use this for properties that must hold when the only faults are cut links.
 
 use ringleader_core::ids::Tick;
 
 /// The timing model of a world.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Clocks {
-    /// Nothing.
+    /// Time is not modeled, and a timer may fire at any step.
     #[default]
     Off,
-    /// It passes whenever it likes.
+    /// Time may pass at any step, and clocks may run at different rates.
     Free {
-        /// In a step of time each clock advances by 1 or by this much.
+        /// The rate of a fast clock. In each time step, a clock advances by either 1 or this much.
         fastest: u64,
         /// How often each node may be paused.
         pauses: u8,
-        /// A clock of a paused node stops here: every span is shorter, so that it says no more.
+        /// The maximum value of a paused node's clock. It must exceed every duration in the
+        /// protocol, so that a larger value would make no difference.
         longest: u64,
     },
-    /// It passes when nothing else is due.
+    /// Time passes only when nothing else is due.
     Prompt,
 }
 
 impl Clocks {
-    /// In how many ways the clocks of so many nodes may advance in one step of time: bit `i` of
-    /// the way says whether node `i` is fast.
+    /// Returns the number of ways in which the clocks of `nodes` nodes may advance in one time
+    /// step. Each way is a bit mask, in which bit `i` is set if node `i` is fast.
     #[must_use]
     pub fn ways(self, nodes: u8) -> u8 {
         match self {
@@ -46,7 +48,7 @@ impl Clocks {
         }
     }
 
-    /// How far the clock of node `id` advances.
+    /// Returns how far the clock of node `id` advances in the given `way`.
     #[must_use]
     pub fn advance(self, way: u8, id: u8) -> Tick {
         match self {
@@ -55,7 +57,7 @@ impl Clocks {
         }
     }
 
-    /// How far a fast clock may run ahead before the next step of time.
+    /// Returns how far a fast clock may run ahead before the next time step.
     pub(crate) fn lead(self) -> Tick {
         match self {
             Self::Free { fastest, .. } => Tick(fastest.saturating_sub(1)),
@@ -63,13 +65,13 @@ impl Clocks {
         }
     }
 
-    /// Whether messages and timers are on time.
+    /// Returns whether messages and timers are on time.
     #[must_use]
     pub fn is_prompt(self) -> bool {
         self == Self::Prompt
     }
 
-    /// How often each node may be paused.
+    /// Returns how often each node may be paused.
     #[must_use]
     pub fn pauses(self) -> u8 {
         match self {
@@ -78,7 +80,7 @@ impl Clocks {
         }
     }
 
-    /// How far the clock of a paused node may run.
+    /// Returns how far the clock of a paused node may run.
     #[must_use]
     pub fn longest(self) -> Tick {
         match self {
@@ -88,7 +90,7 @@ impl Clocks {
     }
 }
 
-/// When an armed timer may fire, from now on.
+/// The interval, relative to the present, in which an armed timer may fire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Window {
     earliest: Tick,
@@ -96,10 +98,10 @@ pub struct Window {
 }
 
 impl Window {
-    /// At any moment.
+    /// The window of a timer that may fire at any moment.
     pub(crate) const ANY: Self = Self { earliest: Tick(0), latest: Tick(u64::MAX) };
 
-    /// Of a timer that was armed now.
+    /// Returns the window of a timer that has just been armed.
     pub(crate) fn armed(clocks: Clocks, delay: Tick, jitter: Tick) -> Self {
         if clocks.is_prompt() {
             Self { earliest: delay, latest: Tick(delay.0.saturating_add(jitter.0)) }
@@ -108,17 +110,17 @@ impl Window {
         }
     }
 
-    /// Whether it may fire now.
+    /// Returns whether the timer may fire now.
     pub(crate) fn is_open(self) -> bool {
         self.earliest == Tick(0)
     }
 
-    /// Whether it must fire now.
+    /// Returns whether the timer must fire now.
     pub(crate) fn is_due(self) -> bool {
         self.latest == Tick(0)
     }
 
-    /// The same window after so much time.
+    /// Returns this window after `time` has passed.
     pub(crate) fn after(self, time: Tick) -> Self {
         let later = |at: Tick| {
             if at == Self::ANY.latest { at } else { Tick(at.0.saturating_sub(time.0)) }

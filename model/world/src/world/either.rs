@@ -1,22 +1,23 @@
 //! Combines two state machines into one, for worlds whose nodes have different roles, such as routers
 //! and partition owners.
 //!
-//! Each node's configuration selects one of the two. Inputs for the other are ignored.
+//! Each node's configuration selects one of the two machines. Inputs meant for the other machine
+//! are ignored.
 
 use ringleader_core::ids::{IoNumber, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use serde::{Deserialize, Serialize};
 
-/// One of two.
+/// A value that belongs to one of the two machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Either<A, B> {
-    /// Of the first kind.
+    /// A value of the first machine.
     First(A),
-    /// Of the second kind.
+    /// A value of the second machine.
     Second(B),
 }
 
-/// What the disk of a node holds, whichever machine it runs.
+/// The durable state of a node, with a part for each of the two machines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Both<A, B> {
     /// What the first machine wrote.
@@ -94,7 +95,7 @@ impl<A: Machine, B: Machine<Message = A::Message>> Machine for Either<A, B> {
 }
 
 impl<A, B> Either<A, B> {
-    /// The first kind, if it is that.
+    /// Returns the value if it is `First`.
     pub fn first(&self) -> Option<&A> {
         match self {
             Self::First(it) => Some(it),
@@ -102,7 +103,7 @@ impl<A, B> Either<A, B> {
         }
     }
 
-    /// The second kind, if it is that.
+    /// Returns the value if it is `Second`.
     pub fn second(&self) -> Option<&B> {
         match self {
             Self::First(_) => None,

@@ -17,11 +17,12 @@ use ringleader_engine::search::{Explore, Found, JournalError, Step};
 /// The memo tables of one search thread.
 pub struct Worker<'w>(Box<dyn AnyWorker + 'w>);
 
-// The name of version 0.1.0.
+// An alias for compatibility with version 0.1.0.
 pub use Worker as Desk;
 
 impl<P: Protocol> World<P> {
-    /// The state that a worker of this world packed, without its verdict. Returns `None` for any other bytes.
+    /// Decodes a state that a worker of this world packed, without evaluating its properties.
+    /// Returns `None` if the bytes are not a valid encoding.
     fn unpack(&self, packed: &[u8]) -> Option<State> {
         if self.is_tabled() {
             memo::unpack(packed, self.size())
@@ -41,12 +42,12 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// An action that takes a step of the engine. It is found by taking each: nothing if the world, as it is
-    /// defined, has no such step.
+    /// Finds an action that produces the given step of the engine, by trying each enabled action.
+    /// Returns `None` if the world's definition has no such step.
     ///
     /// # Panics
     ///
-    /// If its states are not this world's.
+    /// If the step's states were not packed by this world.
     pub fn action_of(&self, step: &Step) -> Option<Action> {
         let open = |packed| self.unpack(packed).expect("packed by this world");
         let (state, after) = (open(&step.packed), open(&step.after));
@@ -59,7 +60,8 @@ impl<P: Protocol> World<P> {
         found
     }
 
-    /// The state that a worker has reported as `raw`, in packed form and unpacked.
+    /// Converts a state that a worker reported as `raw`, and returns both its packed and its
+    /// unpacked form.
     pub(crate) fn finished<'w>(&'w self, worker: &mut Worker<'w>, raw: &[u8]) -> (Vec<u8>, State) {
         let mut packed = Vec::new();
         let verdict = self.finish(worker, raw, &mut packed);
@@ -67,11 +69,11 @@ impl<P: Protocol> World<P> {
         (packed, State { verdict, ..state })
     }
 
-    /// The state that the engine packed.
+    /// Decodes a state that the engine packed, and evaluates its properties.
     ///
     /// # Panics
     ///
-    /// If it is not one of this world's.
+    /// If the state was not packed by this world.
     pub fn unpacked(&self, packed: &[u8]) -> State {
         let mut state = self.unpack(packed).expect("packed by this world");
         state.verdict = self.verdict(&state);
@@ -156,7 +158,8 @@ impl<P: Protocol> Source for World<P> {
         let mut take = |id: u8, action: &Action| {
             let Some(cause) = self.cause(state, id, action) else { return };
             let outcome = self.outcome(cause);
-            // A crash is used up, and time may change another node.
+            // Keep these actions even if this node is unchanged. A crash reduces the number of
+            // crashes left, and time may change another node.
             let counts = matches!(action, Action::Crash(_) | Action::Pass(_));
             if counts || !outcome.changes_nothing(cause.node) {
                 each(action, outcome);

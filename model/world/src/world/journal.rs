@@ -16,32 +16,32 @@ use rustc_hash::FxHasher;
 use std::hash::{Hash, Hasher};
 use std::sync::MutexGuard;
 
-/// How a value was made.
+/// The operation that produced an interned value.
 #[derive(Clone, Copy)]
 pub(super) enum Origin<'a> {
-    /// A node, after a step or its first start.
+    /// A node state that results from a step or from the node's first start.
     Step { cause: Cause },
-    /// A node, without a bundle that waited for its disk.
+    /// A node state with some of the messages that waited for its disk removed.
     Silenced { node: u32, to: u8, needless: u32 },
-    /// A node, without its promises up to a term.
+    /// A node state with its promises up to a term removed.
     Released { node: u32, upto: u8 },
-    /// A node, under other names.
+    /// A node state with the replicas renamed.
     Renamed { node: u32, permutation: u8 },
-    /// A message, among those that a step sent.
+    /// The `nth` message that a step sent.
     Sent { cause: Cause, nth: u32 },
-    /// A message, among those that wait for a node's disk.
+    /// The `nth` message that waits for a node's disk.
     Waiting { node: u32, nth: u32 },
     /// The implicit message of a node.
     Implicit { node: u32 },
-    /// A message, as what is left of another for its receiver.
+    /// The gist of a message for a given receiver.
     Gist { node: u32, message: u32 },
     /// A bundle.
     Bundle { messages: &'a [u32] },
     /// The events of a step.
     Events { cause: Cause },
-    /// The history before anything happened.
+    /// The initial history.
     Beginning,
-    /// A history, after some events.
+    /// The history that results from adding events to an earlier one.
     History { ghost: u32, events: u32 },
 }
 
@@ -95,7 +95,7 @@ impl<P: Protocol> World<P> {
 
     /// # Panics
     ///
-    /// With more than four million different messages.
+    /// If the world has more than about four million distinct messages.
     pub(super) fn number_message(&self, message: Message<P>, origin: Origin<'_>) -> u32 {
         let note = |_: &_| self.note(origin);
         let number = self.messages.number_with::<Message<P>, _>(message, |it| it, note);
@@ -103,7 +103,7 @@ impl<P: Protocol> World<P> {
         number
     }
 
-    /// The messages are in order, each once.
+    /// Interns a bundle. `messages` must be sorted and free of duplicates.
     pub(super) fn number_bundle(&self, messages: &[u32]) -> u32 {
         let note = |_: &_| self.note(Origin::Bundle { messages });
         self.bundles.number_with::<[u32], _>(messages, Box::from, note)
@@ -126,7 +126,8 @@ impl<P: Protocol> World<P> {
         self.journal.lock().expect("no thread panics while it writes the journal")
     }
 
-    /// Called before any other thread sees the new number, so a value derived from it comes later in the journal.
+    /// Appends a new value's origin to the journal. This is called before any other thread sees the
+    /// new id, so any value derived from it comes later in the journal.
     fn note(&self, origin: Origin<'_>) {
         let words = origin.words();
         let mut entries = self.entries();
@@ -136,12 +137,13 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// The journal, behind a digest of all values. No thread may assign numbers meanwhile.
+    /// Returns a digest of all interned values, followed by the journal. No thread may intern
+    /// values during the call.
     pub(super) fn written(&self) -> Vec<u8> {
         [&self.digest().to_le_bytes(), &self.entries()[..]].concat()
     }
 
-    /// Gives the numbers that another process gave.
+    /// Replays the journal of another process, so that this world assigns the same ids.
     pub(super) fn follow(&self, mut journal: &[u8]) -> Result<(), JournalError> {
         let digest = journal.split_off(..8).ok_or(JournalError)?;
         while !journal.is_empty() {
@@ -150,12 +152,13 @@ impl<P: Protocol> World<P> {
             let origin = words.as_deref().and_then(Origin::of_words);
             let before = self.numbers_given();
             origin.and_then(|origin| self.make_again(origin)).ok_or(JournalError)?;
-            // Otherwise every later number would mean something else, and machines would get wrong inputs.
+            // Each entry must assign exactly one new id. Otherwise every later id would be shifted,
+            // and machines would get the wrong inputs.
             if self.numbers_given() != before + 1 {
                 return Err(JournalError);
             }
         }
-        // The same numbers must mean the same values.
+        // Check that the same ids stand for the same values as in the other process.
         if self.digest().to_le_bytes() == digest { Ok(()) } else { Err(JournalError) }
     }
 
@@ -164,7 +167,8 @@ impl<P: Protocol> World<P> {
         of_states + self.messages.len() + self.events.len()
     }
 
-    /// Numbers one value and no other. Nothing if it cannot be one of this world's.
+    /// Recomputes and interns exactly one value from its origin. Returns `None` if the origin is
+    /// not valid in this world.
     fn make_again(&self, origin: Origin<'_>) -> Option<u32> {
         let known = |node: u32| self.nodes.try_get(node);
         Some(match origin {
@@ -209,7 +213,7 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// Over every value that a state may name.
+    /// Hashes every interned value that a state may refer to.
     fn digest(&self) -> u64 {
         let mut hasher = FxHasher::default();
         self.nodes.values().for_each(|it| it.hash(&mut hasher));
@@ -221,7 +225,7 @@ impl<P: Protocol> World<P> {
         hasher.finish()
     }
 
-    /// Whether every number in a state was given.
+    /// Returns whether every id in a state has been assigned.
     pub(super) fn is_numbered(&self, state: &State) -> bool {
         self.numbers(&state.nodes).all(|it| self.nodes.try_get(it).is_some())
             && state.links.iter().all(|&it| self.bundles.try_get(it).is_some())

@@ -10,14 +10,14 @@
 //!   arrives exactly once.
 //! * **Crash and restart** are one step. Where a model allows it, a node may also stop for good.
 //!
-//! A state is a few small integers, because node states, histories and the set of messages on each
-//! link are interned.
+//! A state consists of a few small integers, because node states, client histories and the set of
+//! messages on each link (a *bundle*) are interned.
 //!
-//! `action` lists the enabled actions, `step` applies one, `network` and `reduce` shrink the result,
-//! and `verdict` evaluates the properties. These modules define the model, and stateright runs them
-//! directly. The built-in engine computes the same transitions by table lookup ([`explore`], `memo`), or
-//! takes them as defined in the worlds that the tables do not cover (`untabled`).
-//! `journal` lets another process resume from a checkpoint.
+//! `action` lists the enabled actions, `step` applies one, `network` and `reduce` shrink the
+//! result, and `verdict` evaluates the properties. These modules define the model, and stateright
+//! runs them directly. The built-in engine computes the same transitions by table lookup
+//! ([`explore`], `memo`). In worlds that the tables do not cover, it too runs the definition
+//! directly (`untabled`). `journal` lets another process resume from a checkpoint.
 
 pub mod clock;
 pub mod either;
@@ -61,21 +61,21 @@ use step::{Cause, Outcome};
 
 type Message<P> = <<P as Protocol>::Machine as Machine>::Message;
 
-/// What bounds a world besides its protocol's own limits.
+/// The bounds and options of a world, in addition to its protocol's own limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// How many crashes there may be.
+    /// The maximum number of crashes in a run.
     pub crashes: u8,
     /// When writes become durable.
     pub fsync: Fsync,
-    /// Whether messages that can have no further effect are forgotten. Off only to validate the
-    /// rules: the state space grows by orders of magnitude.
+    /// Whether to forget messages that can have no further effect. Turn this off only to validate
+    /// the rules for forgetting, because the state space then grows by orders of magnitude.
     pub collect: bool,
     /// Whether states that differ only in the names of the replicas are explored once.
     pub symmetry: bool,
 }
 
-/// Most nodes in a world.
+/// The maximum number of nodes in a world.
 pub const NODES_MAX: usize = 7;
 /// The built-in property that no node halts or breaks the contract with its driver: see [`Node::violation`].
 pub const NO_HALT: &str = "NO-HALT";
@@ -83,35 +83,37 @@ pub const NO_HALT: &str = "NO-HALT";
 pub(crate) const STOP: &str = "stop";
 /// The name under which coverage counts the clocks that run ahead.
 const EARLY_TICK: &str = "early tick";
-/// Stands for a node that the world does not have.
+/// The placeholder state id for a node that the world does not have.
 const NOBODY: u32 = u32::MAX;
 
-/// The numbers of the nodes' states, by id.
+/// The interned state id of each node, indexed by node id.
 type Numbers = [u32; NODES_MAX];
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Envelope<'w, P: Protocol> {
     /// The sender.
     pub from: ReplicaId,
     /// The receiver.
     pub to: ReplicaId,
-    /// What it says.
+    /// The contents of the message.
     pub message: &'w <P::Machine as Machine>::Message,
 }
 
-/// A state of the world. The numbers are those of the world that made it.
+/// A state of the world. It consists of interned ids, which are meaningful only in the world that
+/// created it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     nodes: Numbers,
     links: Links,
     ghost: u32,
     crashes_left: u8,
-    /// One bit per property: whether its predicate holds here. A function of the other fields.
+    /// One bit per property, set if its predicate holds in this state. Derived from the other
+    /// fields.
     verdict: u32,
 }
 
-/// What a function of numbers returned, for all threads.
+/// The memoized results of a function of interned ids, shared by all threads.
 struct Memo<K, V>(DashMap<K, V, FxBuildHasher>);
 
 impl<K: Eq + Hash, V> Default for Memo<K, V> {
@@ -121,7 +123,8 @@ impl<K: Eq + Hash, V> Default for Memo<K, V> {
 }
 
 impl<K: Eq + Hash, V: Copy> Memo<K, V> {
-    /// Two threads may do the same work at once: they come to the same numbers.
+    /// Returns the memoized value for `key`, or computes and stores it. Two threads may compute the
+    /// same value at once, which is harmless because they get the same ids.
     fn get_or_compute(&self, key: K, work: impl FnOnce() -> V) -> V {
         let known = self.0.get(&key).map(|known| *known);
         known.unwrap_or_else(|| {
@@ -132,29 +135,32 @@ impl<K: Eq + Hash, V: Copy> Memo<K, V> {
     }
 }
 
-/// What was worked out about things that have numbers.
+/// Memoized results about interned values.
 struct Known<P: Protocol> {
-    /// By the number of a node's state, like the next three.
+    /// The protocol's view of each node state. This field and the next three are indexed by node
+    /// state id.
     views: AppendOnly<Box<P::View>>,
     facts: AppendOnly<NodeFacts>,
     outlines: AppendOnly<u32>,
     places: AppendOnly<Place>,
-    /// By class: the numbers of one member's images, by permutation.
+    /// For each symmetry class, the ids of one member's images under each permutation.
     classes: AppendOnly<Box<[u32]>>,
-    /// By bundle: the same messages the other way round.
+    /// For each bundle, the id of the same messages with their directions reversed.
     flipped: AppendOnly<u32>,
     steps: Memo<Cause, Outcome>,
-    /// By history and events: the history after them.
+    /// Maps a history and a list of events to the history after those events.
     histories: Memo<[u32; 2], u32>,
-    /// By what was on a link and what was sent there, by the two nodes, and by whether a crash may follow.
+    /// The new contents of a link, keyed by its old and newly sent bundles, the states of its two
+    /// nodes, and whether a crash may follow.
     settled: Memo<([u32; 2], [u32; 2], bool), Settled>,
-    /// By receiver and message: what is left of that.
+    /// Maps a receiver's state and a message to the message's gist, if it has one.
     gists: Memo<[u32; 2], Option<u32>>,
-    /// By node, receiver, and needless bundle: the node without it.
+    /// Maps a node state, a receiver and a bundle of obsolete waiting messages to the node state
+    /// without those messages.
     silenced: Memo<[u32; 3], u32>,
-    /// By node and term: the node without its promises up to then.
+    /// Maps a node state and a term to the node state without its promises up to that term.
     released: Memo<[u32; 2], u32>,
-    /// By [`verdict::Part`]: which of its properties hold.
+    /// For each [`verdict::Part`], the memoized bit masks of the properties that hold.
     verdicts: [Memo<verdict::Subject, u32>; 2],
 }
 
@@ -185,31 +191,33 @@ pub struct World<P: Protocol> {
     bounds: Bounds,
     /// How many nodes may stop for good.
     stops: u8,
-    /// Whether a step in which a node panics counts as no step, so that a search can go on past it.
+    /// Whether a step in which a node panics is treated as having no effect, so that a search can
+    /// continue past it.
     skips_panics: bool,
-    /// [`Protocol::forgets_waiting`], where anything is forgotten.
+    /// The value of [`Protocol::forgets_waiting`], or false if the world forgets nothing.
     forgets_waiting: bool,
-    /// [`Protocol::keeps_promises`], where anything is forgotten.
+    /// The value of [`Protocol::keeps_promises`], or false if the world forgets nothing.
     keeps_promises: bool,
-    /// Whether it takes [`Reduction::DoomedNode`].
+    /// Whether the world uses [`Reduction::DoomedNode`].
     dooms_nodes: bool,
-    /// Whether it takes [`Reduction::EagerSends`].
+    /// Whether the world uses [`Reduction::EagerSends`].
     sends_eagerly: bool,
-    /// With that reduction, this is set once a property has depended on [`Snapshot::silent`].
+    /// Set once a property has depended on [`Snapshot::silent`] while `sends_eagerly` is on.
     saw_silence: Arc<AtomicBool>,
     symmetry: Symmetry,
     nodes: Interner<Box<Node<P>>>,
     messages: Interner<Message<P>>,
     bundles: Interner<Box<[u32]>>,
     ghosts: Interner<P::Ghost>,
-    /// What steps had to tell, and on which node.
+    /// The events that steps have reported, each list with the node at which it happened.
     events: Interner<(ReplicaId, Vec<P::Event>)>,
-    /// Where the values of the five above came from, in the order of their numbers.
+    /// The origin of every value in the five interners above, in the order in which their ids were
+    /// assigned.
     journal: Mutex<Vec<u8>>,
-    /// The numbers of these four stand in no state.
+    /// The link signatures. Ids from this field and the next three never appear in a state.
     signatures: RwLock<Signatures>,
     outlines: Interner<P::Outline>,
-    /// The gists in signatures.
+    /// The gists that link signatures refer to.
     gist_ids: Interner<Option<Message<P>>>,
     implicit_messages: Interner<Option<Message<P>>>,
     known: Known<P>,
@@ -220,7 +228,7 @@ pub struct World<P: Protocol> {
 }
 
 impl<P: Protocol> World<P> {
-    /// A world in which nothing has happened yet.
+    /// Creates a world in which nothing has been explored yet.
     ///
     /// # Panics
     ///
@@ -266,9 +274,11 @@ impl<P: Protocol> World<P> {
         world
     }
 
-    /// This world with a reduction, unless its bounds rule that out. No state may have been made yet.
+    /// Enables a reduction, unless the world's bounds rule it out. Must be called before any state
+    /// is created.
     ///
-    /// [`WorldSpec::reduce`](crate::WorldSpec::reduce) also guards the properties that a reduction could mislead.
+    /// Prefer [`WorldSpec::reduce`](crate::WorldSpec::reduce), which also guards against misleading
+    /// results for properties that a reduction affects.
     #[doc(hidden)]
     #[must_use]
     pub fn reduced(mut self, reduction: Reduction) -> Self {
@@ -279,7 +289,7 @@ impl<P: Protocol> World<P> {
         self
     }
 
-    /// The reductions that it takes.
+    /// Returns the reductions that are enabled.
     pub(crate) fn reductions(&self) -> impl Iterator<Item = Reduction> + use<P> {
         let all = [
             (self.dooms_nodes, Reduction::DoomedNode),
@@ -288,7 +298,7 @@ impl<P: Protocol> World<P> {
         all.into_iter().filter(|it| it.0).map(|it| it.1)
     }
 
-    /// Says why this world cannot take a reduction, if it cannot.
+    /// Returns the reason why this world cannot use a reduction, if there is one.
     pub(crate) fn obstacle_to(&self, reduction: Reduction) -> Option<&'static str> {
         let dooms = reduction == Reduction::DoomedNode;
         if self.protocol.clocks().is_prompt() {
@@ -304,12 +314,13 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// Makes the world set this flag if a property depends on [`Snapshot::silent`] while it sends eagerly.
+    /// Makes the world set `flag` if a property depends on [`Snapshot::silent`] while eager sends
+    /// are enabled.
     pub(crate) fn report_silence_to(&mut self, flag: &Arc<AtomicBool>) {
         self.saw_silence = Arc::clone(flag);
     }
 
-    /// A new world like this one with other bounds and without any [`Reduction`], in which nothing has happened yet.
+    /// Creates a fresh copy of this world with different bounds and without any [`Reduction`].
     pub(crate) fn with_bounds(&self, bounds: Bounds) -> Self {
         let mut world = Self::new(self.protocol.clone(), bounds);
         (world.stops, world.skips_panics) = (self.stops, self.skips_panics);
@@ -317,61 +328,64 @@ impl<P: Protocol> World<P> {
         world
     }
 
-    /// A new world like this one, in which states that differ in names are different.
+    /// Creates a fresh copy of this world without symmetry reduction.
     pub(crate) fn with_names(&self) -> Self {
         self.with_bounds(Bounds { symmetry: false, ..self.bounds })
     }
 
-    /// A new world with names that forgets messages as this one does, but no promises. A forgotten message can be
-    /// delivered there, and finds its receiver as it would in a world that forgets nothing.
+    /// Creates a fresh copy of this world without symmetry reduction, which still forgets messages
+    /// but keeps all promises. A forgotten message that is delivered there finds its receiver in
+    /// the same state as in a world that forgets nothing.
     pub(crate) fn with_all_promises(&self) -> Self {
         Self { keeps_promises: false, ..self.with_names() }
     }
 
-    /// Whether it merges states that differ only in names.
+    /// Returns whether the world merges states that differ only in node names.
     pub(crate) fn is_symmetric(&self) -> bool {
         !self.symmetry.is_trivial()
     }
 
-    /// Lets so many nodes stop for good. No state may have been made yet.
+    /// Allows up to `stops` nodes to stop permanently. Must be called before any state is created.
     pub(crate) fn allow_stops(&mut self, stops: u8) {
         self.stops = stops;
     }
 
-    /// Makes a step in which a node panics count as no step. No state may have been made yet.
+    /// Treats a step in which a node panics as having no effect. Must be called before any state is
+    /// created.
     pub(crate) fn skip_panics(&mut self) {
         self.skips_panics = true;
     }
 
-    /// The protocol.
+    /// Returns the protocol.
     pub fn protocol(&self) -> &P {
         &self.protocol
     }
 
-    /// The properties, by name, in the order of their bits.
+    /// Returns the name and kind of each property, in the order of their bits.
     pub fn property_names(&self) -> &[(&'static str, Kind)] {
         &self.names
     }
 
-    /// The bounds.
+    /// Returns the bounds.
     pub fn bounds(&self) -> &Bounds {
         &self.bounds
     }
 
-    /// Forgets every property but this one: searches then look for it alone.
+    /// Removes every property except `name`, so that searches check only that one.
     pub fn retain_property(&mut self, name: &str) {
         self.properties.retain(|it| it.name == name);
         self.names.retain(|it| it.0 == name);
     }
 
-    /// Replaces the protocol's properties. No state may have been made yet.
+    /// Replaces the protocol's properties. Must be called before any state is created.
     pub(crate) fn set_properties(&mut self, properties: Vec<crate::world::protocol::Property<P>>) {
         self.names = properties.iter().map(|it| (it.name, it.kind)).collect();
         self.properties = properties;
     }
 
-    /// Adds [`NO_HALT`], unless the protocol reports halts itself or a verdict has no bit left. It comes last, so that
-    /// a property of the protocol that fails in the same state is the one reported.
+    /// Adds [`NO_HALT`], unless the protocol reports halts itself or all 32 property bits are in
+    /// use. It is added last, so that a protocol property that fails in the same state is reported
+    /// instead.
     pub(crate) fn watch_halts(&mut self) {
         if !self.protocol.reports_halts() && self.has_room() {
             self.names.push((NO_HALT, Kind::Always));
@@ -383,14 +397,16 @@ impl<P: Protocol> World<P> {
         self.names.len() < HOLDS.len()
     }
 
-    /// Whether halts would go unnoticed, because the protocol's own properties take every bit of a verdict.
+    /// Returns whether halts would go unnoticed, because the protocol's own properties use all 32
+    /// property bits.
     pub(crate) fn misses_halts(&self) -> bool {
         !self.protocol.reports_halts()
             && !self.has_room()
             && self.names.iter().all(|it| it.0 != NO_HALT)
     }
 
-    /// Its properties, for stateright and a model of the same states.
+    /// Returns the world's properties as stateright properties, for any model whose states wrap
+    /// this world's.
     pub(crate) fn properties_of<M: Model<State: Borrow<State>>>(&self) -> Vec<Property<M>> {
         assert!(self.names.len() <= HOLDS.len(), "at most {} properties", HOLDS.len());
         let named = self.names.iter().enumerate();
@@ -402,14 +418,15 @@ impl<P: Protocol> World<P> {
             .collect()
     }
 
-    /// How often each kind of action was taken, and each mark hit.
+    /// Returns how often each kind of action was taken and each coverage mark was hit.
     pub fn coverage(&self) -> Vec<(&'static str, u64)> {
         let counters = self.taken.iter().chain(&self.marked);
         let counts: Vec<u64> = counters.map(|it| it.load(Ordering::Relaxed)).collect();
         self.coverage_of(&counts)
     }
 
-    /// The same by name, given the counts: those of the kinds first, then those of the marks.
+    /// Pairs coverage counts with their names. `counts` has the action kinds first, followed by the
+    /// marks.
     fn coverage_of(&self, counts: &[u64]) -> Vec<(&'static str, u64)> {
         let clocks = self.protocol.clocks();
         let has = |kind: &str| match kind {
@@ -417,13 +434,15 @@ impl<P: Protocol> World<P> {
             "time" => clocks != Clocks::Off,
             "pause" => clocks.pauses() > 0,
             "cut" => self.protocol.cuts_links(),
-            // A clock runs ahead only while its node waits for something.
+            // Do not require early ticks, because a clock runs ahead only while its node is waiting
+            // for something.
             EARLY_TICK => false,
             "chore" => self.protocol.has_chores(),
             _ => true,
         };
         let count = |number: usize| counts.get(number).copied().unwrap_or(0);
-        // A stop and an early tick are encoded as cuts, so a world without cuts counts them there.
+        // Stops and early ticks are encoded as cuts, so a world without real cuts reports the cut
+        // counter under their names.
         let cut = match (self.protocol.cuts_links(), self.stops > 0, self.has_early_ticks()) {
             (false, true, false) => STOP,
             (false, true, true) => "stop or early tick",
@@ -436,17 +455,17 @@ impl<P: Protocol> World<P> {
         counted.filter(|(name, count)| has(name) || *count > 0).collect()
     }
 
-    /// The nodes of a state.
+    /// Returns the nodes of a state.
     pub fn nodes_of(&self, state: &State) -> Vec<&Node<P>> {
         self.numbers(&state.nodes).map(|number| self.node(number)).collect()
     }
 
-    /// The history of a state.
+    /// Returns the history of a state.
     pub fn ghost_of(&self, state: &State) -> &P::Ghost {
         self.ghosts.get(state.ghost)
     }
 
-    /// The messages of a state.
+    /// Returns the messages in flight in a state.
     pub fn network_of(&self, state: &State) -> impl Iterator<Item = Envelope<'_, P>> {
         self.deliveries(&state.links).map(|(from, to, message)| Envelope {
             from: ReplicaId(from),
@@ -455,34 +474,36 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// How many crashes may still happen.
+    /// Returns how many crashes may still happen.
     pub fn crashes_left(&self, state: &State) -> u8 {
         state.crashes_left
     }
 
-    /// Whether a state satisfies the predicate of the property with this number.
+    /// Returns whether a state satisfies the predicate of the property with this index.
     pub fn holds(&self, state: &State, property: usize) -> bool {
         state.verdict & 1 << property != 0
     }
 
-    /// Whether all messages can be lost at once. Not if some wait for disks: one that waits is forgotten where
-    /// the same is on its way.
+    /// Returns whether the world can model losing all messages at once. It cannot if it forgets
+    /// messages that wait for a disk, because a waiting message is dropped when an equal one is in
+    /// flight.
     pub fn can_lose_all(&self) -> bool {
         self.bounds.fsync == Fsync::Immediate || !self.protocol.forgets_waiting()
     }
 
-    /// The state after every message was lost; nothing if none is on its way.
+    /// Returns the state after every message is lost, or `None` if no message is in flight.
     ///
     /// # Panics
     ///
-    /// Unless [`Self::can_lose_all`].
+    /// If [`Self::can_lose_all`] is false.
     pub fn without_messages(&self, state: &State) -> Option<State> {
         assert!(self.can_lose_all(), "a search for traps needs writes that are durable at once");
         (!Self::is_silent(state))
             .then(|| State { verdict: state.verdict, ..Self::silenced_state(state) })
     }
 
-    /// The state without the message that an action would deliver. Its properties are not evaluated.
+    /// Returns the state without the message that `action` would deliver. Does not evaluate the
+    /// properties.
     pub(crate) fn without_message(&self, state: &State, action: &Action) -> State {
         let mut next = State { verdict: 0, ..*state };
         if let Action::Deliver { from, to, message } = *action {
@@ -492,7 +513,7 @@ impl<P: Protocol> World<P> {
         next
     }
 
-    /// The actions that deliver the messages of a state.
+    /// Returns an action to deliver each message that is in flight.
     pub(crate) fn arrivals(&self, state: &State) -> impl Iterator<Item = Action> + use<'_, P> {
         self.deliveries(&state.links).map(|(from, to, message)| Action::Deliver {
             from,
@@ -501,8 +522,8 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// The action that delivers this message, and the equal message that the world keeps in its place. The journal
-    /// does not record the message, so the world must not be saved afterwards.
+    /// Returns the action that delivers `message`, and the world's interned copy of the message.
+    /// The journal does not record the message, so the world must not be checkpointed afterward.
     pub(crate) fn arrival_of(
         &self,
         from: u8,
@@ -513,29 +534,29 @@ impl<P: Protocol> World<P> {
         (Action::Deliver { from, to, message }, self.messages.get(message))
     }
 
-    /// Whether no message is on its way.
+    /// Returns whether no message is in flight.
     pub(crate) fn is_silent(state: &State) -> bool {
         state.links == [EMPTY; LINKS_MAX]
     }
 
-    /// The state without any message. Its properties are not evaluated.
+    /// Returns the state with all messages removed. Does not evaluate the properties.
     pub(crate) fn silenced_state(state: &State) -> State {
         State { links: [EMPTY; LINKS_MAX], verdict: 0, ..*state }
     }
 
-    /// The state with its properties evaluated anew.
+    /// Evaluates the properties, and returns the state with their results filled in.
     pub(crate) fn judged(&self, mut state: State) -> State {
         state.verdict = self.verdict(&state);
         state
     }
 
-    /// What a property sees of a state.
+    /// Returns the view of a state that properties receive.
     pub(crate) fn snapshot(&self, state: &State) -> Snapshot<'_, P> {
         let (nodes, views) = self.numbers(&state.nodes).map(|it| self.viewed(it)).unzip();
         Snapshot { nodes, views, ghost: self.ghost_of(state), silent: Self::is_silent(state) }
     }
 
-    /// How many nodes a state has, and how many links.
+    /// Returns the number of nodes and the number of links.
     fn size(&self) -> (usize, usize) {
         let nodes = usize::from(self.protocol.nodes());
         (nodes, nodes * nodes.saturating_sub(1) / 2)
@@ -549,20 +570,20 @@ impl<P: Protocol> World<P> {
         nodes[..usize::from(self.protocol.nodes())].iter().copied()
     }
 
-    /// A node's state with the facts about it.
+    /// Returns a node state together with the protocol's view of it.
     fn viewed(&self, number: u32) -> (&Node<P>, &P::View) {
         let node = self.node(number);
         let view = || Box::new(self.protocol.view(node));
         (node, self.known.views.get_or_fill(number as usize, view))
     }
 
-    /// The permutations of the replicas' names.
+    /// Returns the permutations of the replicas' names.
     pub(crate) fn permutations(&self) -> &Permutations {
         &self.symmetry.permutations
     }
 
-    /// The state after an action, under the names of the state before; nothing if that is the
-    /// same state.
+    /// Returns the state after an action, without renaming nodes for symmetry. Returns `None` if
+    /// the state does not change.
     #[doc(hidden)]
     pub fn successor(&self, state: &State, action: &Action) -> Option<State> {
         if *action == Action::LoseAll {
@@ -592,7 +613,7 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// The representative of the state in which every node has just started.
+    /// Returns the representative of the state in which every node has just started.
     fn initial(&self) -> State {
         self.representative(&self.first_state()).0
     }
@@ -620,20 +641,21 @@ impl<P: Protocol> Model for World<P> {
     }
 }
 
-/// The property [`NO_HALT`].
+/// Returns the property [`NO_HALT`].
 pub(crate) fn no_halt<P: Protocol>() -> protocol::Property<P> {
     always(NO_HALT, |_, it| it.nodes.iter().all(|it| it.violation.is_none()))
 }
 
-/// The nodes in a bit mask.
+/// Converts a bit mask into a set of nodes.
 fn replicas(mask: u8) -> ReplicaSet {
     (0..8).filter(|bit| mask & 1 << bit != 0).map(ReplicaId).collect()
 }
 
-/// How many properties a world may have.
+/// An array whose length is the maximum number of properties in a world.
 const HOLDS: [(); 32] = [(); 32];
 
-/// Stateright's conditions are plain functions, so there is one per bit.
+/// Returns a function that tests one property bit of a state. Stateright's conditions are function
+/// pointers, so each bit needs its own function.
 fn bit_test<M, S: Borrow<State>>(bit: usize) -> fn(&M, &S) -> bool {
     macro_rules! tests {
         ($($n:literal)*) => {

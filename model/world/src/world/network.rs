@@ -8,10 +8,10 @@ use super::{Message, NODES_MAX, World};
 use crate::world::protocol::{Concern, Protocol};
 use ringleader_core::ids::ReplicaId;
 
-/// Pairs of nodes.
+/// The maximum number of links, one for each pair of nodes.
 pub(super) const LINKS_MAX: usize = NODES_MAX * (NODES_MAX - 1) / 2;
 
-/// What is on its way between each two nodes, by [`link`]: the numbers of bundles.
+/// The id of the bundle in flight on each link, indexed by [`link`].
 pub(super) type Links = [u32; LINKS_MAX];
 
 /// The two ends of each link, the lower first, in the order of [`link`].
@@ -25,45 +25,47 @@ pub(super) const ENDS: [(u8, u8); LINKS_MAX] = {
     ends
 };
 
-/// The number of the bundle without messages.
+/// The id of the empty bundle.
 pub(super) const EMPTY: u32 = 0;
 
-/// One end of a link: a node's name, and the number of its state.
+/// One end of a link: a node's id, and the interned id of its state.
 #[derive(Clone, Copy)]
 pub(super) struct End {
     pub(super) id: u8,
     pub(super) node: u32,
 }
 
-/// What comes of a link after a step.
+/// The result of removing obsolete messages from a link after a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Settled {
-    /// What is on its way.
+    /// The bundle that remains in flight.
     pub(super) bundle: u32,
-    /// By end, the lower first: what need not be said any more of its [`Ends::waiting`].
+    /// For each end, lower end first, the bundle of messages in its [`Ends::waiting`] that no
+    /// longer need to be sent.
     pub(super) needless: [u32; 2],
 }
 
-/// What the two ends of a link, 0 and 1, say of messages between them.
+/// The way in which the two ends of a link, 0 and 1, classify the messages between them.
 pub(super) trait Ends {
-    /// [`Protocol::concerns`].
+    /// Returns the receiver's result of [`Protocol::concerns`].
     fn concerns(&self, receiver: usize, message: u32) -> Concern;
-    /// [`Protocol::awaits`].
+    /// Returns the sender's result of [`Protocol::awaits`].
     fn awaits(&self, sender: usize, message: u32) -> bool;
-    /// The bundle of what waits for its disk to go to the other, as if it were the lower end.
+    /// Returns the bundle of messages to the other end that wait for the sender's disk, encoded as
+    /// if the sender were the lower end.
     fn waiting(&self, sender: usize) -> u32;
 }
 
-/// What becomes of a message.
+/// Whether a message is kept, replaced or dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Stays,
-    /// Its [`Protocol::gist`] stays.
+    /// The message is replaced by its [`Protocol::gist`].
     Shrinks,
     Goes,
 }
 
-/// Of a message of a bundle.
+/// Decides what happens to one entry of a bundle.
 fn fate(ends: &impl Ends, it: u32) -> Fate {
     let (sender, message) = ((it & 1) as usize, it >> 1);
     match ends.concerns(1 - sender, message) {
@@ -74,7 +76,7 @@ fn fate(ends: &impl Ends, it: u32) -> Fate {
     }
 }
 
-/// The nodes themselves are asked.
+/// An `Ends` that calls the protocol directly on the two node states.
 struct Asked<'w, P: Protocol> {
     world: &'w World<P>,
     ends: [End; 2],
@@ -102,39 +104,40 @@ impl<P: Protocol> Ends for Asked<'_, P> {
     }
 }
 
-/// Where the bundle between two nodes stands: the links among fewer nodes come first.
+/// Returns the index of the link between two nodes. Links are ordered by their higher end, so a
+/// smaller world uses a prefix of the indexes.
 #[inline]
 pub(super) fn link(one: u8, other: u8) -> usize {
     let (low, high) = (usize::from(one.min(other)), usize::from(one.max(other)));
     high * (high - 1) / 2 + low
 }
 
-/// The ends of the links among so many nodes.
+/// Returns the two ends of each link in a world of `nodes` nodes.
 pub(super) fn pairs(nodes: u8) -> impl Iterator<Item = (u8, u8)> {
     ENDS.into_iter().take_while(move |&(_, high)| high < nodes)
 }
 
-/// What a bundle holds for a message between two nodes: the message's number, and which of the two
-/// it goes to. So a bundle says nothing of names, and between any two nodes equal messages make
-/// equal bundles.
+/// Encodes a message as a bundle entry: the message's id, and one bit for its direction. A bundle
+/// therefore contains no node names, and equal messages form equal bundles on any link.
 pub(super) fn bundled(message: u32, from: u8, to: u8) -> u32 {
     message << 1 | u32::from(from > to)
 }
 
-/// Sender, receiver and number of what a bundle between two nodes holds.
+/// Decodes a bundle entry on the link between `low` and `high` into its sender, receiver and
+/// message id.
 #[inline]
 pub(super) fn unbundled(it: u32, (low, high): (u8, u8)) -> (u8, u8, u32) {
     let (from, to) = std::hint::select_unpredictable(it & 1 == 0, (low, high), (high, low));
     (from, to, it >> 1)
 }
 
-/// Of so many messages a signature has to speak, to speak of all that a bundle holds.
+/// Returns how many messages a signature must classify to cover every message in a bundle.
 pub(super) fn spoken_of(bundle: &[u32]) -> u32 {
     bundle.last().map_or(0, |it| (it >> 1) + 1)
 }
 
 impl<P: Protocol> World<P> {
-    /// Sender, receiver and number of each message.
+    /// Returns the sender, receiver and id of each message in flight.
     pub(super) fn deliveries(
         &self,
         links: &Links,
@@ -144,14 +147,15 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// Takes what was on its way between two nodes and what was sent there, and forgets what is obsolete.
+    /// Merges the bundle that was in flight on a link with the bundle just sent on it, and drops
+    /// obsolete messages.
     pub(super) fn settle(&self, bundles: [u32; 2], ends: [End; 2], may_crash: bool) -> Settled {
         self.known.settled.get_or_compute((bundles, ends.map(|end| end.node), may_crash), || {
             self.sift(bundles, ends, &Asked { world: self, ends, may_crash })
         })
     }
 
-    /// The same, by what the ends are known to say.
+    /// Does the work of `settle`, using `said` to classify the messages.
     pub(super) fn sift(&self, bundles: [u32; 2], ends: [End; 2], said: &impl Ends) -> Settled {
         let [before, sent] = bundles.map(|it| &self.bundles.get(it)[..]);
         let stays = |&it: &u32| match fate(said, it) {
@@ -180,7 +184,8 @@ impl<P: Protocol> World<P> {
                 return EMPTY;
             }
             let messages = self.bundles.get(waiting);
-            // Saying a thing twice is saying it once.
+            // The network is a set, so a waiting message is redundant if an equal one is already in
+            // flight.
             let is_needless = |it: u32| fate(said, it) == Fate::Goes || left.contains(&it);
             let needless: Vec<u32> =
                 messages.iter().copied().filter(|it| is_needless(it | sender)).collect();
@@ -189,7 +194,7 @@ impl<P: Protocol> World<P> {
         Settled { bundle, needless }
     }
 
-    /// What is left of a message for a receiver that says [`Concern::Teaches`].
+    /// Returns the gist of a message whose receiver classifies it as [`Concern::Teaches`].
     pub(super) fn gist(&self, node: u32, message: u32) -> Option<u32> {
         self.known.gists.get_or_compute([node, message], || {
             let gist = self.protocol.gist(self.messages.get(message), self.viewed(node))?;
@@ -197,14 +202,14 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// A bundle without one of its messages.
+    /// Returns a bundle with one entry removed.
     pub(super) fn taken_from(&self, bundle: u32, message: u32) -> u32 {
         let left = self.bundles.get(bundle).iter().copied().filter(|&it| it != message);
         self.number_bundle(&left.collect::<Vec<_>>())
     }
 
-    /// What a node says, by receiver. `bundle` says how a message to one stands there, and `origin` how to make
-    /// the n-th again.
+    /// Groups a node's sends into one bundle per receiver. `bundle` encodes a message id and its
+    /// receiver as a bundle entry, and `origin` gives the journal entry for the n-th message.
     pub(super) fn bundles_of(
         &self,
         bundle: impl Fn(u32, u8) -> u32,
@@ -217,14 +222,14 @@ impl<P: Protocol> World<P> {
             bundles[usize::from(to.0)].push(message);
         }
         bundles.map(|mut bundle| {
-            // A network is a set: what is said twice is said once.
+            // The network is a set, so remove duplicates.
             bundle.sort_unstable();
             bundle.dedup();
             if bundle.is_empty() { EMPTY } else { self.number_bundle(&bundle) }
         })
     }
 
-    /// The number of the same messages with the two nodes exchanged.
+    /// Returns the id of the bundle with the same messages in the opposite directions.
     pub(super) fn flipped(&self, bundle: u32) -> u32 {
         *self.known.flipped.get_or_fill(bundle as usize, || {
             let mut messages: Vec<u32> = self.bundles.get(bundle).iter().map(|it| it ^ 1).collect();

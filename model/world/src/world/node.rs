@@ -16,31 +16,32 @@ type M<P> = <P as Protocol>::Machine;
 /// A node's state. Everything in it is relative: pending writes are numbered from the oldest.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node<P: Protocol> {
-    /// Its position.
+    /// The node's id.
     pub id: ReplicaId,
     /// The machine.
     pub machine: M<P>,
-    /// What would be found after a crash now.
+    /// The durable state, which would survive a crash now.
     pub disk: <M<P> as Machine>::Durable,
-    /// Writes on their way, oldest first: the first has I/O number 1.
+    /// The writes that are not durable yet, oldest first. The first has I/O number 1.
     pub pending: VecDeque<<M<P> as Machine>::Write>,
-    /// The volatile part outside the machine.
+    /// The volatile state of the node outside the machine.
     pub host: P::Host,
-    /// What waits, and for which of the pending writes.
+    /// The effects that wait for the disk, each with the pending write that it waits for.
     waiting: BTreeSet<(IoNumber, Waiting<P>)>,
     /// Which timers are armed, and when they may fire.
     timers: BTreeMap<<M<P> as Machine>::Timer, Window>,
-    /// What its clock shows: 0, unless it is paused.
+    /// The time on the node's clock, which is 0 unless the node is paused.
     elapsed: Tick,
-    /// Nothing happens to it for a while: the next thing happens late.
+    /// Whether the node is paused. Its clock then keeps running, so its next input is handled late.
     paused: bool,
-    /// Its clock has made all but the last tick of the next step of time.
+    /// Whether the node's clock has already made all but the last tick of the next time step.
     is_ahead: bool,
-    /// How often it may still be paused.
+    /// The number of times that the node may still be paused.
     pauses_left: u8,
-    /// Nothing that these nodes say arrives here any more. A node that is deaf to itself has stopped for good.
+    /// The senders whose messages no longer arrive here. If the set contains this node itself, the
+    /// node has stopped permanently.
     deaf_to: ReplicaSet,
-    /// The first thing that broke on this node.
+    /// The first invariant that was violated on this node.
     pub violation: Option<&'static str>,
 }
 
@@ -63,25 +64,28 @@ impl<P: Protocol> Waiting<P> {
 /// When writes become durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fsync {
-    /// Each in a step of its own, in order; a crash may come before, between and after.
+    /// Each write becomes durable in a separate step, in order. A crash may happen before, between
+    /// or after these steps.
     OwnStep {
-        /// So many writes may be on their way on one node. One more, and the oldest becomes
-        /// durable within the step that issues it.
+        /// The maximum number of pending writes on one node. If a step issues more, the oldest
+        /// become durable within that step.
         pending_max: usize,
     },
-    /// Likewise while a crash may follow; afterwards within the step that issues it. Nothing can
-    /// be lost any more, and what a write lets go may arrive late as it is. Writes on their way at the
-    /// last crash become durable before anything else happens.
+    /// Like `OwnStep` while a crash may still follow, and like `Immediate` afterward. After the
+    /// last crash no write can be lost, and the network may delay the messages that a write
+    /// releases anyway. Writes that are pending at the last crash become durable before anything
+    /// else happens.
     OwnStepUntilLastCrash {
-        /// As above.
+        /// The maximum number of pending writes on one node, as in `OwnStep`.
         pending_max: usize,
     },
-    /// Within the step that issued it: crashes lose only what is volatile.
+    /// Each write becomes durable within the step that issued it, so a crash loses only volatile
+    /// state.
     Immediate,
 }
 
 impl Fsync {
-    /// What holds for a step after which so many crashes may follow.
+    /// Returns the mode that applies to a step after which `crashes` more crashes may happen.
     #[must_use]
     pub fn with_crashes_left(self, crashes: u8) -> Self {
         match self {
@@ -92,84 +96,86 @@ impl Fsync {
     }
 }
 
-/// Everything that can happen to one node.
+/// An event that can happen to one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Stimulus<P: Protocol> {
     /// A message arrives.
     Deliver {
         /// The sender.
         from: ReplicaId,
-        /// What it says.
+        /// The contents of the message.
         message: <M<P> as Machine>::Message,
     },
     /// The oldest pending write becomes durable.
     Persist,
-    /// The node crashes, losing what is pending, and starts again.
+    /// The node crashes, loses its pending writes, and restarts.
     Crash,
-    /// Time passes on its clock.
+    /// Time passes on the node's clock.
     Pass(Tick),
-    /// It is paused.
+    /// The node is paused.
     Pause,
-    /// The links from these nodes are cut. If the node itself is among them, it stops for good. If there are none,
-    /// and clocks drift, the node's clock [runs ahead](crate::world::clock).
+    /// The links from these nodes are cut. If the set contains the node itself, the node stops
+    /// permanently. If the set is empty and clocks drift, the node's clock [runs
+    /// ahead](crate::world::clock).
     Cut(ReplicaSet),
-    /// The host does something in its own time.
+    /// The host takes a background action.
     Chore(u8),
     /// A timer fires.
     Fire(<M<P> as Machine>::Timer),
-    /// A client asks.
+    /// A client makes a request.
     Request {
-        /// The request's name.
+        /// The id of the request.
         id: RequestId,
-        /// What is asked.
+        /// The request itself.
         request: <M<P> as Machine>::Request,
     },
 }
 
-/// A call of a node's machine and what came of it: for those who make the same calls elsewhere.
+/// A recorded call of a node's machine and its effects, so that another driver can repeat the call
+/// and compare the results.
 #[derive(Clone, Debug)]
 pub enum Call<P: Protocol> {
-    /// The machine started, or started again.
+    /// The machine started or restarted.
     Recover {
-        /// From this disk.
+        /// The durable state from which it started.
         disk: <M<P> as Machine>::Durable,
-        /// Up to where the state machine's storage holds the log.
+        /// The log index up to which the state machine's storage has applied the log.
         checkpointed: LogIndex,
-        /// Whether the disk is another one than before.
+        /// Whether the disk was wiped or replaced.
         wiped: bool,
-        /// What it wanted.
+        /// The effects that the machine returned.
         effects: Vec<Effect<M<P>>>,
     },
-    /// It got an input.
+    /// The machine received an input.
     Step {
-        /// What its clock showed.
+        /// The time on its clock.
         now: Tick,
         /// The input.
         input: Input<M<P>>,
-        /// What it wanted.
+        /// The effects that the machine returned.
         effects: Vec<Effect<M<P>>>,
     },
     /// The origin of time and of I/O numbers moved.
     Rebase {
-        /// By so much time.
+        /// The amount of time by which the origin moved.
         now: Tick,
-        /// By so many I/Os.
+        /// The number of I/Os by which the origin moved.
         io: IoNumber,
     },
 }
 
-/// What one step of a node gives to the world.
+/// The outputs of one step of a node.
 #[derive(Debug)]
 pub struct Outbox<P: Protocol> {
-    /// Messages that left.
+    /// The messages that were sent.
     pub sends: Vec<(ReplicaId, <M<P> as Machine>::Message)>,
-    /// What happened, for the history.
+    /// The events to add to the history.
     pub events: Vec<P::Event>,
-    /// What the host tells the machine next.
+    /// The host's responses that the machine has yet to receive.
     pub tell: VecDeque<<M<P> as Machine>::Told>,
     /// Which of [`Protocol::marks`] were hit, as a bit mask.
     pub marks: u32,
-    /// The first invariant that broke in this step.
+    /// The first invariant that was violated in this step.
     pub violation: Option<&'static str>,
     /// The calls of the machine in this step, if they are being recorded.
     calls: Option<Vec<Call<P>>>,
@@ -189,17 +195,17 @@ impl<P: Protocol> Default for Outbox<P> {
 }
 
 impl<P: Protocol> Outbox<P> {
-    /// Notes that the situation `number` of [`Protocol::marks`] arose.
+    /// Records that the situation at index `number` of [`Protocol::marks`] occurred.
     pub fn mark(&mut self, number: usize) {
         self.marks |= 1 << number;
     }
 
-    /// Notes that an invariant broke; the first one counts.
+    /// Records that an invariant was violated. Only the first violation is kept.
     pub fn violate(&mut self, invariant: &'static str) {
         self.violation.get_or_insert(invariant);
     }
 
-    /// One that notes the calls of the machine.
+    /// Creates an outbox that records the calls of the machine.
     fn noting() -> Self {
         Self { calls: Some(Vec::new()), ..Self::default() }
     }
@@ -212,19 +218,19 @@ impl<P: Protocol> Outbox<P> {
 }
 
 impl<P: Protocol> Node<P> {
-    /// A node with an empty disk, started for the first time.
+    /// Starts a node for the first time, with an empty disk.
     pub fn start(protocol: &P, id: ReplicaId) -> Self {
         Self::first_start(protocol, id, &mut Outbox::default())
     }
 
-    /// [`Node::start`], and the calls of its machine.
+    /// Like [`Node::start`], but also returns the calls of the machine.
     #[must_use]
     pub fn start_noting(protocol: &P, id: ReplicaId) -> (Self, Vec<Call<P>>) {
         let mut out = Outbox::noting();
         (Self::first_start(protocol, id, &mut out), out.calls.unwrap_or_default())
     }
 
-    /// [`Node::start`], with what the start gives to the world.
+    /// Like [`Node::start`], but writes the outputs of the start to `out`.
     pub(crate) fn first_start(protocol: &P, id: ReplicaId, out: &mut Outbox<P>) -> Self {
         let (disk, host) = (<M<P> as Machine>::Durable::default(), P::Host::default());
         let mut node = Self::recover(protocol, (id, disk), (host, LogIndex::ZERO), out);
@@ -265,8 +271,9 @@ impl<P: Protocol> Node<P> {
         node
     }
 
-    /// Its disk is wiped, and it starts again: what its machine asks for then is its last word,
-    /// unless its host repairs it.
+    /// Wipes the node's disk and restarts its machine. Of the restart's effects, only timers take
+    /// effect, and a halt is not a violation. The machine stays in that state unless its host
+    /// repairs it.
     pub fn wipe(&mut self, protocol: &P, out: &mut Outbox<P>) {
         let durable = <M<P> as Machine>::Durable::default();
         let recovered = Recovered { durable: durable.clone(), wiped: true, ..Recovered::default() };
@@ -283,7 +290,8 @@ impl<P: Protocol> Node<P> {
         self.pending.clear();
         self.waiting.clear();
         self.timers.clear();
-        // That it says so is no violation here: this world wiped it.
+        // Ignore a halt. The world wiped the disk on purpose, so it is not a violation for the
+        // machine to report the loss.
         for effect in effects.drain() {
             if let Effect::Arm { timer, .. } = effect {
                 self.timers.insert(timer, Window::ANY);
@@ -291,15 +299,15 @@ impl<P: Protocol> Node<P> {
         }
     }
 
-    /// The machine that a crash now would leave.
+    /// Returns the machine as it would be after a crash and restart now.
     #[must_use]
     pub fn recovered_machine(&self, protocol: &P) -> M<P> {
         let (disk, host) = (self.disk.clone(), protocol.after_crash(self));
         Self::recover(protocol, (self.id, disk), host, &mut Outbox::default()).machine
     }
 
-    /// What the disk will hold once everything pending is durable: what the machine means by its
-    /// state.
+    /// Returns what the disk will hold once all pending writes are durable, which is the state that
+    /// the machine intends to have on disk.
     #[must_use]
     pub fn intended_disk(&self) -> <M<P> as Machine>::Durable {
         let mut disk = self.disk.clone();
@@ -309,7 +317,7 @@ impl<P: Protocol> Node<P> {
         disk
     }
 
-    /// This node with what its disk will hold once these writes are durable.
+    /// Returns a copy of this node whose disk includes the pending writes up to `upto`.
     fn once_durable(&self, upto: IoNumber) -> Self {
         let mut node = self.clone();
         for write in (1..=upto.0).zip(&self.pending).map(|(_, write)| write) {
@@ -318,7 +326,8 @@ impl<P: Protocol> Node<P> {
         node
     }
 
-    /// This node under other names, given what is renamed inside the machine and on its disk.
+    /// Returns this node with the replicas renamed by `name`. The caller supplies the already
+    /// renamed machine, disk and pending writes.
     #[must_use]
     pub fn renamed(
         &self,
@@ -345,7 +354,7 @@ impl<P: Protocol> Node<P> {
         }
     }
 
-    /// The messages that wait for its disk, with their receivers.
+    /// Returns the messages that wait for the disk, with their receivers.
     pub fn sends_waiting(&self) -> impl Iterator<Item = (ReplicaId, &<M<P> as Machine>::Message)> {
         self.waiting.iter().filter_map(|(_, what)| match what {
             Waiting::Send { to, message } => Some((*to, message)),
@@ -353,14 +362,14 @@ impl<P: Protocol> Node<P> {
         })
     }
 
-    /// Has everything wait for the first write only that lets it go: the network may deliver a message any
-    /// number of times, so that waiting twice says no more.
+    /// Removes duplicate waiting effects, and keeps the copy that waits for the earliest write. The
+    /// network may deliver a message any number of times, so a second copy adds no behavior.
     pub fn wait_once(&mut self) {
         let mut known = BTreeSet::new();
         self.waiting.retain(|(_, what)| known.insert(what.clone()));
     }
 
-    /// This node without some of what it will say.
+    /// Returns a copy of this node without the waiting messages that match `is_meant`.
     #[must_use]
     pub fn without_sends(
         &self,
@@ -374,71 +383,72 @@ impl<P: Protocol> Node<P> {
         node
     }
 
-    /// The timers that may fire.
+    /// Returns the timers that may fire now.
     pub fn armed(&self) -> impl Iterator<Item = <M<P> as Machine>::Timer> {
         self.timers.iter().filter(|(_, window)| window.is_open()).map(|(&timer, _)| timer)
     }
 
-    /// The timers that must fire before time passes.
+    /// Returns the timers that must fire before time passes.
     pub fn due(&self) -> impl Iterator<Item = <M<P> as Machine>::Timer> {
         self.timers.iter().filter(|(_, window)| window.is_due()).map(|(&timer, _)| timer)
     }
 
-    /// What its clock shows: how long nothing has happened to it.
+    /// Returns the time on the node's clock, which is the time since it was last rebased.
     #[must_use]
     pub fn now(&self) -> Tick {
         self.elapsed
     }
 
-    /// This node with another machine, whose clock shows `now`.
+    /// Returns a copy of this node with a different machine, and with its clock set to `now`.
     pub(crate) fn with_machine(&self, machine: M<P>, now: Tick) -> Self {
         Self { machine, elapsed: now, ..self.clone() }
     }
 
-    /// This node after so much time without a step, whether it was paused or not.
+    /// Returns this node after `time` has passed without a step. Ends any pause.
     pub(crate) fn long_after(mut self, time: Tick) -> Self {
         (self.elapsed, self.paused) = (time, false);
         self.rebase_time(&mut Outbox::default());
         self
     }
 
-    /// Whether it can be paused.
+    /// Returns whether the node can be paused now.
     #[must_use]
     pub fn may_pause(&self) -> bool {
         self.pauses_left > 0 && !self.paused
     }
 
-    /// Whether its clock has run ahead since the last step of time.
+    /// Returns whether the node's clock has run ahead since the last time step.
     pub(crate) fn is_ahead(&self) -> bool {
         self.is_ahead
     }
 
-    /// The senders whose messages no longer arrive here.
+    /// Returns the senders whose messages no longer arrive here.
     #[must_use]
     pub fn deaf_to(&self) -> ReplicaSet {
         self.deaf_to
     }
 
-    /// Whether it has a pending write that may still become durable.
+    /// Returns whether the node has a pending write that may still become durable.
     pub(crate) fn is_writing(&self) -> bool {
         !self.pending.is_empty() && !self.has_stopped()
     }
 
-    /// Whether it has [stopped for good](crate::WorldSpec::stops). Its machine then stays as it was at that moment.
+    /// Returns whether the node has [stopped for good](crate::WorldSpec::stops). Its machine then
+    /// stays as it was at that moment.
     #[must_use]
     pub fn has_stopped(&self) -> bool {
         self.deaf_to.contains(self.id)
     }
 
-    /// One step: something happens, and everything that follows from it on this node without
-    /// further delay.
+    /// Applies one event to the node, along with all its immediate local consequences. Returns the
+    /// new node and the step's outputs.
     #[must_use]
     pub fn after(&self, protocol: &P, what: &Stimulus<P>, fsync: Fsync) -> (Self, Outbox<P>) {
         let mut out = Outbox::default();
         (self.next(protocol, what, fsync, &mut out), out)
     }
 
-    /// [`Node::after`], and the calls of its machine.
+    /// Like [`Node::after`], but returns the calls of the machine instead of the outputs.
     #[must_use]
     pub fn after_noting(
         &self,
@@ -475,7 +485,8 @@ impl<P: Protocol> Node<P> {
             }
             Stimulus::Cut(from) if from.size() == 0 && protocol.clocks().lead() > Tick(0) => {
                 node.pass(protocol, protocol.clocks().lead(), out);
-                // If the node waits for nothing, to be ahead is the same as to be slow in the next step of time.
+                // If the extra ticks change nothing, running ahead is the same as being slow in the
+                // next time step, so do not record it.
                 node.is_ahead = node != *self;
                 return node;
             }
@@ -486,7 +497,8 @@ impl<P: Protocol> Node<P> {
             }
             Stimulus::Cut(from) => {
                 node.deaf_to = *from;
-                // Its pending writes stay, and never become durable. The machine may rest on them.
+                // A stopped node keeps its pending writes, which never become durable, because the
+                // machine's state may depend on them.
                 if node.has_stopped() {
                     node.waiting.clear();
                     node.timers.clear();
@@ -539,7 +551,7 @@ impl<P: Protocol> Node<P> {
         node
     }
 
-    /// Advances its clock.
+    /// Advances the node's clock.
     fn pass(&mut self, protocol: &P, time: Tick, out: &mut Outbox<P>) {
         self.elapsed = Tick(self.elapsed.0 + time.0).min(protocol.clocks().longest());
         if !self.paused {
@@ -547,7 +559,7 @@ impl<P: Protocol> Node<P> {
         }
     }
 
-    /// Whatever was late is done: its clock shows 0 again.
+    /// Rebases the machine and its timers by the elapsed time, so that the clock reads 0 again.
     fn rebase_time(&mut self, out: &mut Outbox<P>) {
         let time = std::mem::take(&mut self.elapsed);
         if time > Tick(0) {
@@ -558,7 +570,7 @@ impl<P: Protocol> Node<P> {
         }
     }
 
-    /// It starts again from what is durable.
+    /// Crashes the node, and restarts it from its durable state.
     #[must_use]
     pub fn crash(self, protocol: &P, out: &mut Outbox<P>) -> Self {
         if !self.pending.is_empty() {
@@ -587,7 +599,7 @@ impl<P: Protocol> Node<P> {
         self.settle(protocol, &before, &mut rebased, out);
     }
 
-    /// Lets go what waited for writes that are durable now.
+    /// Carries out the effects that were waiting for writes that are now durable.
     fn release(&mut self, protocol: &P, out: &mut Outbox<P>) {
         let waiting = std::mem::take(&mut self.waiting);
         for (after, what) in waiting {
@@ -624,7 +636,7 @@ impl<P: Protocol> Node<P> {
     fn call(&mut self, input: Input<M<P>>, out: &mut Outbox<P>) -> Effects<M<P>> {
         let mut effects = Effects::new();
         let noted = out.calls.is_some().then(|| input.clone());
-        // The clock is read only now that the input is there (`LEASE-2`).
+        // Read the clock only after the input has arrived (`LEASE-2`).
         let now = self.elapsed;
         self.machine.step(now, input, &mut effects);
         if let Some(input) = noted {
@@ -638,7 +650,7 @@ impl<P: Protocol> Node<P> {
         out.note(|| Call::Rebase { now, io });
     }
 
-    /// Carries out effects, and whatever the host tells the machine because of them.
+    /// Carries out a step's effects, and feeds the host's resulting responses to the machine.
     fn settle(
         &mut self,
         protocol: &P,
@@ -705,10 +717,10 @@ impl<P: Protocol> Node<P> {
     }
 }
 
-/// A crash lost a write that was on its way.
+/// The index of the coverage mark for a crash that lost a pending write.
 pub const MARK_LOST_WRITE: usize = 0;
 
-/// Counts an effect's I/Os from a later origin: the first `durable` of them have become durable.
+/// Renumbers an effect's I/Os after the first `durable` of them have become durable.
 pub(crate) fn rebase_effect<T: Machine>(effect: Effect<T>, durable: IoNumber) -> Effect<T> {
     let earlier = |io: IoNumber| IoNumber(io.0.saturating_sub(durable.0));
     match effect {

@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 pub use ringleader_engine::search::Kind;
 
-/// What a value must offer to be part of an explored state. Derive it: a hand-written `PartialEq` that
-/// leaves a field out merges states, and the check notices that only on random runs.
+/// The traits that a value needs to be part of an explored state. Derive them. A hand-written
+/// `PartialEq` that omits a field merges states, and the check can detect that only on random runs.
 pub trait Explored: Clone + Debug + Eq + Hash + Send + Sync + 'static {}
 impl<T: Clone + Debug + Eq + Hash + Send + Sync + 'static> Explored for T {}
 
 /// A machine and everything around it that a world needs to explore it.
 pub trait Protocol: Explored + Ord {
-    /// The machine: the very type that production runs.
+    /// The state machine, which is the same type that runs in production.
     type Machine: Machine<
             Config: Explored,
             Message: Explored + Ord,
@@ -34,64 +34,71 @@ pub trait Protocol: Explored + Ord {
             Ask: Explored,
             Told: Explored,
         > + Explored;
-    /// The volatile part of a node outside the machine; a crash resets it.
+    /// The volatile state of a node outside the machine. A crash resets it.
     type Host: Explored + Default;
-    /// What a step tells the world besides messages.
+    /// An event that a step reports for the history.
     type Event: Explored;
     /// Ghost state: the history that the world keeps for its properties. Keep it minimal.
     type Ghost: Explored;
-    /// Facts about a node that are worked out once per node state.
+    /// Derived facts about a node, which are computed once per node state.
     type View: Send + Sync + 'static;
-    /// A projection: as little of a node as some properties need: many states share it, and so one verdict. `()` if
-    /// every property looks at whole nodes. It mentions no replica that is interchangeable.
+    /// A state projection: the minimal part of a node that some properties need. Many states share
+    /// one projection, and therefore one evaluation of those properties. Use `()` if every property
+    /// looks at whole nodes. A projection must not mention any interchangeable replica.
     type Outline: Explored + Default;
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     fn nodes(&self) -> u8;
-    /// How many of them are interchangeable, counted from node 0: all, unless ids mean something.
+    /// Returns how many nodes are interchangeable, counted from node 0. The default is all of them.
+    /// Override it if some ids have a special role.
     fn interchangeable(&self) -> u8 {
         self.nodes()
     }
-    /// The disjoint sets of nodes whose members are interchangeable with each other. By default there is one, which
-    /// [`Protocol::interchangeable`] gives. Messages and histories may mention such a set, but only as a whole.
+    /// Returns the disjoint sets of nodes whose members are interchangeable with each other. By
+    /// default there is a single set, given by [`Protocol::interchangeable`]. Messages and
+    /// histories may mention such a set, but only as a whole.
     fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
         vec![(0..self.interchangeable()).map(ReplicaId).collect()]
     }
-    /// The configuration of one node.
+    /// Returns the configuration of one node.
     fn config(&self, id: ReplicaId) -> <Self::Machine as Machine>::Config;
-    /// The history before anything happened.
+    /// Returns the initial history.
     fn initial_ghost(&self) -> Self::Ghost;
-    /// Works out the facts about a node.
+    /// Computes the derived facts about a node.
     fn view(&self, node: &Node<Self>) -> Self::View;
-    /// What must hold in every state, and what some state must show.
+    /// Returns the properties: those that must hold in every state, and those that some state must
+    /// satisfy.
     fn properties(&self) -> Vec<Property<Self>>;
 
-    // What follows may be left out by a protocol that has no use for it.
+    // The remaining methods have defaults, so a protocol implements only those that it needs.
 
-    /// What [`Property::of_outlines`] sees of a node. Only an outline that holds nothing does without.
+    /// Returns the projection of a node that [`Property::of_outlines`] sees. Must be implemented
+    /// unless the projection type is zero-sized.
     fn outline(&self, _node: (&Node<Self>, &Self::View)) -> Self::Outline {
         const { assert!(size_of::<Self::Outline>() == 0, "`Protocol::outline` is missing") };
         Self::Outline::default()
     }
 
-    /// Whether one of [`Protocol::properties`] fails whenever a node has a [violation](Node::violation). If not, the
-    /// world adds the property [`NO_HALT`](crate::NO_HALT).
+    /// Returns whether one of [`Protocol::properties`] fails whenever a node has a
+    /// [violation](Node::violation). If not, the world adds the property
+    /// [`NO_HALT`](crate::NO_HALT).
     fn reports_halts(&self) -> bool {
         false
     }
 
-    /// Whether a property of its models may read [`Snapshot::silent`]. If so, a search with
-    /// [`Reduction::EagerSends`](crate::Reduction::EagerSends) evaluates each property twice to find out.
+    /// Returns whether any property of this protocol's models may read [`Snapshot::silent`]. If so,
+    /// a search with [`Reduction::EagerSends`](crate::Reduction::EagerSends) evaluates each
+    /// property twice, to find out whether it depends on that field.
     fn may_observe_silence(&self) -> bool {
         true
     }
 
-    /// What the host tells its machine after a step without having been asked anything.
+    /// Returns an unsolicited input that the host gives its machine after a step, if any.
     fn tells_unasked(&self, _machine: &Self::Machine) -> Option<<Self::Machine as Machine>::Told> {
         None
     }
 
-    /// Carries out what a machine asks of its host. Without it the host does nothing.
+    /// Carries out a request from a machine to its host. By default the host does nothing.
     fn on_ask(
         &self,
         _node: &mut Node<Self>,
@@ -99,7 +106,8 @@ pub trait Protocol: Explored + Ord {
         _out: &mut Outbox<Self>,
     ) {
     }
-    /// Takes a message that is for the host and not for its machine; false if it is no such one.
+    /// Handles a message that is meant for the host rather than its machine. Returns false if the
+    /// message should go to the machine.
     fn host_hears(
         &self,
         _node: &mut Node<Self>,
@@ -117,9 +125,10 @@ pub trait Protocol: Explored + Ord {
         _out: &mut Outbox<Self>,
     ) {
     }
-    /// Looks at a node after a step: reports events, and violations of what must hold on one node.
+    /// Inspects a node after a step, to report events and violations of single-node invariants.
     fn after_step(&self, _before: &Self::Machine, _node: &Node<Self>, _out: &mut Outbox<Self>) {}
-    /// A message leaves `from`: the name of what it breaks, if it does.
+    /// Checks a message that `from` is sending. Returns the name of the invariant that the send
+    /// violates, if any.
     fn on_send(
         &self,
         _from: &Node<Self>,
@@ -128,9 +137,9 @@ pub trait Protocol: Explored + Ord {
     ) -> Option<&'static str> {
         None
     }
-    /// Adds an event on `node` to the history. Without it the history stays as it began.
+    /// Adds an event on `node` to the history. By default the history never changes.
     fn remember(&self, _ghost: &mut Self::Ghost, _node: ReplicaId, _event: &Self::Event) {}
-    /// Whether this timer may fire within the bounds. Without it every armed one may.
+    /// Returns whether the bounds allow this timer to fire. By default every armed timer may fire.
     fn may_fire(
         &self,
         _machine: &Self::Machine,
@@ -138,34 +147,37 @@ pub trait Protocol: Explored + Ord {
     ) -> bool {
         true
     }
-    /// What time does. Off unless said otherwise.
+    /// Returns the timing model. By default time is not modeled.
     fn clocks(&self) -> Clocks {
         Clocks::Off
     }
-    /// Whether this node's clock may be slow now. If not, it is always fast: allowed where running
-    /// ahead only adds to what may happen.
+    /// Returns whether this node's clock may be slow in the next time step. If not, only the fast
+    /// rate is explored. Return false only where a fast clock allows every behavior that a slow one
+    /// does.
     fn may_be_slow(&self, _node: &Node<Self>) -> bool {
         true
     }
-    /// Whether clocks of different rates advance only all at once. That saves states, but no node then acts between two
-    /// ticks of a fast clock, so a wait that is too short by less than one step of time goes unnoticed.
+    /// Returns whether clocks with different rates may advance only simultaneously. This saves
+    /// states, but no node can then act between two ticks of a fast clock, so the check misses a
+    /// wait that is too short by less than one time step.
     fn ticks_together(&self) -> bool {
         false
     }
-    /// Whether this node may be paused now, if any may.
+    /// Returns whether this node may be paused now, if the world allows pauses.
     fn may_pause(&self, _node: &Node<Self>) -> bool {
         true
     }
-    /// Whether links may be cut, each direction by itself, and for good.
+    /// Returns whether links may be cut. Each direction is cut separately, and a cut is permanent.
     fn cuts_links(&self) -> bool {
         false
     }
-    /// Whether the links to this node from those others may be cut now, if any may.
+    /// Returns whether the links from the nodes in `from` to this node may be cut now, if the world
+    /// allows cuts.
     fn may_cut(&self, _node: &Node<Self>, _from: ReplicaSet) -> bool {
         true
     }
-    /// What clients may ask this node now, within the bounds. Asking is remembered by
-    /// [`Protocol::invoked`].
+    /// Returns the requests that clients may make of this node now, within the bounds.
+    /// [`Protocol::invoked`] records a request in the history.
     fn requests(
         &self,
         _ghost: &Self::Ghost,
@@ -173,7 +185,7 @@ pub trait Protocol: Explored + Ord {
     ) -> Vec<(RequestId, <Self::Machine as Machine>::Request)> {
         Vec::new()
     }
-    /// The same request with every replica that it mentions renamed.
+    /// Returns the request with every replica that it mentions renamed.
     fn rename_request(
         &self,
         request: &<Self::Machine as Machine>::Request,
@@ -181,7 +193,7 @@ pub trait Protocol: Explored + Ord {
     ) -> <Self::Machine as Machine>::Request {
         request.clone()
     }
-    /// The events of having asked.
+    /// Returns the events to add to the history when a client makes this request.
     fn invoked(
         &self,
         _id: RequestId,
@@ -189,12 +201,14 @@ pub trait Protocol: Explored + Ord {
     ) -> Vec<Self::Event> {
         Vec::new()
     }
-    /// What its receiver says of a message from `from`: whether it may still have an effect, now or
-    /// later. Forgetting one that may not changes no reachable node state; every rule names the durable
-    /// fact it relies on. Without it none is forgotten.
+    /// Classifies a message from `from` by whether it may still have an effect on its receiver, now
+    /// or later. Forgetting an obsolete message must not change the set of reachable node states,
+    /// so each rule should name the durable fact that it relies on. By default no message is
+    /// forgotten.
     ///
-    /// This and the next two are asked ahead, also of messages that will never go this way, and before a state
-    /// is judged: they must not panic where a property is broken.
+    /// This method, `awaits` and `gist` are called speculatively, even for messages that are never
+    /// sent on this link, and before a state's properties are checked. They must not panic in a
+    /// state that violates a property.
     fn concerns(
         &self,
         _from: ReplicaId,
@@ -204,8 +218,8 @@ pub trait Protocol: Explored + Ord {
     ) -> Concern {
         Concern::Acts
     }
-    /// Whether the sender may still need what comes of its message to `to`: that counts where the receiver
-    /// says [`Concern::Answers`] or [`Concern::Teaches`].
+    /// Returns whether the sender may still need the response to its message to `to`. This matters
+    /// only if the receiver classifies the message as [`Concern::Answers`] or [`Concern::Teaches`].
     fn awaits(
         &self,
         _from: (&Node<Self>, &Self::View),
@@ -215,8 +229,10 @@ pub trait Protocol: Explored + Ord {
     ) -> bool {
         true
     }
-    /// What a message still says to its receiver where that says [`Concern::Teaches`] and the sender needs
-    /// no answer: a message with the same effect, the same for all that have it, or nothing.
+    /// Returns the *gist* of a message: a canonical message with the same effect on the receiver,
+    /// or `None` if it has no effect that matters. Messages with the same effect should have the
+    /// same gist. The gist replaces a message if the receiver classifies it as [`Concern::Teaches`]
+    /// and the sender needs no answer.
     fn gist(
         &self,
         message: &<Self::Machine as Machine>::Message,
@@ -224,43 +240,48 @@ pub trait Protocol: Explored + Ord {
     ) -> Option<<Self::Machine as Machine>::Message> {
         Some(message.clone())
     }
-    /// Whether messages that wait for the disk are forgotten like those in the network. What is obsolete must
-    /// then be obsolete for good, whether it was sent or not.
+    /// Returns whether obsolete messages that wait for the disk are forgotten, like those in the
+    /// network. If so, a message that is obsolete must stay obsolete forever, whether or not it has
+    /// been sent.
     fn forgets_waiting(&self) -> bool {
         false
     }
-    /// Whether nodes promise things that only matter to who asks for them, in numbered terms: votes.
+    /// Returns whether nodes make *promises*, such as votes, that belong to a numbered term and
+    /// matter only to the nodes that request them. The world erases a promise once no node can
+    /// request one in its term.
     fn keeps_promises(&self) -> bool {
         false
     }
-    /// The term up to which a node sends no further request for a promise.
+    /// Returns the term up to which a node will send no further requests for promises.
     fn asked_upto(&self, _node: (&Node<Self>, &Self::View), _may_crash: bool) -> u64 {
         0
     }
-    /// In which term a message asks its receiver for a promise.
+    /// Returns the term in which a message requests a promise from its receiver, if it does.
     fn asks_in(&self, _message: &<Self::Machine as Machine>::Message) -> Option<u64> {
         None
     }
-    /// A node without what it promised up to this term.
+    /// Returns the node without its promises in terms up to `upto`.
     fn forget_promises(&self, node: &Node<Self>, _upto: u64) -> Node<Self> {
         node.clone()
     }
-    /// Takes out of a node, after each step, what makes no difference to anything.
+    /// Normalizes a node after each step, by removing state that cannot affect anything.
     fn tidy(&self, _node: &mut Node<Self>) {}
-    /// Whether nodes have [implicit messages](Protocol::hearsay). If so, a run in which none is heard is vacuous.
+    /// Returns whether nodes have [implicit messages](Protocol::hearsay). If so, a check in which
+    /// none is ever received is vacuous.
     fn has_hearsay(&self) -> bool {
         false
     }
-    /// Whether messages of this kind need no network: the world lets [`Protocol::hearsay`] stand
-    /// for them.
+    /// Returns whether this kind of message bypasses the network. The world drops such a message
+    /// when it is sent, and models it with [`Protocol::hearsay`] instead.
     fn is_hearsay(&self, _message: &<Self::Machine as Machine>::Message) -> bool {
         false
     }
-    /// A node's implicit message: what any other node may learn from it without a message in the network.
+    /// Returns a node's implicit message, which any other node may receive at any time without a
+    /// message in the network.
     fn hearsay(&self, _from: &Node<Self>) -> Option<<Self::Machine as Machine>::Message> {
         None
     }
-    /// Whether a node learns something from such a message.
+    /// Returns whether an implicit message would have an effect on this node.
     fn minds_hearsay(
         &self,
         _to: &Node<Self>,
@@ -269,61 +290,64 @@ pub trait Protocol: Explored + Ord {
         false
     }
 
-    /// Whether real messages bring `to` the implicit message of `from`, also after all were lost. Only then may it
-    /// lead out of a trap.
+    /// Returns whether real messages would deliver the implicit message of `from` to `to`, even
+    /// after all messages in flight were lost. Only then may the implicit message be used to escape
+    /// a trap.
     fn is_told(&self, _from: &Node<Self>, _to: &Node<Self>) -> bool {
         false
     }
-    /// The same node with every replica renamed: replicas are interchangeable. Messages and
-    /// histories must mention no replica but sender and receiver.
+    /// Returns the node with every replica renamed by `name`, for symmetry reduction. Messages and
+    /// histories must not mention any replica other than the sender and the receiver.
     ///
     /// # Panics
     ///
-    /// Without it, replicas are not interchangeable, and a world with symmetry panics.
+    /// The default implementation panics, so a protocol must override it to be used in a world with
+    /// symmetry.
     fn rename(&self, _node: &Node<Self>, _name: &dyn Fn(ReplicaId) -> ReplicaId) -> Node<Self> {
         panic!("a protocol that does not say how to rename its nodes has no symmetry")
     }
-    /// Names of the marks that a run must hit, see [`Outbox::mark`]. The first is always that of
-    /// [`crate::world::node::MARK_LOST_WRITE`].
+    /// Returns the names of the coverage marks that a check must hit. See [`Outbox::mark`]. The
+    /// first must be the name of [`crate::world::node::MARK_LOST_WRITE`].
     fn marks(&self) -> &'static [&'static str] {
         &["a crash lost a write on its way"]
     }
-    /// What a crash leaves of a node's host, and up to where its state machine's storage holds the
-    /// log. Nothing, unless an adapter models that storage.
+    /// Returns the host state that survives a crash, and the log index up to which the state
+    /// machine's storage has applied the log. By default nothing survives. An adapter that models
+    /// that storage overrides this.
     fn after_crash(&self, _node: &Node<Self>) -> (Self::Host, LogIndex) {
         (Self::Host::default(), LogIndex::ZERO)
     }
-    /// Whether hosts have background actions ("chores").
+    /// Returns whether hosts have background actions.
     fn has_chores(&self) -> bool {
         false
     }
-    /// The background actions that a host may take next, by number.
+    /// Returns the numbers of the background actions that a host may take next.
     fn chores(&self, _node: &Node<Self>) -> Vec<u8> {
         Vec::new()
     }
-    /// Does one of [`Protocol::chores`].
+    /// Takes one of the background actions that [`Protocol::chores`] returned.
     fn do_chore(&self, _node: &mut Node<Self>, _chore: u8, _out: &mut Outbox<Self>) {}
-    /// A chore in few words.
+    /// Briefly describes a background action, for diagrams.
     fn describe_chore(&self, chore: u8) -> String {
         format!("chore {chore}")
     }
-    /// A message in few words, for diagrams.
+    /// Briefly describes a message, for diagrams.
     fn describe_message(&self, message: &<Self::Machine as Machine>::Message) -> String {
         format!("{message:?}")
     }
-    /// A request in few words.
+    /// Briefly describes a request, for diagrams.
     fn describe_request(&self, request: &<Self::Machine as Machine>::Request) -> String {
         format!("{request:?}")
     }
-    /// An event in few words, if a diagram should show it.
+    /// Briefly describes an event, or returns `None` if diagrams should omit it.
     fn describe_event(&self, event: &Self::Event) -> Option<String> {
         Some(format!("{event:?}"))
     }
-    /// A timer firing, in few words.
+    /// Briefly describes the firing of a timer, for diagrams.
     fn describe_timer(&self, timer: <Self::Machine as Machine>::Timer) -> String {
         format!("{timer:?}")
     }
-    /// A node's state in few words.
+    /// Briefly describes a node's state, for diagrams.
     fn describe_node(&self, node: &Node<Self>) -> String {
         format!("{:?}", node.machine)
     }
@@ -332,71 +356,76 @@ pub trait Protocol: Explored + Ord {
 /// The relevance of a message to its receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Concern {
-    /// It may change the receiver.
+    /// The message may change the receiver.
     Acts,
-    /// It may change the receiver, but no more than its [`Protocol::gist`] would, now and later, once its
-    /// sender needs no answer.
+    /// The message may change the receiver, but only as its [`Protocol::gist`] would, now and
+    /// later. The gist replaces the message once the sender needs no answer.
     Teaches,
-    /// The receiver would only answer it, now and later: it is obsolete once its sender needs no answer.
+    /// The receiver would only answer the message, now and later. The message is obsolete once its
+    /// sender needs no answer.
     Answers,
-    /// It is obsolete: it will never have an effect again.
+    /// The message is obsolete, and will never have an effect again.
     Spent,
 }
 
 impl Concern {
-    /// That a message may act, or else is only answered.
+    /// Returns `Acts` if `acts` is true, and otherwise `Answers`.
     #[must_use]
     pub fn acts_or_answers(acts: bool) -> Self {
         if acts { Self::Acts } else { Self::Answers }
     }
 
-    /// That a message may act, or else is obsolete.
+    /// Returns `Acts` if `acts` is true, and otherwise `Spent`.
     #[must_use]
     pub fn acts_or_spent(acts: bool) -> Self {
         if acts { Self::Acts } else { Self::Spent }
     }
 }
 
-/// A protocol whose limits can be said in one line.
+/// A protocol that can describe its bounds in one line.
 pub trait Bounded: Protocol {
-    /// Its limits, such as "3 replicas, 2 terms".
+    /// Describes the bounds, for example "3 replicas, 2 terms".
     fn describe_bounds(&self) -> String;
-    /// The protocol under which summaries count this model, such as "replication".
+    /// Returns the protocol under which summaries group this model, such as "replication".
     fn subject(&self) -> &'static str {
         "other"
     }
-    /// Whatever else limits its executions, such as "fixed order of leaders". These are printed with
-    /// the bounds, because a result says nothing about the executions that they exclude.
+    /// Returns any other restrictions on the model's executions, such as "fixed order of leaders".
+    /// These are printed with the bounds, because a result says nothing about the executions that
+    /// they exclude.
     fn restrictions(&self) -> Vec<String> {
         Vec::new()
     }
-    /// Whether Ringleader's server runs the rules that this model checks.
+    /// Returns whether Ringleader's server runs the rules that this model checks.
     fn is_served(&self) -> bool {
         false
     }
-    /// What must happen for its properties to test anything.
+    /// Returns the situations that must occur for the properties to test anything.
     fn triggers(&self) -> Vec<Trigger<Self>> {
         Vec::new()
     }
-    /// The marks and `sometimes` properties that its own rules may make unreachable, whatever the world.
+    /// Returns the marks and `sometimes` properties that the protocol's own rules may make
+    /// unreachable in any world.
     fn ruled_out(&self) -> &'static [&'static str] {
         &[]
     }
 }
 
-/// A situation without which some properties hold trivially. If no state shows it, they are *not exercised*.
+/// A situation without which some properties hold trivially. If the situation never occurs, those
+/// properties are *not exercised*.
 #[non_exhaustive]
 pub struct Trigger<P: Protocol> {
-    /// Their names.
+    /// The names of the properties that depend on the situation.
     pub properties: &'static [&'static str],
     /// The situation, as a `sometimes` property.
     pub reached: Property<P>,
-    /// Whether the bounds allow it. If so, it must occur. If not, the model does not claim the properties.
+    /// Whether the situation can occur within the bounds. If so, it must occur. If not, the model
+    /// does not claim the properties.
     pub is_possible: bool,
 }
 
 impl<P: Protocol> Trigger<P> {
-    /// A trigger with these fields.
+    /// Creates a trigger.
     #[must_use]
     pub fn new(
         properties: &'static [&'static str],
@@ -410,16 +439,16 @@ impl<P: Protocol> Trigger<P> {
 /// A predicate over the nodes and the history.
 #[derive(Clone)]
 pub struct Property<P: Protocol> {
-    /// Its name, as in the machine's documentation.
+    /// The property's name, as used in the machine's documentation.
     pub name: &'static str,
-    /// How it is quantified.
+    /// Whether the property must hold in every state or in at least one.
     pub kind: Kind,
     pub(crate) predicate: Predicate<P>,
     /// Whether the property holds exactly where its predicate does not.
     pub(crate) is_negated: bool,
 }
 
-/// What a property looks at, and whether it holds there.
+/// A property's predicate, over either whole nodes or their projections.
 #[derive(Clone)]
 pub(crate) enum Predicate<P: Protocol> {
     Nodes(OfNodes<P>),
@@ -433,12 +462,14 @@ impl<P: Protocol> Property<P> {
         Self { name, kind, predicate, is_negated: false }
     }
 
-    /// The invariant that no state shows this property, whose counterexample is an example of it.
+    /// Returns the invariant that no state satisfies this property. A counterexample to that
+    /// invariant is an example of this property.
     pub(crate) fn never(self) -> Self {
         Self { kind: Kind::Always, is_negated: true, ..self }
     }
 
-    /// One that needs only the [`Protocol::outline`] of each node, and so is worked out far less often.
+    /// Creates a property that needs only the [`Protocol::outline`] of each node, and so is
+    /// evaluated far less often.
     pub fn of_outlines(
         name: &'static str,
         kind: Kind,
@@ -448,7 +479,7 @@ impl<P: Protocol> Property<P> {
     }
 }
 
-/// What must hold in every reachable state.
+/// Creates a property that must hold in every reachable state.
 pub fn always<P: Protocol>(
     name: &'static str,
     holds: fn(&P, &Snapshot<'_, P>) -> bool,
@@ -456,7 +487,7 @@ pub fn always<P: Protocol>(
     Property::new(name, Kind::Always, Predicate::Nodes(Arc::new(holds)))
 }
 
-/// What some reachable state must show.
+/// Creates a property that some reachable state must satisfy.
 pub fn sometimes<P: Protocol>(
     name: &'static str,
     holds: fn(&P, &Snapshot<'_, P>) -> bool,
@@ -464,28 +495,28 @@ pub fn sometimes<P: Protocol>(
     Property::new(name, Kind::Sometimes, Predicate::Nodes(Arc::new(holds)))
 }
 
-/// What a property of outlines sees.
+/// The view of a state that a property over projections receives.
 pub struct Outlines<'a, P: Protocol> {
-    /// Those of the nodes, by id.
+    /// The projection of each node, indexed by id.
     pub nodes: Vec<&'a P::Outline>,
     /// The history.
     pub ghost: &'a P::Ghost,
 }
 
-/// What a property sees.
+/// The view of a state that a property receives.
 pub struct Snapshot<'a, P: Protocol> {
     /// The nodes, by id.
     pub nodes: Vec<&'a Node<P>>,
-    /// The facts about them, by id.
+    /// The derived facts about each node, indexed by id.
     pub views: Vec<&'a P::View>,
     /// The history.
     pub ghost: &'a P::Ghost,
-    /// Whether nothing is on its way that could still have an effect.
+    /// Whether no message that could still have an effect is in flight.
     pub silent: bool,
 }
 
 impl<P: Protocol> Snapshot<'_, P> {
-    /// Whether node `id` has [stopped for good](crate::WorldSpec::stops).
+    /// Returns whether node `id` has [stopped for good](crate::WorldSpec::stops).
     ///
     /// # Panics
     ///
@@ -496,7 +527,8 @@ impl<P: Protocol> Snapshot<'_, P> {
         self.node(id).has_stopped()
     }
 
-    /// Node `id`. A wrong number is reported at the place in the user's property.
+    /// Returns node `id`. If there is no such node, the panic points to the caller's location in
+    /// the user's property.
     #[track_caller]
     pub(crate) fn node(&self, id: u8) -> &Node<P> {
         let count = self.nodes.len();

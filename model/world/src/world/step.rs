@@ -8,21 +8,21 @@ use crate::world::protocol::Protocol;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_engine::search::panics::{WRONG_SETUP, caught};
 
-/// All that the step of one node depends on.
+/// All the inputs that determine one step of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Cause {
-    /// The number of its state.
+    /// The id of the node's state.
     pub(super) node: u32,
-    /// The [`Action::code`] of what happens to it. What it hears is a delivery here.
+    /// The [`Action::code`] of the action. An implicit message is encoded as a delivery.
     pub(super) action: u32,
-    /// The history if a client asks; otherwise the first one.
+    /// The id of the history if the action is a client request, and otherwise 0.
     pub(super) ghost: u32,
     /// Whether writes become durable within the step.
     pub(super) at_once: bool,
 }
 
 impl Cause {
-    /// The first start of a node, which has no state before it.
+    /// Returns the cause of a node's first start, which has no previous state.
     fn start(id: u8) -> Self {
         Self { node: NOBODY, action: id.into(), ghost: 0, at_once: false }
     }
@@ -32,25 +32,26 @@ impl Cause {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outcome {
     pub(super) node: u32,
-    /// By receiver: the bundle for it.
+    /// The bundle sent to each node, indexed by receiver.
     pub(super) sends: [u32; NODES_MAX],
-    /// The number of what is to be remembered, and of where it happened.
+    /// The interned id of the step's events and their node, or `UNEVENTFUL`.
     pub(super) events: u32,
     pub(super) marks: u32,
 }
 
-/// In an outcome: there is nothing to remember.
+/// The value of `Outcome::events` for a step without events.
 pub(super) const UNEVENTFUL: u32 = u32::MAX;
 
 impl Outcome {
-    /// Whether a node in this state is as it was, has nothing to say, and nothing to remember.
+    /// Returns whether the step leaves the node in state `before`, sends nothing and has no events.
     pub(super) fn changes_nothing(&self, before: u32) -> bool {
         self.node == before && self.sends == [EMPTY; NODES_MAX] && self.events == UNEVENTFUL
     }
 }
 
 impl<P: Protocol> World<P> {
-    /// The state in which every node has just started, with the messages and events of those starts.
+    /// Returns the state in which every node has just started, including the messages and events of
+    /// those starts.
     pub(crate) fn first_state(&self) -> State {
         self.judged(self.started())
     }
@@ -69,19 +70,19 @@ impl<P: Protocol> World<P> {
         state
     }
 
-    /// The marks that the first starts of the nodes hit.
+    /// Returns the coverage marks that the nodes hit when they first start.
     pub(crate) fn marks_at_start(&self) -> u32 {
         (0..self.protocol.nodes()).fold(0, |marks, id| marks | self.outcome(Cause::start(id)).marks)
     }
 
-    /// The state after an action, under the names of the state before and with its verdict open,
-    /// and the marks that were hit; nothing if it is the same state.
+    /// Returns the state after an action and the coverage marks that were hit, or `None` if the
+    /// state does not change. Does not rename nodes for symmetry or evaluate the properties.
     pub(super) fn advance(&self, state: &State, action: &Action) -> Option<(State, u32)> {
         let mut next = state.clone();
         let mut marks = 0;
         if let Some(id) = action.subject() {
             let outcome = self.outcome(self.cause(state, id, action)?);
-            // In prompt worlds nothing arrives twice.
+            // With prompt clocks, each message arrives only once.
             if let Action::Deliver { from, message, .. } = *action
                 && self.protocol.clocks().is_prompt()
             {
@@ -98,7 +99,8 @@ impl<P: Protocol> World<P> {
         (next != *state).then_some((State { verdict: 0, ..next }, marks))
     }
 
-    /// Changes a state by `outcome` on node `id`, and forgets what makes no difference any more.
+    /// Applies the `outcome` of a step of node `id` to a state, and then forgets obsolete messages
+    /// and promises.
     fn apply(&self, next: &mut State, id: u8, is_crash: bool, outcome: &Outcome) {
         let before = std::mem::replace(&mut next.nodes[usize::from(id)], outcome.node);
         next.crashes_left -= u8::from(is_crash);
@@ -109,7 +111,7 @@ impl<P: Protocol> World<P> {
         for (low, high) in pairs(self.protocol.nodes()) {
             let is_own = low == id || high == id;
             let sent = if is_own { outcome.sends[usize::from(low ^ high ^ id)] } else { EMPTY };
-            // After the last crash every message is in question.
+            // After the last crash, messages on any link may have become obsolete.
             if !(is_crash && !may_crash || is_own && outcome.node != before || sent != EMPTY) {
                 continue;
             }
@@ -129,7 +131,8 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// What an action is to node `id`; nothing if there is nothing to hear.
+    /// Returns the inputs of node `id`'s step for an action. Returns `None` if the action is an
+    /// implicit message that has no effect.
     pub(super) fn cause(&self, state: &State, id: u8, action: &Action) -> Option<Cause> {
         let node = state.nodes[usize::from(id)];
         let code = if let Action::Hear { from, to } = *action {
@@ -145,7 +148,7 @@ impl<P: Protocol> World<P> {
         Some(Cause { node, action: code, ghost, at_once })
     }
 
-    /// The step of a node, in numbers.
+    /// Returns the memoized, interned result of a node's step.
     pub(super) fn outcome(&self, cause: Cause) -> Outcome {
         self.known.steps.get_or_compute(cause, || {
             let work = || self.work_out(cause).expect("actions are those of their state");
@@ -166,7 +169,7 @@ impl<P: Protocol> World<P> {
             } else {
                 self.number_events((after.id, events), cause)
             };
-            // Many steps change nothing, and to compare costs less than to hash.
+            // Many steps leave the node unchanged, and comparing it is cheaper than hashing it.
             let is_same = self.nodes.try_get(cause.node).is_some_and(|before| after == **before);
             let node =
                 if is_same { cause.node } else { self.number_node(after, Origin::Step { cause }) };
@@ -174,7 +177,7 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// Takes the step of a node; nothing if this cannot happen to it.
+    /// Executes a node's step. Returns `None` if the step is not possible.
     pub(super) fn work_out(&self, cause: Cause) -> Option<(Node<P>, Outbox<P>)> {
         if cause.node == NOBODY {
             let id = u8::try_from(cause.action).ok().filter(|&id| id < self.protocol.nodes())?;
@@ -193,7 +196,8 @@ impl<P: Protocol> World<P> {
         Some((after, out))
     }
 
-    /// What happens to a node; nothing if this cannot. A journal from a file may name anything.
+    /// Decodes the event that a cause applies to its node. Returns `None` if the event is not
+    /// possible, because a journal that was read from a file may contain anything.
     fn stimulus_of(&self, cause: Cause) -> Option<Stimulus<P>> {
         let node = self.nodes.try_get(cause.node)?;
         Some(match Action::of_code(cause.action)? {
@@ -225,12 +229,13 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// Which node an action happens to, and what happens to it.
+    /// Returns the node at which an action happens, and the event that it applies to that node.
     pub fn stimulus(&self, state: &State, action: &Action) -> Option<(ReplicaId, Stimulus<P>)> {
         self.stimulus_at(state, action.subject()?, action)
     }
 
-    /// What an action does to the nodes: to one, or, if time passes, to each.
+    /// Returns the events that an action applies: one event at one node, or one at every node if
+    /// time passes.
     pub fn stimuli(&self, state: &State, action: &Action) -> Vec<(ReplicaId, Stimulus<P>)> {
         let ids = action.subject().map_or(0..self.protocol.nodes(), |id| id..id + 1);
         ids.filter_map(|id| self.stimulus_at(state, id, action)).collect()
@@ -245,7 +250,7 @@ impl<P: Protocol> World<P> {
         Some((ReplicaId(id), self.stimulus_of(self.cause(state, id, action)?)?))
     }
 
-    /// When writes become durable in the step that an action takes.
+    /// Returns the fsync mode that applies to the step that `action` takes.
     #[must_use]
     pub fn fsync_of(&self, state: &State, action: &Action) -> Fsync {
         let crashes_left = state.crashes_left - u8::from(matches!(action, Action::Crash(_)));
@@ -256,7 +261,7 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// The history after some events.
+    /// Returns the id of the history after the given events.
     pub(super) fn history(&self, ghost: u32, events: u32) -> u32 {
         self.known.histories.get_or_compute([ghost, events], || {
             let mut history = self.ghosts.get(ghost).clone();

@@ -1,8 +1,9 @@
-//! The worker for worlds that the tables of [`memo`](super::memo) do not cover. It takes each step as the world
-//! defines it, which is several times slower.
+//! The worker for worlds that the tables of [`memo`](super::memo) do not cover. It computes each
+//! step directly from the world's definition, which is several times slower.
 //!
-//! The tables look a node's steps up without regard to the other nodes, and their rows have room for five nodes. That
-//! excludes larger worlds, prompt clocks, and a bound on the nodes that stop for good.
+//! The tables look up a node's steps independently of the other nodes, and their rows have room for
+//! five nodes. They therefore do not support larger worlds, prompt clocks, or a bound on the number
+//! of nodes that stop permanently.
 
 use super::memo::{AnyWorker, TABLED_MAX};
 use super::network::{EMPTY, LINKS_MAX};
@@ -13,7 +14,7 @@ use ringleader_engine::search::fingerprint::{Width, of_bytes};
 use ringleader_engine::search::packed::{put_number, take_number};
 
 impl<P: Protocol> World<P> {
-    /// Whether the tables cover this world.
+    /// Returns whether the tables cover this world.
     pub(super) fn is_tabled(&self) -> bool {
         self.size().0 <= TABLED_MAX && self.stops == 0 && !self.protocol.clocks().is_prompt()
     }
@@ -52,7 +53,7 @@ impl<P: Protocol> AnyWorker for Untabled<'_, P> {
     }
 }
 
-/// Reports a state of so many nodes and links as a successor.
+/// Packs a state with the given numbers of nodes and links, and adds it to `found` as a successor.
 fn report(state: &State, (nodes, links): (usize, usize), width: Width, found: &mut Found) {
     let (start, rest) = (found.raw.len(), [state.ghost, state.crashes_left.into()]);
     for &word in state.nodes[..nodes].iter().chain(&state.links[..links]).chain(&rest) {
@@ -62,7 +63,8 @@ fn report(state: &State, (nodes, links): (usize, usize), width: Width, found: &m
     found.push(fingerprint);
 }
 
-/// The state that [`report`] packed, without its verdict. Returns `None` for any other bytes.
+/// Decodes a state that [`report`] packed, without evaluating its properties. Returns `None` if the
+/// bytes are not a valid encoding.
 pub(super) fn unpack(mut packed: &[u8], (nodes, links): (usize, usize)) -> Option<State> {
     let mut state = State {
         nodes: [NOBODY; NODES_MAX],

@@ -4,20 +4,21 @@ use super::network::{EMPTY, LINKS_MAX};
 use super::{NOBODY, NODES_MAX, Numbers, State, World};
 use crate::world::protocol::{Outlines, Predicate, Protocol, Snapshot};
 
-/// The properties that look at the same things.
+/// A group of properties with the same inputs: either the nodes' projections or the whole nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     OfOutlines,
     OfNodes,
 }
 
-/// All that a part of a verdict depends on.
+/// All the inputs on which the properties of one `Part` depend.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Subject {
-    /// The numbers of the nodes, or of their outlines.
+    /// The ids of the node states, or of their projections.
     pub(super) nodes: Numbers,
     pub(super) ghost: u32,
-    /// Whether nothing is on its way; false for outlines, which do not tell.
+    /// Whether no message is in flight. Always false for projections, whose properties cannot
+    /// observe this.
     pub(super) silent: bool,
 }
 
@@ -37,19 +38,19 @@ impl<P: Protocol> World<P> {
         parts.map(of_part).fold(0, |verdict, bits| verdict | bits)
     }
 
-    /// Whether any property belongs to this part.
+    /// Returns whether any property belongs to this part.
     pub(super) fn has_part(&self, part: Part) -> bool {
         let mut predicates = self.properties.iter().map(|it| &it.predicate);
         predicates.any(|it| matches!(it, Predicate::Nodes(_)) == (part == Part::OfNodes))
     }
 
-    /// The number of a node's [`Protocol::outline`].
+    /// Returns the interned id of a node's [`Protocol::outline`].
     pub(super) fn outline(&self, node: u32) -> u32 {
         let number = || self.outlines.number(self.protocol.outline(self.viewed(node)));
         *self.known.outlines.get_or_fill(node as usize, number)
     }
 
-    /// The bits of those properties of a part that hold.
+    /// Evaluates the properties of `part`, and returns the bit mask of those that hold.
     pub(super) fn judge(&self, part: Part, subject: &Subject) -> u32 {
         let (numbers, ghost) = (self.numbers(&subject.nodes), self.ghosts.get(subject.ghost));
         // `holds` returns `None` for a predicate of the other part.

@@ -1,4 +1,5 @@
-//! A world's verdict leads to its cause, and a counterexample that a reduction has invented is not reported.
+//! Tests that a world's verdict points to its cause, and that a spurious counterexample produced by
+//! a reduction is not reported.
 
 use crate::guards::{GREETS, Row, spec, table};
 use crate::table::CALM;
@@ -11,7 +12,7 @@ use ringleader_world::{Cluster, Context, NO_HALT, NO_PANIC, Process};
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-/// Node 0 moves on when it is greeted, and then answers.
+/// A rule: when node 0 is greeted, it moves to state 1 and answers.
 const ANSWERS: Row<'_> = (0, 0, Message(0), &[Become(1), Send(1, 1, false)]);
 
 fn ask(model: &dyn Listed, change: impl FnOnce(&mut Query<'_>)) -> Verdict {
@@ -69,7 +70,8 @@ fn a_depth_limit_and_an_example_apply_to_both_searches() {
     assert!(!model.is_example(&trace));
 }
 
-/// Greets the others once, and remembers who greeted it first. It lacks `renamed`, and its equality ignores `heard`.
+/// A process that greets the others once, and remembers who greeted it first. It deliberately lacks
+/// `renamed`, and its equality ignores `heard`.
 #[derive(Clone, Debug)]
 struct Greeter {
     has_greeted: bool,
@@ -110,7 +112,7 @@ impl Hash for Greeter {
 }
 
 impl Process for Greeter {
-    /// Whether it counts what it hears.
+    /// Whether the process counts the messages that it receives.
     type Config = bool;
     type Message = ();
     type Action = ();

@@ -1,4 +1,4 @@
-//! A lease under drifting clocks holds exactly if its granter waits long enough.
+//! Tests that a lease under drifting clocks is safe if and only if its granter waits long enough.
 
 use crate::verdict;
 use ringleader_world::{Cluster, Context, Process, WorldSpec};
@@ -14,7 +14,7 @@ struct Party {
 }
 
 impl Process for Party {
-    /// The length of the lease, and that of the wait.
+    /// The length of the lease, and the length of the server's wait.
     type Config = (u64, u64);
     type Message = ();
     type Action = ();
@@ -55,7 +55,8 @@ fn lease(span: u64, wait: u64, fastest: u64, stops: u8) -> WorldSpec<Cluster<Par
     })
 }
 
-/// A world with stops takes its steps as they are defined, and one without looks them up in tables.
+/// Runs with and without stops to cover both workers. A world with stops computes its steps
+/// directly, and a world without looks them up in tables.
 #[test]
 fn a_wait_that_is_one_tick_short_is_found() {
     for (fastest, span) in (1..=4).flat_map(|fastest| (1..=3).map(move |span| (fastest, span))) {

@@ -1,4 +1,5 @@
-//! A user's world gets no false verdict: starts count, halts fail, and false claims are undecided.
+//! Tests that a user's world gets no false verdict: the effects of a node's start are explored, a
+//! halt fails the check, and a false assumption makes it undecided.
 
 use crate::table::Cause::{self, Message, Start, Told};
 use crate::table::Deed::{
@@ -32,7 +33,7 @@ fn bare(table: Table, bounds: Bounds) -> WorldSpec<Table> {
     WorldSpec::new("table", "", table, bounds).unreachable(&OPTIONAL)
 }
 
-/// No node may reach the state 9.
+/// Builds a spec with the invariant that no node reaches state 9.
 pub(crate) fn spec(table: Table, bounds: Bounds) -> WorldSpec<Table> {
     bare(table, bounds).always("GOOD", |_, it| it.nodes.iter().all(|it| it.machine.state != 9))
 }

@@ -1,7 +1,9 @@
-//! The search for the properties of runs agrees with a naive explorer in which no step is atomic.
+//! Tests that the search for properties of runs agrees with a naive explorer in which no step is
+//! atomic.
 //!
-//! In the explorer, taking a message, writing and each send are steps of their own, and a node may crash or stop between
-//! any two of them. The processes are random, and each of their fair runs comes to rest.
+//! In the explorer, receiving a message, writing and each send are separate steps, and a node may
+//! crash or stop between any two of them. The processes are random, and all their fair runs
+//! terminate.
 
 use crate::verdict;
 use ringleader_engine::search::random::Random;
@@ -10,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 const STATES: u8 = 3;
-/// Larger systems are skipped.
+/// The maximum number of states that the naive explorer visits. Larger systems are skipped.
 const SYSTEMS_MAX: usize = 4_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,7 +76,7 @@ impl Process for Scripted {
 struct Node {
     state: u8,
     disk: u8,
-    /// What is left of the present step: the write comes first, and then the sends in any order.
+    /// The write that remains of the current step. The remaining `sends` follow it in any order.
     write: Option<u8>,
     sends: BTreeSet<(u8, u8)>,
     has_stopped: bool,
@@ -83,13 +85,13 @@ struct Node {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct System {
     nodes: Vec<Node>,
-    /// Senders, receivers and messages.
+    /// The messages in flight, each as sender, receiver and message.
     network: BTreeSet<(u8, u8, u8)>,
     crashes: u8,
     stops: u8,
 }
 
-/// The state of each node that still runs.
+/// The final state of each node, or `None` for a node that has stopped.
 type Rest = Vec<Option<u8>>;
 
 impl System {
@@ -104,7 +106,7 @@ impl System {
         node.sends = others.filter_map(|to| Some((to, reaction.sends?))).collect();
     }
 
-    /// The successors, each with whether its step is no fault.
+    /// Returns the successors, each with a flag that is true if its step is not a fault.
     fn successors(&self, rules: &Rules, is_lossy: bool) -> Vec<(Self, bool)> {
         let mut all = Vec::new();
         let mut step = |is_reliable, change: &dyn Fn(&mut Self)| {
@@ -157,7 +159,7 @@ impl System {
         all
     }
 
-    /// The states in which a run can come to rest. `None` if the system is too large.
+    /// Returns the states in which a run can end, or `None` if the system is too large.
     fn rests(mut self, rules: &Rules, is_lossy: bool) -> Option<BTreeSet<Rest>> {
         (0..).take(self.nodes.len()).for_each(|id| self.react(rules, id, Cause::Start));
         let (mut seen, mut open, mut rests) =
@@ -178,7 +180,7 @@ impl System {
     }
 }
 
-/// With `is_symmetric`, all nodes have the same rules.
+/// Generates random rules. If `is_symmetric` is set, all nodes have the same rules.
 fn random_rules(random: &mut Random, nodes: u8, is_symmetric: bool) -> Rules {
     let mut below = |bound: u8| u8::try_from(random.below(bound.into())).unwrap();
     let mut rules = BTreeMap::new();
@@ -233,7 +235,8 @@ fn under_each_pair_of_options_runs_come_to_rest_where_those_of_the_naive_explore
         };
         let (seen, about) =
             (Arc::new(Mutex::new(BTreeSet::new())), format!("case {case}, {drawn:?}: {rules:?}"));
-        // The search asks whether a state is final only where no step is left.
+        // The search calls `is_final` only in states that have no step left, so this records the
+        // states in which runs end.
         let recorder = Arc::clone(&seen);
         let recording = spec.clone().deadlock_free(move |_, it| {
             recorder.lock().unwrap().insert(show(it));

@@ -15,7 +15,7 @@ mod tutorial;
 
 use ringleader_engine::check::{Listed, Options, Verdict};
 
-/// The verdict of a check on one thread, in words.
+/// Checks a model on one thread, and returns the verdict as text.
 fn verdict(model: &dyn Listed, property: Option<&str>) -> String {
     let report = model.check(property, Options { threads: 1, ..Options::default() }, &mut |_| ());
     match report.verdict {

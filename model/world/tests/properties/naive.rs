@@ -1,4 +1,4 @@
-//! The checker agrees with a naive explorer on random small machines.
+//! Tests that the checker agrees with a naive explorer on small random machines.
 //!
 //! The explorer reads the rules from their table, and shares no code with the world: it has no `Machine`, no interning,
 //! no fingerprints, no symmetry and no forgetting.
@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 
 const STATES: u8 = 3;
 const CAUSES: [Cause; 4] = [Cause::Start, Cause::Message(0), Cause::Message(1), Cause::Timer];
-/// Larger systems are skipped.
+/// The maximum number of states that the naive explorer visits. Larger systems are skipped.
 const SYSTEMS_MAX: usize = 3_000;
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,14 +26,14 @@ struct Node {
     is_armed: bool,
     has_halted: bool,
     has_stopped: bool,
-    /// The writes on their way, each with the receivers and messages that wait for it.
+    /// The pending writes, each with the receivers and messages that wait for it.
     pending: VecDeque<(u8, BTreeSet<(u8, u8)>)>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct System {
     nodes: Vec<Node>,
-    /// Senders, receivers and messages.
+    /// The messages in flight, each as sender, receiver and message.
     network: BTreeSet<(u8, u8, u8)>,
     crashes: u8,
     stops: u8,
@@ -125,7 +125,8 @@ impl System {
     }
 }
 
-/// The number of states, or the length of a shortest path to a bad state or a halt. `None` if the system is too large.
+/// Returns `Ok` with the number of states, or `Err` with the length of a shortest path to a bad
+/// state or a halt. Returns `None` if the system is too large.
 fn explore(table: &Table, crashes: u8, pending_max: usize) -> Option<Result<usize, usize>> {
     let nodes = vec![Node::default(); table.nodes.into()];
     let mut first = System { nodes, network: BTreeSet::new(), crashes, stops: 0 };
@@ -144,7 +145,8 @@ fn explore(table: &Table, crashes: u8, pending_max: usize) -> Option<Result<usiz
     Some(Ok(seen.len()))
 }
 
-/// With `is_symmetric`, all nodes have the same rules and send only to everybody.
+/// Generates a random table. If `is_symmetric` is set, all nodes have the same rules and every send
+/// is a broadcast.
 fn random_table(random: &mut Random, is_symmetric: bool) -> Table {
     let mut below = |bound: u8| u8::try_from(random.below(bound.into())).unwrap();
     let (nodes, mut rules) = (2 + below(2), Rules::new());
@@ -212,7 +214,7 @@ fn verdicts_counts_and_lengths_are_those_of_a_naive_explorer() {
 /// The state of each node, and whether it has stopped.
 type Shown = Vec<(u8, bool)>;
 
-/// All that a system can show. `None` if the system is too large.
+/// Returns every reachable combination of node states, or `None` if the system is too large.
 fn reachable(table: &Table, crashes: u8, stops: u8, pending_max: usize) -> Option<BTreeSet<Shown>> {
     let mut first = System {
         nodes: vec![Node::default(); table.nodes.into()],
@@ -245,7 +247,7 @@ pub(crate) fn calm_table(random: &mut Random, symmetry: bool, is_large: bool) ->
         deeds.retain(|it| *it != Deed::Halt);
     }
     if is_large {
-        // Seven nodes are few enough for the explorer only if each reacts to little.
+        // The naive explorer can handle seven nodes only if each has very few rules.
         let is_kept = |(id, state, cause): &(u8, u8, Cause)| {
             *id == 0 && *state == 0 && *cause != Cause::Message(1)
         };
@@ -288,7 +290,7 @@ fn each_pair_of_options_and_reductions_reaches_what_the_naive_explorer_does() {
     let (mut random, mut compared) = (Random::new(11), BTreeMap::new());
     for case in 0..300 {
         let mut drawn = SWITCHES.map(|_| random.below(5) < 2);
-        // Writes become durable at once after the last crash only if they are slow before it.
+        // "until the last crash" implies "slow disks".
         drawn[4] |= drawn[5];
         let [
             symmetry,
@@ -351,7 +353,7 @@ fn each_pair_of_options_and_reductions_reaches_what_the_naive_explorer_does() {
         let verdict = recording.check(None, options.clone(), &mut |_| ()).verdict;
         assert!(matches!(verdict, Verdict::Holds), "{verdict:?}, {about}");
         assert_eq!(*seen.lock().unwrap(), expected, "{about}");
-        // The counterexample to a state that can be reached must survive its replay without the reductions.
+        // A counterexample that leads to a reachable state must also replay without the reductions.
         let bad = expected.iter().nth(random.below(expected.len())).unwrap().clone();
         let verdict = spec
             .always("GOOD", move |_, it| show(it) != bad)

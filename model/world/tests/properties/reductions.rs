@@ -1,4 +1,5 @@
-//! A [`Reduction`] reaches the same nodes as the whole world, and turns itself off where it could mislead.
+//! Tests that a [`Reduction`] reaches the same node states as the unreduced world, and is turned
+//! off where it could give a misleading result.
 
 use crate::naive::calm_table;
 use crate::table::{CALM, Cause, Deed, OPTIONAL, Rules, Table};
@@ -14,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The state of each node and what its disk holds, without names.
+/// The state and disk contents of each node, sorted so that node names do not matter.
 type Shown = Vec<(u8, u8)>;
 
 const SLOW: Bounds = Bounds { crashes: 1, fsync: Fsync::OwnStep { pending_max: 2 }, ..CALM };
@@ -25,7 +26,8 @@ fn ask(spec: &WorldSpec<Table>, reductions: &[Reduction], engine: Engine) -> Ans
     spec.answer(&query, &mut |_| ())
 }
 
-/// The states of the machines. Their disks are shown only if at most `writers_max` of them have pending writes.
+/// Returns the machines' states twice: first without their disks, and then with their disks if at
+/// most `writers_max` nodes have pending writes.
 fn show(it: &Snapshot<'_, Table>, writers_max: usize) -> [Shown; 2] {
     let has_few_writers =
         it.nodes.iter().filter(|it| !it.pending.is_empty()).count() <= writers_max;
@@ -38,12 +40,12 @@ fn show(it: &Snapshot<'_, Table>, writers_max: usize) -> [Shown; 2] {
     })
 }
 
-/// How many nodes may have pending writes under [`DoomedNode`] even after the last crash.
+/// Returns how many nodes may have pending writes under [`DoomedNode`] even after the last crash.
 fn writers_max(spec: &WorldSpec<Table>) -> usize {
     matches!(spec.world().bounds().fsync, Fsync::OwnStep { .. }).into()
 }
 
-/// What a search shows, and its numbers of states and steps.
+/// Returns the node states that a search reaches, and its numbers of states and steps.
 fn reached(
     spec: &WorldSpec<Table>,
     reductions: &[Reduction],
@@ -114,7 +116,8 @@ fn random_machines_reach_the_same_nodes_and_have_counterexamples_of_the_same_len
     assert!(smaller.iter().all(|&it| it >= 10), "{smaller:?}");
 }
 
-/// Two nodes with these reactions to their timers, in state 0. Each arms its timer when it starts.
+/// Builds a world of two nodes that each arm a timer at startup, and react to it in state 0 with
+/// the given `deeds`.
 fn timed(deeds: [&[Deed]; 2], bounds: Bounds) -> WorldSpec<Table> {
     let mut rules = Rules::new();
     for (id, deeds) in (0..).zip(deeds) {

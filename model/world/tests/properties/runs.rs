@@ -1,4 +1,5 @@
-//! Fairness for processes: what the network owes them, and that threads, checkpoints and wide fingerprints change nothing.
+//! Tests fairness for processes: which deliveries the network guarantees, and that threads,
+//! checkpoints and wide fingerprints do not change the result.
 
 use crate::verdict;
 use ringleader_engine::Model;
@@ -8,7 +9,8 @@ use ringleader_engine::search::fingerprint::Width;
 use ringleader_world::{Cluster, Context, Process, WorldSpec};
 use std::time::Duration;
 
-/// The last node pings all others when it starts. They listen only once they have woken up.
+/// A process in which the last node pings all others when it starts. The others handle a ping only
+/// once they have woken up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Peer {
     is_awake: bool,

@@ -9,7 +9,7 @@ use ringleader_world::protocol::{Bounded, Concern, Property, Protocol};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What happens to a node.
+/// The event to which a node reacts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Cause {
     Start,
@@ -23,20 +23,22 @@ pub(crate) enum Cause {
 pub(crate) enum Deed {
     Become(u8),
     Write(u8),
-    /// Sends a message to the node that is so many places further, after the latest write if the flag is set.
+    /// Sends a message to the node at the given offset from this one. If the flag is set, the send
+    /// waits for the latest write.
     Send(u8, u8, bool),
     SendTo(u8),
-    /// Sends a message to the next node after the write with the number 1, whenever that was.
+    /// Sends a message to the next node that waits for I/O number 1, regardless of when that write
+    /// was issued.
     SendAfterFirstWrite,
     Arm,
     Ask,
     Halt,
     Panic,
-    /// Stores the time, in a field that `rebase` moves if the flag is set.
+    /// Stores the current time. If the flag is set, it goes into the field that `rebase` adjusts.
     Remember(bool),
 }
 
-/// The reactions by node, state and cause. At a start the state is that of the disk.
+/// The reactions by node, state and cause. When a node starts, its state is read from its disk.
 pub(crate) type Rules = BTreeMap<(u8, u8, Cause), Vec<Deed>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,7 +56,7 @@ pub(crate) struct Follower {
     id: u8,
     pub(crate) state: u8,
     written: IoNumber,
-    /// A time that `rebase` forgets, and one that it moves.
+    /// A time that `rebase` wrongly leaves unchanged, and a time that it adjusts.
     times: [Tick; 2],
 }
 
@@ -139,7 +141,7 @@ impl Protocol for Table {
     type Machine = Follower;
     type Host = ();
     type Event = ();
-    /// Whether any host was asked.
+    /// Whether any machine has made a request to its host.
     type Ghost = bool;
     type View = ();
     type Outline = ();
@@ -175,7 +177,8 @@ impl Protocol for Table {
         *was_asked = true;
     }
 
-    /// A message is spent if no state that its receiver can still reach reacts to it. A crash may lead anywhere.
+    /// A message is obsolete if its receiver cannot reach any state that reacts to it. If a crash
+    /// may follow, every state counts as reachable.
     fn concerns(
         &self,
         _: ReplicaId,
@@ -217,6 +220,6 @@ impl Bounded for Table {
 
 pub(crate) const CALM: Bounds =
     Bounds { crashes: 0, fsync: Fsync::Immediate, collect: false, symmetry: false };
-/// The kinds of steps and the mark that a table need not show.
+/// The kinds of steps and the coverage mark that a table's check need not reach.
 pub(crate) const OPTIONAL: [&str; 7] =
     ["deliver", "persist", "crash", "timer", "request", "time", "a crash lost a write on its way"];

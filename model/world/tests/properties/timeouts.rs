@@ -1,4 +1,5 @@
-//! A process with one timeout gets no false verdict, however its rule and its properties are written.
+//! Tests that a process with one timeout gets no false verdict, however its rule and its properties
+//! are written.
 
 use crate::verdict;
 use ringleader_engine::check::{Listed, Options, Verdict};
@@ -58,7 +59,7 @@ impl Process for Alarm {
     fn receive(&mut self, _: u8, (): (), _: &mut Context<Self>) {}
 
     fn rebase(&mut self, elapsed: u64) {
-        // Like a replica of Raft, a process that has halted no longer keeps its times.
+        // Like a Raft replica, a process that has halted stops rebasing its times.
         if self.has_halted {
             return;
         }

@@ -2,12 +2,12 @@
 
 use prefetch_index::prefetch_index;
 
-/// A table in open addressing. It begins small and doubles while entries come in, so that small searches stay
-/// in the processor's own caches; when it is full at its limit, it forgets everything. Its slots are aligned
-/// like `A`.
+/// An open-addressing hash table. It starts small and doubles as entries are added, so that small
+/// searches fit in the CPU caches. When it is full at its maximum size, it is cleared. Its slots
+/// have the alignment of `A`.
 pub(crate) struct Cache<const N: usize, V, A = Quarter> {
     slots: Box<[Slot<N, V, A>]>,
-    /// Bits of a hash that say nothing of its place.
+    /// The number of low hash bits that are shifted out to get a slot index.
     shift: u32,
     taken: usize,
     slots_max: usize,
@@ -15,19 +15,19 @@ pub(crate) struct Cache<const N: usize, V, A = Quarter> {
 
 type Slot<const N: usize, V, A> = ([u32; N], V, [A; 0]);
 
-/// For slots of up to 16 bytes: none lies in two lines of the processor's cache.
+/// The alignment for slots of up to 16 bytes, so that no slot spans two cache lines.
 #[derive(Clone, Copy)]
 #[repr(align(16))]
 pub(crate) struct Quarter;
 
-/// Likewise for slots of up to 32 bytes.
+/// The alignment for slots of up to 32 bytes, so that no slot spans two cache lines.
 #[derive(Clone, Copy)]
 #[repr(align(32))]
 pub(crate) struct Half;
 
-/// The first word of a slot that holds nothing. No key begins with it.
+/// The first key word of an empty slot. No real key begins with this value.
 const NOTHING: u32 = u32::MAX;
-/// Slots of a new cache.
+/// The initial number of slots.
 const SLOTS_MIN: usize = 1 << 8;
 
 /// A key with its hash.
@@ -52,13 +52,13 @@ impl<const N: usize> Key<N> {
             let word = high << 32 | u64::from(words[2 * at]);
             hash = (hash.rotate_left(29) ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         }
-        // The first bits of a product depend on every bit of its factors.
+        // Use the high bits of the product, which depend on every bit of its factors.
         Self { words, hash: (hash >> 32) as u32 }
     }
 }
 
 impl<const N: usize, V: Copy + Default, A: Copy> Cache<N, V, A> {
-    /// A cache of at most `2^bits` slots.
+    /// Creates a cache that grows to at most `2^bits` slots.
     pub(crate) fn with_bits(bits: u32) -> Self {
         let (slots, slots_max) = (SLOTS_MIN.min(1 << bits), 1 << bits);
         Self { slots: Self::empty(slots), shift: u32::BITS - slots.ilog2(), taken: 0, slots_max }
@@ -68,7 +68,7 @@ impl<const N: usize, V: Copy + Default, A: Copy> Cache<N, V, A> {
         vec![([NOTHING; N], V::default(), []); slots].into()
     }
 
-    /// A key that will soon be asked for: its place is fetched from memory meanwhile.
+    /// Hashes a key that will be looked up soon, and prefetches its slot.
     #[inline]
     pub(crate) fn prefetch(&self, words: [u32; N]) -> Key<N> {
         let key = Key::new(words);
@@ -76,13 +76,15 @@ impl<const N: usize, V: Copy + Default, A: Copy> Cache<N, V, A> {
         key
     }
 
-    /// Where a key is, or else where it would be.
+    /// Returns `Ok` with the index of the key's slot, or `Err` with the index of the empty slot
+    /// where it would be inserted.
     #[inline]
     fn find(&self, key: &Key<N>) -> Result<usize, usize> {
         let mut place = (key.hash >> self.shift) as usize;
         loop {
             let known = &self.slots[place].0;
-            // Word by word: to compare as vectors what was just stored as words stalls the processor.
+            // Compare word by word. A vector load of data that was just stored as separate words
+            // would stall the CPU.
             if (0..N).fold(0, |bits, at| bits | known[at] ^ key.words[at]) == 0 {
                 return Ok(place);
             }
@@ -98,13 +100,13 @@ impl<const N: usize, V: Copy + Default, A: Copy> Cache<N, V, A> {
         self.find(key).ok().map(|place| self.slots[place].1)
     }
 
-    /// What is kept under a key; otherwise what `work` finds.
+    /// Returns the cached value for `key`, or computes it with `work` and stores it.
     #[inline]
     pub(crate) fn get_or_compute(&mut self, key: &Key<N>, work: impl FnOnce() -> V) -> V {
         self.get(key).unwrap_or_else(|| self.put(key, work()))
     }
 
-    /// Keeps a value, and returns it.
+    /// Stores a value, and returns it.
     #[cold]
     pub(crate) fn put(&mut self, key: &Key<N>, value: V) -> V {
         debug_assert!(key.words[0] != NOTHING, "this key stands for an empty slot");
@@ -129,7 +131,7 @@ impl<const N: usize, V: Copy + Default, A: Copy> Cache<N, V, A> {
         }
     }
 
-    /// Forgets everything.
+    /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.slots.iter_mut().for_each(|slot| slot.0 = [NOTHING; N]);
         self.taken = 0;

@@ -1,19 +1,20 @@
 //! Computes a result for the canonical member of a symmetry class, and renames it for the others.
 //!
-//! Up to 6 node states share the work with three nodes, and 120 with five. `World::advance` does not
-//! use this shortcut, so a rule that depends on replica names makes the two engines disagree.
+//! With three nodes, up to 6 node states share one computation, and with five nodes up to 120.
+//! `World::advance` does not use this shortcut, so a rule that depends on replica names makes the
+//! two engines disagree.
 
 use crate::world::World;
 use crate::world::memo::signature::Shared;
 use crate::world::protocol::Protocol;
 
-/// A node's state as the canonical member of its class under other names.
+/// A node state, expressed as a renaming of the canonical member of its symmetry class.
 pub(in crate::world) struct Canonical<'w, P: Protocol> {
     world: &'w World<P>,
     node: u32,
-    /// That member.
+    /// The canonical member of the class.
     first: u32,
-    /// What makes this one of it.
+    /// The permutation that turns `first` into `node`.
     permutation: usize,
 }
 
@@ -28,17 +29,19 @@ impl<P: Protocol> World<P> {
 }
 
 impl<P: Protocol> Canonical<'_, P> {
-    /// By the name that a node has for the canonical member: its name for this one.
+    /// Returns a pair for each replica: its name in the canonical member, and its name in this node
+    /// state.
     fn names(&self) -> impl Iterator<Item = (u8, u8)> {
         (0..).zip(self.world.permutations().get(self.permutation).iter().copied())
     }
 
-    /// What the canonical member calls a node.
+    /// Returns the name that replica `id` has in the canonical member.
     fn there(&self, id: u8) -> u8 {
         self.names().find(|&(_, here)| here == id).expect("every node has a name").0
     }
 
-    /// What becomes of this one, where that becomes of the canonical member.
+    /// Renames `after`, a result computed for the canonical member, into the corresponding result
+    /// for this node state.
     fn here(&self, after: u32) -> u32 {
         if self.permutation == 0 {
             return after;
@@ -50,7 +53,7 @@ impl<P: Protocol> Canonical<'_, P> {
         images[self.world.permutations().in_turn(place.permutation.into(), self.permutation)]
     }
 
-    /// [`World::signatures`].
+    /// Computes [`World::signatures`] through the canonical member.
     pub(in crate::world) fn signatures(&self, may_crash: bool, messages: u32) -> Shared {
         let known = self.world.signatures(self.first, may_crash, messages);
         let mut shared = known;
@@ -60,12 +63,12 @@ impl<P: Protocol> Canonical<'_, P> {
         shared
     }
 
-    /// [`World::silenced`].
+    /// Computes [`World::silenced`] through the canonical member.
     pub(in crate::world) fn silenced(&self, to: u8, needless: u32) -> u32 {
         self.here(self.world.silenced(self.first, self.there(to), needless))
     }
 
-    /// [`World::released`].
+    /// Computes [`World::released`] through the canonical member.
     pub(in crate::world) fn released(&self, upto: u8) -> u32 {
         self.here(self.world.released(self.first, upto))
     }

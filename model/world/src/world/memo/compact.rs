@@ -6,9 +6,10 @@ use crate::world::{NOBODY, NODES_MAX, State};
 use ringleader_engine::search::Found;
 use ringleader_engine::search::fingerprint::{Fingerprint, Width, chain};
 
-/// The words of the largest state: nodes, links, history, and how many crashes are left.
+/// The number of words in the largest state: one for each node and link, one for the history, and
+/// one for the number of crashes left.
 const WORDS_MAX: usize = TABLED_MAX + TABLED_MAX * (TABLED_MAX - 1) / 2 + 2;
-/// Room for that state, packed, lengths included.
+/// The buffer size needed to pack the largest state, including its length bits.
 pub(super) const PACKED_MAX: usize = 4 * WORDS_MAX + 8;
 
 /// A [`State`] of `N` nodes and `L` links, without its verdict.
@@ -24,14 +25,15 @@ impl<const N: usize, const L: usize> Compact<N, L> {
     const WORDS: usize = N + L + 2;
 
     pub(super) fn of(state: &State) -> Self {
-        // A field that is left out here is a state skipped: hence the pattern that names all.
+        // The pattern names every field, so that a new field causes a compile error here. Omitting
+        // a field would make the search skip states.
         let State { nodes, links, ghost, crashes_left, verdict: _ } = *state;
         let (nodes, links) =
             (std::array::from_fn(|at| nodes[at]), std::array::from_fn(|at| links[at]));
         Self { nodes, links, ghost, crashes_left: crashes_left.into() }
     }
 
-    /// Its verdict is open.
+    /// Converts this to a `State`, without evaluating the properties.
     pub(super) fn state(&self) -> State {
         state_of(&self.words()[..Self::WORDS], N).expect("crashes are few")
     }
@@ -57,7 +59,7 @@ impl<const N: usize, const L: usize> Compact<N, L> {
         Self { nodes, links, ghost: word(N + L), crashes_left: word(N + L + 1) }
     }
 
-    /// Whether it is another state.
+    /// Returns whether the two states differ.
     #[inline(always)]
     pub(super) fn differs(&self, other: &Self) -> bool {
         let (one, other) = (self.words(), other.words());
@@ -68,8 +70,8 @@ impl<const N: usize, const L: usize> Compact<N, L> {
         bits != 0
     }
 
-    /// Half a fingerprint. Every pair of words is mixed before the next one comes: otherwise a difference in
-    /// one could undo a difference in the other.
+    /// Computes one 64-bit half of the fingerprint. Each pair of words is mixed before the next is
+    /// added, because otherwise a difference in one pair could cancel a difference in another.
     #[inline(always)]
     fn hash(&self, lane: usize) -> u64 {
         let words = self.words();
@@ -78,11 +80,11 @@ impl<const N: usize, const L: usize> Compact<N, L> {
         for at in 0..Self::WORDS.div_ceil(2) {
             hash = chain(hash, word(2 * at + 1) << 32 | word(2 * at), lane);
         }
-        // Once more: the last words were mixed once, by a fixed factor.
+        // Run one extra round, because the last words have been mixed only once, by a fixed factor.
         chain(hash, 0, lane)
     }
 
-    /// Reports it as a successor.
+    /// Adds this state to `found` as a successor.
     #[inline(always)]
     pub(super) fn report(&self, width: Width, found: &mut Found) {
         let second = if width == Width::Wide { self.hash(1) } else { 0 };
@@ -94,15 +96,15 @@ impl<const N: usize, const L: usize> Compact<N, L> {
         found.push(Fingerprint([self.hash(0), second]));
     }
 
-    /// What was reported.
+    /// Decodes the raw bytes that `report` wrote.
     #[inline(always)]
     pub(super) fn of_raw(raw: &[u8]) -> Self {
         let words = &raw.as_chunks::<4>().0[..Self::WORDS];
         Self::of_words(|at| u32::from_le_bytes(words[at]))
     }
 
-    /// Writes each word without its leading zeros, and then two bits for each that say how long it is.
-    /// No branch depends on a number.
+    /// Writes each word without its leading zero bytes, followed by two bits per word that give its
+    /// length. No branch depends on the values.
     #[inline(always)]
     pub(super) fn pack<'b>(&self, bytes: &'b mut [u8; PACKED_MAX]) -> &'b [u8] {
         let (mut end, mut lengths) = (0, 0_u64);
@@ -123,7 +125,8 @@ impl<const N: usize, const L: usize> Compact<N, L> {
     }
 }
 
-/// So many words, as [`Compact::pack`] wrote them; nothing if these are not such bytes.
+/// Decodes `count` words that [`Compact::pack`] wrote. Returns `None` if the bytes are not a valid
+/// encoding.
 #[inline(always)]
 fn unpack_words(packed: &[u8], count: usize) -> Option<[u32; WORDS_MAX]> {
     let (body, lengths) = packed.split_at_checked(packed.len().checked_sub(count.div_ceil(4))?)?;
@@ -153,7 +156,8 @@ fn state_of(words: &[u32], nodes: usize) -> Option<State> {
     Some(state)
 }
 
-/// A packed state of so many nodes and links, its verdict open; nothing if it is none.
+/// Decodes a packed state with the given numbers of nodes and links, without evaluating the
+/// properties. Returns `None` if the bytes are not a valid encoding.
 pub(in crate::world) fn unpack(packed: &[u8], (nodes, links): (usize, usize)) -> Option<State> {
     let count = nodes + links + 2;
     state_of(&unpack_words(packed, count)?[..count], nodes)
@@ -164,8 +168,8 @@ mod tests {
     use super::*;
     use std::collections::HashSet;
 
-    /// Whatever two words of a state are, they make a fingerprint of their own: numbers that follow each other
-    /// in one, and numbers with gaps in the other.
+    /// Varies each pair of words in a state, one with consecutive values and the other with spaced
+    /// values, and checks that all the fingerprints differ.
     #[test]
     #[ignore = "slow"]
     fn any_two_words_tell_states_apart() {

@@ -10,20 +10,22 @@ use std::sync::Mutex;
 
 /// The facts about one node state.
 pub(in crate::world) struct NodeFacts {
-    /// By receiver: [`crate::world::network::Ends::waiting`], where that is forgotten when it is obsolete.
+    /// The [`crate::world::network::Ends::waiting`] bundle for each receiver. Empty unless the
+    /// world forgets obsolete waiting messages.
     pub(in crate::world) waiting: [u32; NODES_MAX],
     pub(in crate::world) promises: Promises,
-    /// The id of its implicit message.
+    /// The id of the node's implicit message.
     pub(in crate::world) implicit: u16,
-    /// A bit for each of the first implicit messages from which it is known to learn nothing.
+    /// One bit for each of the first 16 implicit messages, set if that message is known to have no
+    /// effect on this node.
     pub(in crate::world) ignores: u16,
-    /// Whether writes are on their way.
+    /// Whether the node has pending writes.
     pub(in crate::world) is_writing: bool,
-    /// Whether its clock is never slow.
+    /// Whether the node's clock must be fast in the next time step.
     pub(in crate::world) is_fast: bool,
-    /// How many messages a signature must classify to cover those that wait.
+    /// How many messages a signature must classify to cover those in `waiting`.
     pub(in crate::world) messages: u32,
-    /// By whether a crash may follow.
+    /// The node's link signatures, indexed by whether a crash may follow.
     pub(in crate::world) shared: [Mutex<Shared>; 2],
 }
 

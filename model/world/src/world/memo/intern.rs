@@ -9,12 +9,12 @@ use std::borrow::Borrow;
 use std::hash::{BuildHasher, Hash};
 use std::sync::{OnceLock, RwLock, RwLockReadGuard};
 
-/// Slots in the first chunk; each further chunk doubles.
+/// The number of slots in the first chunk. Each further chunk is twice as large as the one before.
 const FIRST_CHUNK: usize = 1 << 8;
-/// Enough chunks for every `u32`.
+/// The number of chunks, which is enough for every `u32` index.
 const CHUNKS: usize = 25;
 
-/// A vector that only grows, and whose elements can be read without a lock while it does.
+/// An append-only vector whose elements can be read without a lock while it grows.
 pub(crate) struct AppendOnly<T> {
     chunks: [OnceLock<Box<[OnceLock<T>]>>; CHUNKS],
 }
@@ -24,14 +24,14 @@ impl<T> AppendOnly<T> {
         Self { chunks: std::array::from_fn(|_| OnceLock::new()) }
     }
 
-    /// Chunk and offset of an index: chunk `k` holds `FIRST_CHUNK << k` elements.
+    /// Returns the chunk and the offset of an index. Chunk `k` holds `FIRST_CHUNK << k` elements.
     fn place(index: usize) -> (usize, usize) {
         let shifted = index + FIRST_CHUNK;
         let chunk = shifted.ilog2() - FIRST_CHUNK.ilog2();
         (chunk as usize, shifted - (FIRST_CHUNK << chunk))
     }
 
-    /// What is in slot `index`, if it was filled.
+    /// Returns the value in slot `index`, if the slot has been filled.
     pub(crate) fn get(&self, index: usize) -> Option<&T> {
         let (chunk, offset) = Self::place(index);
         self.chunks.get(chunk)?.get()?.get(offset)?.get()
@@ -44,18 +44,18 @@ impl<T> AppendOnly<T> {
         &slots[offset]
     }
 
-    /// Fills slot `index`. The caller fills each slot once.
+    /// Fills slot `index`, which must be empty.
     fn fill(&self, index: usize, value: T) {
         assert!(self.slot(index).set(value).is_ok(), "slot {index} is filled twice");
     }
 
-    /// What is in slot `index`, filled first if it is empty.
+    /// Returns the value in slot `index`, first filling the slot if it is empty.
     pub(crate) fn get_or_fill(&self, index: usize, value: impl FnOnce() -> T) -> &T {
         self.get(index).unwrap_or_else(|| self.slot(index).get_or_init(value))
     }
 }
 
-/// Gives equal values equal numbers, and keeps the values.
+/// Stores values, and assigns the same id to equal values.
 pub(crate) struct Interner<T> {
     /// The hash of each value, and its number.
     numbers: RwLock<HashTable<(u64, u32)>>,
@@ -71,13 +71,13 @@ impl<T: Eq + Hash> Interner<T> {
         self.numbers.read().expect("no thread panics while it numbers")
     }
 
-    /// The number of `value`.
+    /// Interns `value`, and returns its id.
     pub(crate) fn number(&self, value: T) -> u32 {
         self.number_with::<T, T>(value, |it| it, |_| ())
     }
 
-    /// The number of `value`. If it is new, it is kept as `own` makes it, and `on_new` hears of it before
-    /// any other thread can.
+    /// Interns `value`, and returns its id. If the value is new, stores the result of `own`, and
+    /// calls `on_new` before any other thread can see the id.
     pub(crate) fn number_with<Q: Eq + Hash + ?Sized, V: Borrow<Q>>(
         &self,
         value: V,
@@ -89,7 +89,8 @@ impl<T: Eq + Hash> Interner<T> {
     {
         let hash = FxBuildHasher.hash_one(value.borrow());
         let is_it = |number: u32| self.get(number).borrow() == value.borrow();
-        // Values may be large: they are hashed and, as a rule, compared without the lock.
+        // Values may be large, so they are hashed and usually also compared without holding the
+        // lock.
         let likely = self.numbers().find(hash, |it| it.0 == hash).map(|it| it.1);
         if let Some(number) = likely.filter(|&number| is_it(number)) {
             return number;
@@ -106,22 +107,22 @@ impl<T: Eq + Hash> Interner<T> {
         number
     }
 
-    /// The value with this number.
+    /// Returns the value with this id.
     pub(crate) fn get(&self, number: u32) -> &T {
         self.try_get(number).expect("only numbers given by `number` are asked for")
     }
 
-    /// The value with this number, if there is one.
+    /// Returns the value with this id, if the id has been assigned.
     pub(crate) fn try_get(&self, number: u32) -> Option<&T> {
         self.values.get(number as usize)
     }
 
-    /// The values, in the order of their numbers.
+    /// Iterates over the values in order of id.
     pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
         (0..self.len()).filter_map(|number| self.values.get(number))
     }
 
-    /// How many different values there are.
+    /// Returns the number of distinct values.
     pub(crate) fn len(&self) -> usize {
         self.numbers().len()
     }

@@ -14,12 +14,13 @@ use crate::world::step::UNEVENTFUL;
 use prefetch_index::prefetch_index;
 use std::hint::select_unpredictable;
 
-/// What the nodes of a state see of their links.
+/// The links of a state, as seen from each of its nodes.
 #[derive(Clone, Copy)]
 pub(super) struct Frame<const N: usize> {
-    /// By node, and by [`nth_other`] under the names that the canonical member of its class uses.
+    /// Each node's side of each of its links. Indexed by node, and then by [`nth_other`] using the
+    /// names in the canonical member of that node's class.
     sides: [[Side; TABLED_MAX - 1]; N],
-    /// The minimum of the nodes' horizons.
+    /// The minimum of `NodeRow::horizon` over the state's nodes.
     horizon: [u32; 2],
     /// How many messages a signature must classify to cover this state.
     messages: u32,
@@ -30,18 +31,18 @@ pub(super) struct Frame<const N: usize> {
 #[repr(align(16))]
 struct Side {
     bundle: u32,
-    /// Of the other end, by whether a crash may follow.
+    /// The link signatures of the other end, indexed by whether a crash may follow.
     signatures: [u32; 2],
     way: Way,
 }
 
-/// A link, and its ends in some order.
+/// A link with its two ends in a particular order.
 #[derive(Clone, Copy, Default)]
 #[repr(align(4))]
 struct Way {
     link: u8,
     ends: [u8; 2],
-    /// Whether the first is the higher.
+    /// Whether the first end has the higher id.
     is_down: bool,
 }
 
@@ -98,7 +99,8 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         (frame.horizon, frame.messages) = (horizon, messages);
     }
 
-    /// Applies each move to its node and to the history, and lists the links that it makes dirty.
+    /// Applies each move to its node and to the history, and lists the links that may now hold
+    /// obsolete messages.
     #[inline(never)]
     pub(super) fn take(&mut self, batch: &mut Batch<N, L>) {
         let Batch { states, frames, groups, successors, dirty_links, .. } = batch;
@@ -151,7 +153,8 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         }
     }
 
-    /// After the last crash, of node `id`, any message may be obsolete, even between the other nodes.
+    /// Marks the links that do not touch node `id`. If its crash was the last one allowed, messages
+    /// on any link may have become obsolete.
     #[inline(always)]
     fn mark_other_links(&self, state: &Compact<N, L>, id: u8, mut mark: impl FnMut([u32; 4], Way)) {
         let signature = |of: u8, other: u8| {
@@ -173,7 +176,8 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         }
     }
 
-    /// Brings the signatures in a frame, and in a move of node `id`, up to the messages of both.
+    /// Extends the signatures in a frame and in a move of node `id`, so that they cover all
+    /// messages of both.
     #[cold]
     fn refresh_signatures(
         &mut self,
@@ -225,7 +229,7 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         let words = |nodes: &[u32; N], it: &ObsoleteSends, end: usize| {
             [nodes[usize::from(it.way.ends[end])], it.way.ends[1 - end].into(), it.needless[end]]
         };
-        // Mostly it is one end.
+        // Usually only one end has obsolete messages.
         let first = |it: &ObsoleteSends| usize::from(it.needless[0] == EMPTY);
         for it in batch.obsolete_sends.picked() {
             self.silenced.prefetch(words(

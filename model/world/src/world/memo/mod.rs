@@ -73,7 +73,7 @@ use ringleader_engine::search::Found;
 use ringleader_engine::search::fingerprint::Width;
 use stages::Batch;
 
-/// The most nodes for which the rows of the tables have room.
+/// The maximum number of nodes that the tables support.
 pub(in crate::world) const TABLED_MAX: usize = 5;
 
 /// Actions that are looked up together.
@@ -81,7 +81,7 @@ pub(in crate::world) const TABLED_MAX: usize = 5;
 pub(in crate::world) enum Inputs {
     /// A node's local actions: timers, fsyncs, crashes and client requests.
     Own(u8),
-    /// This action, if it is enabled.
+    /// A single action at the given node, if it is enabled.
     One(u8, Action),
 }
 
@@ -91,20 +91,20 @@ pub(in crate::world) enum Inputs {
 pub(in crate::world) struct Rules<'w> {
     pub(in crate::world) nodes: u8,
     pub(in crate::world) symmetry: &'w Symmetry,
-    /// In how many ways time may pass.
+    /// The number of ways in which time may pass in one step.
     pub(in crate::world) ways: u8,
     pub(in crate::world) hurries_writes: bool,
     pub(in crate::world) dooms_nodes: bool,
     pub(in crate::world) sends_eagerly: bool,
     pub(in crate::world) keeps_promises: bool,
-    /// By [`Part`]: whether any property belongs to it.
+    /// For each [`Part`], whether any property belongs to it.
     pub(in crate::world) parts: [bool; 2],
 }
 
-/// The type-erased world. Except for the first, each method calls the world's method of the same name,
-/// some through the canonical member of the node's class.
+/// The type-erased world. Every method except `moves` calls the world's method of the same name, in
+/// some cases on the canonical member of the node's class.
 pub(in crate::world) trait Source: Sync {
-    /// Those of the inputs that change anything, with their outcomes.
+    /// Calls `each` with every action in `inputs` that changes something, and with its outcome.
     fn moves(&self, state: &State, inputs: Inputs, each: &mut dyn FnMut(&Action, Outcome));
     fn facts(&self, node: u32) -> &NodeFacts;
     fn member(&self, node: u32) -> (Place, &[u32]);
@@ -125,14 +125,15 @@ pub(in crate::world) trait Source: Sync {
     fn judge(&self, part: Part, subject: &Subject) -> u32;
 }
 
-/// A worker for any number of nodes: see the methods of [`ringleader_engine::search::Explore`].
+/// A worker with its number of nodes erased. See the methods of
+/// [`ringleader_engine::search::Explore`].
 pub(in crate::world) trait AnyWorker: Send {
     fn start(&mut self, state: &State, found: &mut Found);
     fn expand(&mut self, packed: &[&[u8]], found: &mut Found);
     fn finish(&mut self, raw: &[&[u8]], each: &mut dyn FnMut(&[u8], u32));
 }
 
-/// A worker with empty tables.
+/// Creates a worker with empty tables.
 pub(in crate::world) fn new<'w>(
     source: &'w dyn Source,
     rules: Rules<'w>,
@@ -155,29 +156,31 @@ const UNKNOWN: u32 = u32::MAX;
 #[derive(Clone, Copy, Default)]
 #[repr(align(64))]
 struct NodeRow {
-    /// By whether a crash may follow, and by [`nth_other`].
+    /// The node's link signatures, indexed by whether a crash may follow and then by [`nth_other`].
     signatures: [[u32; TABLED_MAX - 1]; 2],
-    /// By whether a crash may follow: the signatures are valid for fewer messages than this.
+    /// An exclusive upper bound on the message counts for which `signatures` is valid, indexed by
+    /// whether a crash may follow.
     horizon: [u32; 2],
-    /// Where the images of its class begin.
+    /// The index in `Tables::images` at which the images of this state's class begin.
     images: u32,
-    /// Its [`Place`].
+    /// This field and `permutation` form the state's [`Place`].
     class: u32,
     permutation: u8,
-    /// This and all that follows: as in the [`NodeFacts`] of any member of its class.
+    /// This field and the following ones are copied from [`NodeFacts`], and are the same for every
+    /// member of the class.
     messages: u32,
     implicit: u16,
     ignores: u16,
     promises: Promises,
     is_writing: bool,
     is_fast: bool,
-    /// Whether they were copied from there yet.
+    /// Whether this row has been filled in.
     is_filled: bool,
 }
 
 const _: () = assert!(size_of::<NodeRow>() == 64);
 
-/// The place of `other` among the nodes that are not `id`.
+/// Returns the index of `other` among all nodes except `id`.
 #[inline(always)]
 fn nth_other(id: u8, other: u8) -> usize {
     usize::from(other - u8::from(other > id)) % (TABLED_MAX - 1)
@@ -187,7 +190,8 @@ fn nth_other(id: u8, other: u8) -> usize {
 #[derive(Clone, Copy)]
 #[repr(align(16))]
 struct BundleRow {
-    /// Where its messages begin; [`UNKNOWN`] until it is met.
+    /// The index in `Tables::messages` at which the bundle's messages begin, or [`UNKNOWN`] if the
+    /// row is not filled in yet.
     start: u32,
     count: u16,
     asks_after: [u8; 2],
@@ -203,19 +207,21 @@ const NO_BUNDLE_ROW: BundleRow =
 #[derive(Clone, Copy)]
 #[repr(align(64))]
 struct Move {
-    /// Where the images of the class of its next state begin, and the permutation that leads to that.
+    /// The index at which the images of the next state's class begin. `permutation` selects the
+    /// next state among them.
     images: u32,
     permutation: u8,
-    /// By [`nth_other`]: what it sends, as if it were the lower end of each link.
+    /// The bundle sent to each other node, indexed by [`nth_other`]. Encoded as if the sender were
+    /// the lower end of each link.
     sends: [u32; TABLED_MAX - 1],
-    /// A copy from the [`NodeRow`] of its next state.
+    /// The link signatures of the next state, copied from its [`NodeRow`].
     signatures: [u32; TABLED_MAX - 1],
     horizon: u32,
-    /// As in its [`Outcome`].
+    /// The id of the step's events, copied from its [`Outcome`].
     events: u32,
-    /// How many messages a signature must classify to cover those that it sends or queues.
+    /// How many messages a signature must classify to cover those that this move sends or queues.
     messages: u32,
-    /// Where its kind and its marks are counted.
+    /// The index of the `Tally` that counts this move's kind and marks.
     tally: u16,
     is_crash: bool,
 }
@@ -223,59 +229,66 @@ struct Move {
 /// The new contents of a link: [`Settled`], as if the node that moved had the lower id.
 #[derive(Clone, Copy, Default)]
 struct LinkUpdate {
-    /// What is on its way: if that end is the lower, and if it is the higher.
+    /// The bundle in flight, in two encodings: for when the node that moved is the lower end of the
+    /// link, and for when it is the higher end.
     bundle: [u32; 2],
     needless: [u32; 2],
 }
 
-/// How often actions of a kind hit these marks.
+/// The number of actions of one kind that hit exactly this set of coverage marks.
 struct Tally {
     kind: u8,
     marks: u32,
     count: u64,
 }
 
-/// Moves that a worker keeps before it forgets them all; half of what a [`Group`] can name.
+/// The number of moves at which a worker clears its move table. This is half of what a [`Group`]
+/// can address.
 const MOVES_MAX: usize = 1 << 22;
 
 /// A range of moves: its length in the lowest [`GROUP_BITS`], and its start above them.
 type Group = u32;
 const GROUP_BITS: u32 = 9;
 
-/// For worlds of `N` nodes and `L` links.
+/// A worker for worlds with `N` nodes and `L` links.
 struct Worker<'w, const N: usize, const L: usize> {
     tables: Tables<'w, N, L>,
     batch: Batch<N, L>,
     width: Width,
 }
 
-/// A worker's memo tables. Every node state and bundle that it puts into a state has a row.
-/// A full table is cleared. Together they stay below 1 GiB, not counting the rows.
+/// A worker's memo tables. Every node state and bundle that the worker puts into a state has a row.
+/// A table is cleared when it is full. Together the tables stay below 1 GiB, not counting the rows.
 struct Tables<'w, const N: usize, const L: usize> {
     source: &'w dyn Source,
     rules: Rules<'w>,
-    /// By the number of a node's state.
+    /// The row of each node state, indexed by its id.
     node_rows: Vec<NodeRow>,
-    /// Likewise; [`UNKNOWN`] until a state with it is judged.
+    /// The id of each node state's projection, or [`UNKNOWN`] until properties are first evaluated
+    /// on it.
     outlines: Vec<u32>,
-    /// Those of one class after another, by permutation.
+    /// The images of all symmetry classes, concatenated. Each class has one image per permutation.
     images: Vec<u32>,
-    /// By the number of a bundle.
+    /// The row of each bundle, indexed by its id.
     bundle_rows: Vec<BundleRow>,
     messages: Vec<u32>,
-    /// By class, inputs, and what else that depends on.
+    /// The range of `moves` for a symmetry class, an input, and any other state on which the result
+    /// depends.
     groups: Cache<3, Group>,
     moves: Vec<Move>,
     tallies: Vec<Tally>,
-    /// By what was on a link, what one end sent there, and the signatures of that end and of the other.
+    /// The new contents of a link, keyed by its old bundle, the bundle that one end sent, and the
+    /// signatures of that end and of the other.
     settled: Cache<4, LinkUpdate, Half>,
-    /// By node, receiver, and obsolete sends.
+    /// Maps a node state, a receiver and a bundle of obsolete waiting messages to the node state
+    /// without those messages.
     silenced: Cache<3, u32>,
-    /// By node and term.
+    /// Maps a node state and a term to the node state without its promises up to that term.
     released: Cache<2, u32>,
-    /// By history and events.
+    /// Maps a history and a list of events to the history after those events.
     histories: Cache<2, u32>,
-    /// By [`Part`], then by history, silence, and nodes or outlines.
+    /// The property bits for each [`Part`], keyed by the history, whether the network is empty, and
+    /// the node states or their projections.
     verdicts: [Cache<{ TABLED_MAX + 2 }, u32, Half>; 2],
 }
 
@@ -303,7 +316,7 @@ impl<'w, const N: usize, const L: usize> Worker<'w, N, L> {
     }
 }
 
-/// The place of a number in a list that grows to hold it.
+/// Returns the element at index `number`, first extending the list with `blank` if it is too short.
 fn grown<T: Clone>(list: &mut Vec<T>, number: u32, blank: T) -> &mut T {
     list.resize(list.len().max(number as usize + 1), blank);
     &mut list[number as usize]
@@ -314,7 +327,7 @@ fn short(count: usize) -> u32 {
 }
 
 impl<'w, const N: usize, const L: usize> Tables<'w, N, L> {
-    /// Ensures that a node has its row.
+    /// Ensures that a node state's row is filled in, and returns `node`.
     #[inline(always)]
     fn load_node(&mut self, node: u32) -> u32 {
         if !self.node_rows.get(node as usize).is_some_and(|row| row.is_filled) {
@@ -323,7 +336,7 @@ impl<'w, const N: usize, const L: usize> Tables<'w, N, L> {
         node
     }
 
-    /// Fills the rows of a node's whole class.
+    /// Fills in the rows of every member of a node state's symmetry class.
     #[cold]
     fn fill_node_rows(&mut self, node: u32) {
         let (Place { class, .. }, images) = self.source.member(node);
@@ -347,7 +360,7 @@ impl<'w, const N: usize, const L: usize> Tables<'w, N, L> {
         }
     }
 
-    /// Ensures that a bundle has its row.
+    /// Ensures that a bundle's row is filled in, and returns `bundle`.
     #[inline(always)]
     fn load_bundle(&mut self, bundle: u32) -> u32 {
         if self.bundle_rows.get(bundle as usize).is_none_or(|row| row.start == UNKNOWN) {
@@ -394,17 +407,20 @@ impl<'w, const N: usize, const L: usize> Tables<'w, N, L> {
         row.horizon[mode] = shared.messages.map_or(0, |asked| asked + 1);
     }
 
-    /// How the canonical member of its class becomes this node.
+    /// Returns the renaming that turns the canonical member of a node state's class into that node
+    /// state.
     #[inline(always)]
     fn renaming(&self, node: u32) -> &'w Renaming {
         &self.rules.symmetry.renamings[usize::from(self.node_rows[node as usize].permutation)]
     }
 
-    /// Computes the moves of node `id` for some inputs, under the names of the canonical member of its class.
+    /// Computes the moves of node `id` for the inputs in `key`, using the node names of the
+    /// canonical member of its class.
     #[cold]
     fn fill_group(&mut self, key: &Key<3>, state: &Compact<N, L>, id: u8) -> Group {
         let (source, start, node) = (self.source, self.moves.len(), state.nodes[usize::from(id)]);
-        // Of the other nodes only the implicit messages and the number of writers matter, and those mention no names.
+        // The other nodes can be moved without renaming their states. Only their implicit messages
+        // and the number of nodes with pending writes matter, and neither mentions node names.
         let (names, mut there) = (self.renaming(node).nodes, *state);
         (0..N).for_each(|at| there.nodes[usize::from(names[at])] = state.nodes[at]);
         let id = names[usize::from(id)];
@@ -438,7 +454,8 @@ impl<'w, const N: usize, const L: usize> Tables<'w, N, L> {
         self.groups.put(key, short(start << GROUP_BITS) | count)
     }
 
-    /// Where actions like this one are counted.
+    /// Returns the index of the tally for this action's kind and these marks, and creates the tally
+    /// if needed.
     fn tally(&mut self, action: &Action, marks: u32) -> u16 {
         let kind = action.kind().expect("what has successors is counted");
         let known = self.tallies.iter().position(|it| (it.kind, it.marks) == (kind, marks));

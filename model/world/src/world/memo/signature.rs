@@ -3,9 +3,10 @@
 //! Which messages are obsolete depends on the two nodes only through this classification. Many node
 //! states have the same signature, so one computed result serves many pairs of nodes.
 //!
-//! New messages are discovered during the search, so a signature is a growing list with one class per
-//! message. A node shares a signature up to the last message that it has classified. A node that
-//! classifies a later message differently branches off; the others keep their id and its cached results.
+//! New messages are discovered during the search, so a signature is a growing list with one class
+//! per message. A node shares a signature up to the last message that it has classified. If a node
+//! classifies a later message differently, it branches off to a new signature. The other nodes keep
+//! the old id and its cached results.
 
 use crate::world::network::{End, Ends, Settled};
 use crate::world::protocol::{Concern, Protocol};
@@ -13,8 +14,9 @@ use crate::world::{NODES_MAX, World};
 use ringleader_core::ids::ReplicaId;
 use rustc_hash::FxHashMap;
 
-/// How a node classifies a message: its place in [`CONCERNS`] if it comes in, [`AWAITS`] if it went out, and
-/// from [`GIST_FROM`] the number of its gist.
+/// A node's classification of a message, as bit fields. The low bits index [`CONCERNS`], for when
+/// the node receives the message. The [`AWAITS`] bit applies when the node sent it. The bits from
+/// [`GIST_FROM`] up hold the id of its gist.
 type MessageClass = u32;
 
 const CONCERNS: [Concern; 4] = [Concern::Acts, Concern::Teaches, Concern::Answers, Concern::Spent];
@@ -24,7 +26,7 @@ const GIST_FROM: u32 = 3;
 struct Signature {
     /// The bundle that waits for the disk.
     waiting: u32,
-    /// By message.
+    /// The class of each message, indexed by message id.
     classes: Vec<MessageClass>,
 }
 
@@ -32,18 +34,20 @@ struct Signature {
 #[derive(Default)]
 pub(in crate::world) struct Signatures {
     all: Vec<Signature>,
-    /// By what waits for the disk.
+    /// The root signature for each bundle that waits for the disk.
     roots: FxHashMap<u32, u32>,
-    /// By signature, message, and another class than it has there.
+    /// The branch to take from a signature when a node gives a message a different class, keyed by
+    /// signature, message and that class.
     branches: FxHashMap<(u32, usize, MessageClass), u32>,
 }
 
-/// Which signatures a node shares, and how far.
+/// The link signatures of one node state, and how many messages they cover.
 #[derive(Clone, Copy, Default)]
 pub(in crate::world) struct Shared {
-    /// By the other node.
+    /// The signature of the link to each other node, indexed by that node's id.
     pub(in crate::world) signatures: [u32; NODES_MAX],
-    /// How many messages it has classified; `None` before the first request.
+    /// The number of messages that the node has classified, or `None` if its signatures have not
+    /// been requested yet.
     pub(in crate::world) messages: Option<u32>,
 }
 
@@ -53,13 +57,14 @@ impl Signatures {
         u32::try_from(all.len() - 1).expect("fewer than 2^32 signatures")
     }
 
-    /// The signature of a node that has classified nothing yet.
+    /// Returns the signature of a node that has not classified any message yet.
     fn root(&mut self, waiting: u32) -> u32 {
         let blank = Signature { waiting, classes: Vec::new() };
         *self.roots.entry(waiting).or_insert_with(|| Self::add(&mut self.all, blank))
     }
 
-    /// The signature of a node that shares `number` up to message `first`, and continues with these classes.
+    /// Returns the signature of a node that agrees with signature `number` on all messages before
+    /// `first`, and gives the following messages these `classes`.
     fn follow(&mut self, mut number: u32, mut first: usize, mut classes: &[MessageClass]) -> u32 {
         loop {
             let known = &mut self.all[number as usize];
@@ -94,7 +99,7 @@ impl Ends for [&Signature; 2] {
 }
 
 impl<P: Protocol> World<P> {
-    /// The signatures of a node for its links, covering at least this many messages.
+    /// Returns a node state's link signatures, extended to cover at least `messages` messages.
     pub(in crate::world) fn signatures(&self, node: u32, may_crash: bool, messages: u32) -> Shared {
         let facts = self.facts(node);
         let shared = facts.shared[usize::from(may_crash)].lock();
@@ -143,7 +148,8 @@ impl<P: Protocol> World<P> {
         u32::try_from(self.messages.len()).expect("their numbers are words")
     }
 
-    /// [`World::settle`] for ends that share these signatures, as far as the messages in question go.
+    /// Like [`World::settle`], but classifies messages by the two ends' signatures, which must
+    /// cover all messages in the bundles.
     pub(in crate::world) fn settle_by_signatures(
         &self,
         bundles: [u32; 2],
@@ -159,7 +165,8 @@ impl<P: Protocol> World<P> {
 mod tests {
     use super::*;
 
-    /// Every list of up to four classes out of three, told at once or in two parts.
+    /// Tries every list of up to four classes with three possible values each, added both all at
+    /// once and in two parts.
     #[test]
     fn a_signature_starts_with_its_classes_and_equal_lists_share_a_number() {
         let mut known = Signatures::default();

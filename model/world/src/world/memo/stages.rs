@@ -28,19 +28,19 @@ use ringleader_engine::search::fingerprint::Width;
 #[derive(Default)]
 pub(super) struct Batch<const N: usize, const L: usize> {
     pub(super) states: Vec<Compact<N, L>>,
-    /// By state.
+    /// The frame of each state in `states`.
     pub(super) frames: Vec<Frame<N>>,
     lookups: Vec<Lookup>,
-    /// Each with its state and its node.
+    /// The groups of moves to apply, each with the index of its state and the id of its node.
     pub(super) groups: Filtered<(Group, u32, u8)>,
     pub(super) successors: Vec<Successor<N, L>>,
     pub(super) dirty_links: Filtered<DirtyLink>,
     pub(super) obsolete_sends: Filtered<ObsoleteSends>,
     releases: Filtered<Release>,
     subjects: Vec<Key<{ TABLED_MAX + 2 }>>,
-    /// By state.
+    /// The property bits of each state in `states`.
     verdicts: Vec<u32>,
-    /// By state: whether it has a mere send.
+    /// For each state in `states`, whether it has a step that only adds messages.
     has_sends: Vec<bool>,
 }
 
@@ -55,13 +55,13 @@ struct Lookup {
 #[derive(Clone, Copy)]
 pub(super) struct Successor<const N: usize, const L: usize> {
     pub(super) state: Compact<N, L>,
-    /// The index of its predecessor.
+    /// The index of the state that this is a successor of.
     pub(super) of: u32,
-    /// That of its move.
+    /// The index of the tally of the move that produced this successor.
     pub(super) tally: u16,
 }
 
-/// A node of a successor has obsolete votes.
+/// A node in a successor that has obsolete votes to erase.
 #[derive(Clone, Copy, Default)]
 struct Release {
     of: u32,
@@ -69,7 +69,8 @@ struct Release {
     upto: u8,
 }
 
-/// A list that is filtered without a branch, because the branch would be unpredictable.
+/// A list that supports a branch-free conditional push, because the condition would be
+/// unpredictable.
 #[derive(Default)]
 pub(super) struct Filtered<T> {
     room: Vec<T>,
@@ -94,7 +95,7 @@ impl<T: Copy + Default> Filtered<T> {
     }
 }
 
-/// The names of `N` nodes.
+/// Returns the ids of `N` nodes.
 #[inline(always)]
 pub(super) fn ids<const N: usize>() -> std::ops::Range<u8> {
     0..u8::try_from(N).expect("a world has few nodes")
@@ -107,26 +108,28 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         state.links.iter().for_each(|&bundle| prefetch_index(&self.bundle_rows, bundle as usize));
     }
 
-    /// The moves of node `id` for some inputs.
+    /// Returns the moves of node `id` for the inputs in `key`.
     #[inline(always)]
     fn group(&mut self, key: &Key<3>, state: &Compact<N, L>, id: u8) -> Group {
         self.groups.get(key).unwrap_or_else(|| self.fill_group(key, state, id))
     }
 
-    /// What a move makes of a node.
+    /// Returns the node state that results from a move, after applying `renaming`.
     #[inline(always)]
     pub(super) fn moved(&self, it: &Move, renaming: &Renaming) -> u32 {
         self.images[it.images as usize + usize::from(renaming.after[usize::from(it.permutation)])]
     }
 
-    /// Whether the writes of a state become durable before anything else happens.
+    /// Returns whether a state has pending writes that must become durable before anything else
+    /// happens.
     #[inline(always)]
     fn is_overdue(&self, state: &Compact<N, L>) -> bool {
         let is_writing = |any, &node: &u32| any | self.node_rows[node as usize].is_writing;
         self.rules.hurries_writes & !state.may_crash() & state.nodes.iter().fold(false, is_writing)
     }
 
-    /// Lists what may happen in each state, as `World::actions_at` does, except for time steps.
+    /// Lists the inputs that are possible in each state, as `World::actions_at` does, except for
+    /// time steps.
     #[inline(never)]
     fn ask(&mut self, batch: &mut Batch<N, L>) {
         batch.lookups.clear();
@@ -138,7 +141,8 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
             let bundle_rows = state.links.map(|bundle| &self.bundle_rows[bundle as usize]);
             self.draw(&mut batch.frames[of as usize], state);
             let names = state.nodes.map(|node| &self.renaming(node).nodes);
-            // What the canonical member of the class of `id` calls a node.
+            // Returns the name that node `of` has in the canonical member of the class of node
+            // `id`.
             let name = |id: u8, of: u8| names[usize::from(id)][usize::from(of)];
             let mut ask = |at: u8, code: u32, more: u32| {
                 let key = self.groups.prefetch([node_rows[usize::from(at)].images, code, more]);
@@ -150,7 +154,8 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
                 }
                 continue;
             }
-            // By node: how many others have pending writes, as far as that matters.
+            // Count the other nodes that have pending writes. This matters only with
+            // `Reduction::DoomedNode`, and is otherwise 0.
             let is_counted =
                 |at: usize| u32::from(self.rules.dooms_nodes & node_rows[at].is_writing);
             let writers: u32 = (0..N).map(is_counted).sum();
@@ -173,7 +178,8 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
                 }
             }
             for from in ids::<N>() {
-                // What is heard depends on what the other has to tell, not on all of its state.
+                // The move depends only on the sender's implicit message, not on the sender's whole
+                // state.
                 let implicit = u32::from(node_rows[usize::from(from)].implicit);
                 for to in ids::<N>() {
                     if from != to
@@ -233,7 +239,7 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         }
     }
 
-    /// Adds the states after time has passed. Nothing is forgotten then.
+    /// Adds the successors in which time has passed. These steps forget no messages or votes.
     #[inline(never)]
     fn pass(&mut self, batch: &mut Batch<N, L>) {
         for (of, state) in (0..).zip(&batch.states) {
@@ -276,7 +282,7 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         Compact { nodes, links, ..*state }
     }
 
-    /// Whether a successor differs from its state only by further messages.
+    /// Returns whether a successor differs from its predecessor only by additional messages.
     #[inline(always)]
     fn merely_sends(&self, before: &Compact<N, L>, after: &Compact<N, L>) -> bool {
         let messages = |bundle: u32| {
@@ -288,7 +294,7 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
             && (0..L).all(|at| keeps_all(messages(before.links[at]), messages(after.links[at])))
     }
 
-    /// Drops the other successors of each state that has a mere send.
+    /// For each state with a step that only adds messages, drops the successors of all other steps.
     #[inline(never)]
     fn prefer_sends(&self, batch: &mut Batch<N, L>) {
         let Batch { states, successors, has_sends, .. } = batch;
@@ -302,7 +308,8 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         successors.retain(|it| !has_sends[it.of as usize] || merely_sends(it));
     }
 
-    /// Reports the representative of each successor that is another state, and counts it.
+    /// Reports the representative of each successor that differs from its predecessor, and counts
+    /// the step for coverage.
     #[inline(never)]
     fn report(&mut self, batch: &Batch<N, L>, width: Width, found: &mut Found) {
         let is_trivial = self.rules.symmetry.is_trivial();
@@ -314,7 +321,7 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         }
     }
 
-    /// Hands on what was counted.
+    /// Moves the accumulated coverage counts to `found`.
     fn count(&mut self, found: &mut Found) {
         for tally in self.tallies.iter_mut().filter(|it| it.count > 0) {
             let count = std::mem::take(&mut tally.count);
@@ -322,7 +329,8 @@ impl<const N: usize, const L: usize> Tables<'_, N, L> {
         }
     }
 
-    /// Adds a part to the verdict of each state.
+    /// Evaluates the properties of `part` on each state, and adds their bits to the state's
+    /// verdict.
     fn judge(&mut self, part: Part, batch: &mut Batch<N, L>) {
         batch.subjects.clear();
         for state in &batch.states {

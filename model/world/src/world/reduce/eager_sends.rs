@@ -1,14 +1,17 @@
 //! [`Reduction::EagerSends`](crate::Reduction::EagerSends): a partial-order reduction for a network that is a set.
 //!
-//! A *mere send* is a step that adds messages and changes nothing else, such as a rejection, the answer to a repeated
-//! request, or a heartbeat. The state after it can do all that the state before it can, because no message ever has to
-//! arrive. So a state that has mere sends takes no other step. The search reaches the same nodes with the same
-//! histories, and skips the states that differ from those only in a reply that was not sent yet.
+//! A *mere send* is a step that adds messages and changes nothing else, such as a rejection, the
+//! answer to a repeated request, or a heartbeat. Everything that is possible before such a step is
+//! still possible after it, because no message ever has to arrive. A state that has mere sends
+//! therefore takes no other steps. The search reaches the same node states and histories, and skips
+//! the states that differ from those only by a reply that has not been sent yet.
 //!
-//! All mere sends of a state are taken, because a choice among them would depend on the numbers of messages, which
-//! differ between runs. Each makes the network larger, so they form no cycle that could put the other steps off for ever.
+//! All mere sends of a state are taken, because choosing one would depend on message ids, which
+//! differ between runs. Each mere send grows the network, so they cannot form a cycle that
+//! postpones the other steps forever.
 //!
-//! Only [`Snapshot::silent`] lets a property see the network. The world notes if a verdict depends on it.
+//! A property can observe the network only through [`Snapshot::silent`]. The world records whether
+//! any property's result depends on that field.
 //!
 //! Source: ample sets (Peled, "All from one, one for all", 1993).
 
@@ -17,14 +20,15 @@ use crate::world::{Action, State, World};
 use ringleader_engine::search::panics::caught;
 use std::sync::atomic::Ordering;
 
-/// Whether a bundle still holds all the messages of an earlier one.
+/// Returns whether the bundle `after` contains every message of `before`.
 #[inline]
 pub(in crate::world) fn keeps_all(before: &[u32], after: &[u32]) -> bool {
     before.iter().all(|it| after.contains(it))
 }
 
 impl<P: Protocol> World<P> {
-    /// Keeps only the mere sends among the actions from `first` on, if there are any.
+    /// If any action from index `first` on only adds messages, removes all other actions in that
+    /// range.
     pub(in crate::world) fn prefer_sends(
         &self,
         state: &State,
@@ -49,7 +53,8 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// Notes whether `judge` would return other bits than `verdict` if the network were silent, or if it were not.
+    /// Sets `saw_silence` if inverting `seen.silent` would make `judge` return something other than
+    /// `verdict`.
     pub(in crate::world) fn watch_silence(
         &self,
         seen: Snapshot<'_, P>,

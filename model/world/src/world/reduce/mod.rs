@@ -1,4 +1,4 @@
-//! State-space reductions. These merge states that behave alike:
+//! State-space reductions. The following reductions merge states that behave alike:
 //!
 //! * [`symmetry`]: states that differ only in the names of replicas.
 //! * [`obsolete_sends`]: messages that wait for an fsync and can no longer have an effect.
@@ -6,7 +6,7 @@
 //!
 //! Obsolete messages that are already in flight are dropped by `network`.
 //!
-//! These leave out orders of events, and a model must ask for them:
+//! The following reductions skip some orderings of events, and a model must request them:
 //!
 //! * [`doomed_node`]: few nodes have pending writes at one time.
 //! * [`eager_sends`]: a step that only adds messages comes first.

@@ -9,7 +9,8 @@ use crate::world::network::EMPTY;
 use crate::world::protocol::Protocol;
 
 impl<P: Protocol> World<P> {
-    /// A node's state without a bundle of what it was going to say to another node.
+    /// Returns a node state without the waiting messages to node `to` that are in the bundle
+    /// `needless`.
     pub(in crate::world) fn silenced(&self, node: u32, to: u8, needless: u32) -> u32 {
         if needless == EMPTY {
             return node;

@@ -5,23 +5,25 @@ use crate::world::network::ENDS;
 use crate::world::protocol::Protocol;
 use crate::world::{LINKS_MAX, NODES_MAX, State, World};
 
-/// What a node has to do with promises.
+/// A summary of the promises (such as votes) that a node may still request, and of those that it
+/// holds.
 #[derive(Clone, Copy, Default)]
 pub(in crate::world) struct Promises {
-    /// Up to which term it asks for nothing any more that it has not asked for: where no crash may
-    /// follow, and where one may.
+    /// The term up to which the node will send no new requests for promises, indexed by whether a
+    /// crash may follow.
     pub(in crate::world) asked_upto: [u8; 2],
-    /// Up to which term it has no promises to forget.
+    /// The term up to which the node has no promises to forget.
     pub(in crate::world) promised_after: u8,
 }
 
-/// Terms are few in a model. One that is cut off here says less than is true, and so forgets less.
+/// Converts a term to a byte, saturating. Models have few terms, and a saturated term is safe
+/// because it only causes less to be forgotten.
 fn short(term: u64) -> u8 {
     u8::try_from(term).unwrap_or(u8::MAX)
 }
 
-/// By node: the term up to which no node will ask it for a promise. Given [`Promises::asked_upto`] by node, and
-/// [`World::asks_after`] by link.
+/// Returns, for each node, the term up to which no node will ask it for a promise. Takes each
+/// node's [`Promises::asked_upto`] and each link's [`World::asks_after`].
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "with constant lengths it has no loop")]
 pub(in crate::world) fn unasked(asked_upto: &[u8], asks_after: &[[u8; 2]]) -> [u8; NODES_MAX] {
@@ -35,7 +37,7 @@ pub(in crate::world) fn unasked(asked_upto: &[u8], asks_after: &[[u8; 2]]) -> [u
 }
 
 impl<P: Protocol> World<P> {
-    /// Lets every node forget the promises that no node will ask for.
+    /// Erases from every node the promises that no node can request anymore.
     pub(in crate::world) fn forget_promises(&self, next: &mut State) {
         let (nodes, links) = self.size();
         let (mut asked_upto, mut asks_after) = ([0; NODES_MAX], [[0; 2]; LINKS_MAX]);
@@ -53,7 +55,7 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// A node without its promises up to this term.
+    /// Returns a node state without its promises in terms up to `upto`.
     pub(in crate::world) fn released(&self, node: u32, upto: u8) -> u32 {
         self.known.released.get_or_compute([node, upto.into()], || {
             let after = self.protocol.forget_promises(self.node(node), upto.into());
@@ -74,7 +76,8 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// Up to which term nothing is asked by messages of a bundle: from the lower end, and from the higher.
+    /// Returns the term up to which a bundle's messages request no promises: first for the messages
+    /// from the lower end, and then for those from the higher end.
     pub(in crate::world) fn asks_after(&self, bundle: u32) -> [u8; 2] {
         [0, 1].map(|sender| {
             let messages = self.bundles.get(bundle).iter().filter(|it| *it & 1 == sender);

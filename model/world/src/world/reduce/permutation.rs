@@ -4,28 +4,34 @@ use crate::world::NODES_MAX;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::search::panics::WRONG_SETUP;
 
-/// Each state of a node is kept under every permutation, so further names stay as they are. Five names have so many.
+/// The maximum number of permutations, which corresponds to five interchangeable nodes. Every node
+/// state is stored under every permutation, so nodes beyond this limit are not renamed.
 const PERMUTATIONS_MAX: usize = 120;
 
-/// Some permutations of `0..count`, which form a group. Each has a number, and the identity comes first.
+/// A group of permutations of `0..count`. Each permutation has an index, and the identity has
+/// index 0.
 pub(crate) struct Permutations {
     all: Vec<Box<[u8]>>,
-    /// By first number, then by second: the number of doing the first and then the second.
+    /// The composition table. Entry `first * len + second` is the index of the permutation that
+    /// applies `first` and then `second`.
     then: Vec<u16>,
-    /// Each name that changes, with the next higher one of its set.
+    /// The pairs of consecutive names within each set of interchangeable nodes.
     neighbours: Vec<[usize; 2]>,
-    /// By which neighbours are tied: the numbers of those that only exchange names which are tied.
+    /// For each bit mask of the `neighbours` that are tied, the indexes of the permutations that
+    /// exchange only tied names.
     within_ties: Vec<Box<[u16]>>,
-    /// The [`pairs`] of names that are in one set.
+    /// The bit mask of the [`pairs`] of names that are in the same set.
     changing: usize,
-    /// By those of these pairs that are out of order: the number of the permutation that sorts them.
+    /// For each bit mask of the `changing` pairs that are out of order, the index of the
+    /// permutation that sorts them.
     sorting: Vec<u16>,
 }
 
 impl Permutations {
-    /// Of the names below `count`. A name that is in no set stays as it is.
+    /// Builds the permutations of the names below `count` that move names only within their set. A
+    /// name that is in no set is never moved.
     pub(crate) fn within(sets: &[ReplicaSet], count: u8) -> Self {
-        // By name: the lowest name of its set.
+        // For each name, the lowest name in its set.
         let (mut lowest, mut size): (Vec<u8>, _) = ((0..count).collect(), 1);
         let (mut neighbours, mut seen) = (Vec::new(), ReplicaSet::default());
         for set in sets {
@@ -78,7 +84,7 @@ impl Permutations {
         let pairs = self.all.iter().flat_map(|first| self.all.iter().map(move |it| (first, it)));
         self.then = pairs.map(|(first, second)| compose(first, second)).collect();
         let within = |ties: usize| {
-            // By name: the lowest name that it is tied with.
+            // For each name, the lowest name that it is tied with.
             let mut lowest: [usize; NODES_MAX] = std::array::from_fn(|name| name);
             for (_, &[low, high]) in
                 self.neighbours.iter().enumerate().filter(|it| ties & 1 << it.0 != 0)
@@ -106,13 +112,13 @@ impl Permutations {
         self.all.iter().map(AsRef::as_ref)
     }
 
-    /// The number of doing the first and then the second.
+    /// Returns the index of the permutation that applies `first` and then `second`.
     #[inline]
     pub(crate) fn in_turn(&self, first: usize, second: usize) -> usize {
         self.then[first * self.len() + second].into()
     }
 
-    /// The number of the permutation that first undoes `undone` and then does `done`.
+    /// Returns the index of the permutation that applies the inverse of `undone` and then `done`.
     pub(crate) fn after_undoing(&self, done: usize, undone: usize) -> usize {
         let (done, undone) = (self.get(done), self.get(undone));
         let mut names = vec![0; done.len()];
@@ -122,8 +128,8 @@ impl Permutations {
         self.iter().position(|it| it == names).expect("permutations are a group")
     }
 
-    /// The number of a permutation that puts `keys` in ascending order within each set; and
-    /// whether it is the only one, for none are equal.
+    /// Returns the index of a permutation that sorts `keys` within each set. Also returns whether
+    /// it is the only such permutation, which is the case if no two keys in a set are equal.
     #[inline]
     pub(crate) fn first_sorting(&self, keys: &[u32]) -> (usize, bool) {
         let changing = self.changing;
@@ -131,7 +137,7 @@ impl Permutations {
         (first.into(), pairs(keys, |low, high| low == high) & changing == 0)
     }
 
-    /// The numbers of all that do, given the first.
+    /// Returns the indexes of all permutations that sort `keys`, given one of them as `first`.
     pub(crate) fn every_sorting(
         &self,
         keys: &[u32],
@@ -141,7 +147,8 @@ impl Permutations {
         self.within_ties[ties].iter().map(move |&second| self.in_turn(first, second.into()))
     }
 
-    /// Which neighbours are equal once the keys are in order.
+    /// Returns the bit mask of the `neighbours` whose keys are equal after sorting with the
+    /// permutation `sorted_by`.
     fn ties(&self, keys: &[u32], sorted_by: usize) -> usize {
         let mut sorted = [0; NODES_MAX];
         for (&name, &key) in self.get(sorted_by).iter().zip(keys) {
@@ -154,7 +161,7 @@ impl Permutations {
     }
 }
 
-/// A bit for each pair of keys that are related.
+/// Returns a bit mask with one bit for each pair of keys, set if `related` holds for the pair.
 #[inline]
 fn pairs<K: Copy>(keys: &[K], related: impl Fn(K, K) -> bool) -> usize {
     let mut bits = 0;

@@ -20,22 +20,24 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use std::collections::BTreeSet;
 
-/// A node's state among those that differ only in names: its *class*.
+/// The position of a node state in its symmetry *class*, the set of node states that differ from it
+/// only in names.
 #[derive(Clone, Copy, Default)]
 pub(in crate::world) struct Place {
-    /// The least number among the images: the same for all of them.
+    /// The id of the class, which is the smallest id among its members.
     pub(in crate::world) class: u32,
-    /// The permutation that makes this state of the class's *first member*: the one that was met first.
+    /// The permutation that turns the class's canonical member into this state. The canonical
+    /// member is the one that was seen first.
     pub(in crate::world) permutation: u8,
 }
 
-/// From where one permutation takes the parts of a state.
+/// Lookup tables for applying one permutation to the parts of a state.
 pub(in crate::world) struct Renaming {
-    /// By new name: the old one.
+    /// The old name of each node, indexed by its new name.
     pub(in crate::world) nodes: [u8; NODES_MAX],
-    /// By new place: twice the old one, and one more if its ends change places.
+    /// For each new link index, twice the old index, plus one if the link's ends are swapped.
     links: [u8; LINKS_MAX],
-    /// By any permutation: the number of doing that and then this one.
+    /// For each permutation, the index of the permutation that applies it and then this one.
     pub(in crate::world) after: [u8; 256],
 }
 
@@ -60,18 +62,19 @@ impl Renaming {
 /// The ways to rename the nodes of a world.
 pub(in crate::world) struct Symmetry {
     pub(in crate::world) permutations: Permutations,
-    /// By permutation.
+    /// The lookup tables for each permutation.
     pub(in crate::world) renamings: Box<[Renaming]>,
 }
 
-/// What renaming needs to know of a state of at most `N` nodes and `L` links.
+/// The data needed to rename a state with at most `N` nodes and `L` links.
 pub(in crate::world) struct Parts<I, const N: usize, const L: usize> {
-    /// How many nodes there are, and how many links.
+    /// The number of nodes and the number of links.
     pub(in crate::world) size: (usize, usize),
     pub(in crate::world) places: [Place; N],
-    /// By node and permutation: that image of its class.
+    /// A function from a node and a permutation to the image of that node's class under the
+    /// permutation.
     pub(in crate::world) image: I,
-    /// By link: its bundle as it is, and flipped.
+    /// The bundle of each link, both unchanged and flipped.
     pub(in crate::world) bundles: [[u32; 2]; L],
 }
 
@@ -100,7 +103,8 @@ impl<I: Fn(usize, usize) -> u32, const N: usize, const L: usize> Parts<I, N, L> 
 }
 
 impl Symmetry {
-    /// Of so many nodes, which are interchangeable within each of these sets.
+    /// Creates the symmetry of a world of `nodes` nodes, in which the members of each set are
+    /// interchangeable.
     pub(in crate::world) fn new(sets: &[ReplicaSet], nodes: u8) -> Self {
         let permutations = Permutations::within(sets, nodes);
         let renamings =
@@ -108,13 +112,15 @@ impl Symmetry {
         Self { permutations, renamings }
     }
 
-    /// Whether every state represents itself.
+    /// Returns whether the identity is the only permutation, so that every state is its own
+    /// representative.
     pub(in crate::world) fn is_trivial(&self) -> bool {
         self.permutations.len() == 1
     }
 
-    /// Nodes and links of the representative, and the permutation that leads there. It sorts the nodes by
-    /// class; of several that do, it is the one whose nodes come first, and then whose links do.
+    /// Returns the nodes and links of a state's representative, and the permutation that produces
+    /// it. The permutation sorts the nodes by class. If several do, it is the one that gives the
+    /// lexicographically smallest nodes, and then the smallest links.
     #[inline(always)]
     pub(in crate::world) fn choose<const N: usize, const L: usize>(
         &self,
@@ -149,20 +155,21 @@ impl Symmetry {
 }
 
 impl<P: Protocol> World<P> {
-    /// A node's place in its class, and the images of that.
+    /// Returns a node state's position in its class, and the class's images under each permutation.
     pub(in crate::world) fn member(&self, node: u32) -> (Place, &[u32]) {
         let known = self.known.places.get(node as usize);
         let place = known.copied().unwrap_or_else(|| self.classify(node));
         (place, self.known.classes.get(place.class as usize).expect("a class has images"))
     }
 
-    /// Numbers all that a node's state becomes under other names.
+    /// Interns all renamings of a node state, and records them as one class.
     fn classify(&self, node: u32) -> Place {
-        // The identity is the first: it takes no renaming.
+        // The first permutation is the identity, so it needs no renaming.
         let renamed = (1..).take(self.permutations().len() - 1).map(|it| self.image(node, it));
         let images: Box<[u32]> = std::iter::once(node).chain(renamed).collect();
         let class = *images.iter().min().expect("there is the identity");
-        // Store the class first: a thread that sees one of its members looks it up.
+        // Store the class before its members, because another thread that sees a member will look
+        // up the class.
         let images = self.known.classes.get_or_fill(class as usize, || images);
         for (&image, permutation) in images.iter().zip(0..) {
             self.known.places.get_or_fill(image as usize, || Place { class, permutation });
@@ -170,7 +177,7 @@ impl<P: Protocol> World<P> {
         *self.known.places.get(node as usize).expect("it is its own image")
     }
 
-    /// A node's state under other names.
+    /// Returns the id of a node state after renaming by `permutation`.
     pub(in crate::world) fn image(&self, node: u32, permutation: u8) -> u32 {
         let names = self.permutations().get(permutation.into());
         let name = |id: ReplicaId| ReplicaId(names[usize::from(id.0)]);
@@ -192,7 +199,8 @@ impl<P: Protocol> World<P> {
         Parts { size, places: members.map(|it| it.0), image, bundles }
     }
 
-    /// The state under other names. Verdicts do not depend on names.
+    /// Returns the state after renaming by `permutation`. The property bits are kept, because they
+    /// do not depend on names.
     pub(crate) fn renamed(&self, state: &State, permutation: usize) -> State {
         if permutation == 0 {
             return state.clone();
@@ -201,8 +209,8 @@ impl<P: Protocol> World<P> {
         State { nodes: parts.nodes(by), links: parts.links(by), ..*state }
     }
 
-    /// The representative of a state among those that differ only in names, and the permutation
-    /// that leads there. Without symmetry every state represents itself.
+    /// Returns the representative of all states that differ from `state` only in names, and the
+    /// permutation that produces it. Without symmetry, every state is its own representative.
     #[doc(hidden)]
     pub fn representative(&self, state: &State) -> (State, usize) {
         if self.symmetry.is_trivial() {
@@ -212,7 +220,7 @@ impl<P: Protocol> World<P> {
         (State { nodes, links, ..*state }, permutation)
     }
 
-    /// How many different states this one stands for.
+    /// Returns the number of distinct states that this state represents.
     pub fn orbit_size(&self, state: &State) -> usize {
         let images = (0..self.permutations().len()).map(|it| {
             let renamed = self.renamed(state, it);
@@ -221,8 +229,9 @@ impl<P: Protocol> World<P> {
         images.collect::<BTreeSet<_>>().len()
     }
 
-    /// The action of the state `renamed` that asks what `action` asks in `state`. Requests may
-    /// mention replicas, and so stand in another order under other names.
+    /// Returns the action that makes the same request in `renamed` as `action` does in `state`.
+    /// Requests may mention replicas, so renaming can change their order, and with it their
+    /// indexes.
     pub(crate) fn renamed_ask(
         &self,
         (state, renamed): (&State, &State),
@@ -242,14 +251,14 @@ impl<P: Protocol> World<P> {
         Some(Action::Ask(id, u8::try_from(nth).ok()?))
     }
 
-    /// The same action under other names.
+    /// Returns the action after renaming by `permutation`.
     pub(crate) fn renamed_action(&self, action: &Action, permutation: usize) -> Action {
         action.renamed(|id| self.permutations().get(permutation)[usize::from(id)])
     }
 }
 
 impl Action {
-    /// The same under other names.
+    /// Returns this action with `name` applied to every node id.
     fn renamed(&self, name: impl Fn(u8) -> u8 + Copy) -> Self {
         match *self {
             Self::Deliver { from, to, message } => {
