@@ -1,10 +1,12 @@
 //! A router's write-through cache of items and query results, by the rules of [`ringleader_core::cache`].
 //!
-//! It stands between access control and admission control, so a hit is authorized and consumes no capacity. A read that
-//! misses is answered by a fill at the partition's leader. A write goes to its table, and then updates the cache.
+//! The cache sits between access control and admission control, so a hit is authorized but consumes
+//! no capacity. A miss is answered by a *fill*, which is a read at the partition's leader. A write
+//! goes to its table first, and then updates the cache.
 //!
-//! Each key begins with a *generation* of its table. A table gets a new one when it is changed or replaced, and after
-//! a write whose key is not known. The entries of earlier generations are then out of reach, and are evicted in time.
+//! Each cache key includes a *generation* of its table. A table gets a new generation when it is
+//! changed or replaced, and after a write whose key is unknown. The entries of earlier generations
+//! are then unreachable, and are eventually evicted.
 //!
 //! | module | holds |
 //! |---|---|
@@ -37,10 +39,12 @@ use std::rc::Rc;
 use store::{Hasher, Key, Kind, Store};
 use tokio::time::Instant;
 
-/// Tables that have a generation. One more takes that of another.
+/// The maximum number of tables that have a generation. When the limit is reached, a random eighth
+/// of them lose theirs.
 const TABLES_MAX: usize = 4_096;
 
-/// The stripes take a 128th of the memory, and at most 8 MiB.
+/// The cache has one 8-byte stripe for this many bytes, so the stripes take 1/128 of its memory.
+/// `STRIPES_MAX` limits them to 8 MiB.
 const BYTES_PER_STRIPE: u64 = 1_024;
 const STRIPES_MAX: u64 = 1 << 20;
 
@@ -52,13 +56,14 @@ pub(crate) struct Cache {
     generations: RefCell<BTreeMap<TableName, (TableId, u64)>>,
     /// The era of the cluster to which the generations belong.
     era: Cell<Era>,
-    /// The latest fill of each key. A request waits for each, so the requests in progress bound them.
+    /// The latest fill in progress for each key. Each fill has a request waiting for it, so the
+    /// number of requests in progress bounds the map's size.
     fills: RefCell<BTreeMap<Key, Fill>>,
-    /// Numbers generations and fills.
+    /// The last number that was assigned to a generation or a fill.
     last_number: Cell<u64>,
     started: Instant,
     settings: Settings,
-    /// For items, and for queries.
+    /// The counters for items and for queries, in that order.
     counters: [Counters; 2],
 }
 
@@ -93,7 +98,8 @@ impl Cache {
         })
     }
 
-    /// Executes an authorized request. `items` are those of [`Caller::items_of`].
+    /// Executes an authorized request. `items` is the result of [`Caller::items_of`] for the
+    /// request.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the other requests have nothing to do with items"
@@ -120,12 +126,13 @@ impl Cache {
         }
     }
 
-    /// Makes all entries of a table invalid.
+    /// Invalidates all entries of a table.
     pub(crate) fn forget(&self, table: &TableName) {
         self.generations.borrow_mut().remove(table);
     }
 
-    /// Reads without the cache. The leaders answer, so that the client still finds its own writes.
+    /// Executes a read without the cache. The read goes to the leaders, so that the client still
+    /// sees its own writes.
     async fn bypass(&self, request: Request, caller: &Caller) -> Result<Answer, ApiError> {
         let tracker = Tracker::at_leaders();
         let answer = self.at_tables(&self.service.router.tracking(&tracker), request).await;
@@ -139,7 +146,8 @@ impl Cache {
         Box::pin(admission::execute(self.admission.as_ref(), &self.service, router, request)).await
     }
 
-    /// The generation for a request that was authorized for this table.
+    /// Returns the current generation of the table against which a request was authorized, and
+    /// assigns one if necessary.
     fn generation(&self, name: &TableName, id: TableId) -> u64 {
         let mut all = self.generations.borrow_mut();
         let era = self.service.registry.era();
@@ -170,7 +178,7 @@ impl Cache {
         &self.counters[kind as usize]
     }
 
-    /// In Prometheus's text format.
+    /// Returns the cache's metrics in Prometheus's text format.
     pub(crate) fn metrics(&self) -> String {
         let (mut text, rules) = (String::new(), self.rules.borrow());
         let mut add = |name: &str, kind: &str, help: &str, samples: &[(&str, u64)]| {

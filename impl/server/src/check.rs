@@ -1,11 +1,12 @@
-//! Compares the replicas of each group, each index with its table, and each global table with its other regions.
-//! The leader of the control group does all of it, one page at a time.
+//! Consistency checks. A check compares the replicas of each group, each index with its table, and
+//! each global table with its replicas in other regions. The leader of the control group runs all
+//! checks, one page at a time.
 //!
 //! | module | job |
 //! |---|---|
-//! | `schedule` | decides when a check runs, and stores what it has found |
-//! | `pass` | takes the steps of one check, and describes their results |
-//! | `replicas`, `indexes` | compare those; [`crate::global`] compares regions |
+//! | `schedule` | decides when a check runs, and stores its findings |
+//! | `pass` | runs the steps of one check, and describes their results |
+//! | `replicas`, `indexes` | compare replicas and indexes; [`crate::global`] compares regions |
 //! | `deletions` | handles a deletion that a rollback has partly undone |
 //! | `messages` | the requests between nodes, and their answers |
 
@@ -35,13 +36,15 @@ struct Checker {
     service: Rc<Service>,
     global: Rc<Global>,
     backups: Rc<Backups>,
-    /// The last check that an operator has asked this node for.
+    /// The last check that an operator has requested from this node.
     requested: RefCell<Option<Rc<Pass>>>,
-    /// The global tables that must be compared again, because another region was still mending itself.
+    /// The global tables that must be compared again, because another region was still repairing
+    /// its own data.
     deferred: RefCell<BTreeSet<TableName>>,
 }
 
-/// Lets a node answer for its replicas, and run checks whenever it leads the control group.
+/// Starts the node's check service. It answers requests about the node's replicas, and runs checks
+/// whenever the node leads the control group.
 pub(crate) fn start(service: &Rc<Service>, global: &Rc<Global>, backups: &Rc<Backups>) {
     let checker = Rc::new(Checker {
         service: Rc::clone(service),
@@ -54,7 +57,8 @@ pub(crate) fn start(service: &Rc<Service>, global: &Rc<Global>, backups: &Rc<Bac
     spawn_until_stopped(&service.node, Box::pin(schedule::run(checker)));
 }
 
-/// Begins a check of everything or of one table, unless one is running. Returns the running one.
+/// Starts a check of everything or of one table, unless a requested check is already running.
+/// Returns the progress of the running check.
 pub(crate) async fn begin(
     service: &Service,
     table: Option<TableName>,
@@ -68,7 +72,8 @@ pub(crate) async fn begin(
     ask_leader(service, &Request::Begin(table)).await
 }
 
-/// Describes the last check that an operator has asked the present control leader for.
+/// Returns the progress of the last check that an operator has requested from the current control
+/// leader.
 pub(crate) async fn progress(service: &Service) -> Result<Progress, ApiError> {
     ask_leader(service, &Request::Progress).await
 }

@@ -1,21 +1,23 @@
 //! Global tables. The rules are in [`ringleader_core::global`].
 //!
-//! Each region is a cluster of its own. The leader of each group sends its records to any node of each other region,
-//! which routes them to their partitions. The leader of a table's home group also exchanges the table's replicas and
-//! settings with the other regions, and runs the rounds that let stamps be deleted.
+//! Each region is a separate cluster. The leader of each group sends the group's records to any
+//! node of each other region, which routes them to their partitions. The leader of a table's home
+//! group also exchanges the table's list of replicas and its settings with the other regions. It
+//! runs the *rounds* that determine when old stamps (the timestamps that resolve conflicts) can be
+//! deleted.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `messages`, `signature`, `link` | what regions say to each other, its authentication, and the connections |
+//! | `messages`, `signature`, `link` | the messages between regions, their authentication, and the connections |
 //! | `groups` | commands and reads for the groups of a table |
-//! | `jobs` | starting a leader's work |
-//! | `sender`, `coordinator` | that work for any group, and for a home group |
+//! | `jobs` | starting a leader's jobs |
+//! | `sender`, `coordinator` | the jobs of any group, and those of a home group |
 //! | `receiver` | answering another region |
-//! | `history` | noticing a region that has gone back or was replaced, and stamps that are ahead of the clocks |
-//! | `compare` | comparing and mending the items of two regions |
-//! | `api` | `ReplicaUpdates`, and the checks of changes that reach all replicas |
+//! | `history` | detecting a region that was rolled back or replaced, and stamps that are ahead of the clocks |
+//! | `compare` | comparing and repairing the items of two regions |
+//! | `api` | `ReplicaUpdates`, and the checks of changes that affect all replicas |
 //! | `clients` | asking another region to authorize or execute a client's request |
-//! | `report`, `switch` | the lag; cutting and evacuating a region |
+//! | `report`, `switch` | the replication lag; cutting off and evacuating a region |
 
 mod api;
 mod clients;
@@ -50,18 +52,19 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A node's or a router's part in global tables.
+/// The global tables service of one node or router.
 pub(crate) struct Global {
     service: Rc<Service>,
     settings: Rc<ClusterSettings>,
     admission: Option<Rc<Admission>>,
     links: Links,
     backlog_bytes: u64,
-    /// How long stamps are kept at least, and the time between two rounds.
+    /// The minimum time for which stamps are kept, which is also the time between two rounds.
     retention: Duration,
     jobs: RefCell<BTreeMap<Job, Rc<Running>>>,
     host: OnceCell<Weak<dyn Host>>,
-    /// The other regions that the nodes have named, and when. Only a server without `regions` asks them.
+    /// The names of the other regions as last reported by the nodes, with the time of that report.
+    /// Only a server without the setting `regions` needs this.
     heard_of: RefCell<Option<(Instant, BTreeSet<String>)>>,
     hold: Cell<Option<switch::Hold>>,
 }

@@ -2,16 +2,16 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`probe`] | asks every node for its present state |
+//! | [`probe`] | asks every node for its current state |
 //! | [`survey`] | combines the probes with the control plane's census of the groups |
 //! | [`fallback`] | counts the groups when the control leader gives no census |
-//! | [`ring`] | judges the ring of Dynamo mode |
-//! | [`clocks`] | describes what is wrong with the time |
-//! | [`next_start`] | rehearses a restart and new connections |
+//! | [`ring`] | assesses the ring of Dynamo mode |
+//! | [`clocks`] | describes problems with the clocks |
+//! | [`next_start`] | tests whether a restart and new connections would work |
 //! | [`report`] | turns a survey into problems, JSON and metrics |
 //! | [`remedies`] | says what to do about each problem |
-//! | [`readiness`] | decides `/readyz` |
-//! | [`warnings`] | logs the problems that last |
+//! | [`readiness`] | decides the answer of `/readyz` |
+//! | [`warnings`] | logs the problems that persist |
 
 mod clocks;
 mod fallback;
@@ -43,7 +43,7 @@ use warnings::Warnings;
 
 type Node = ringleader_node::Node<ringleader_state::NodeState>;
 
-/// The least pause between two surveys in the background.
+/// The minimum pause between two background surveys.
 const INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// The pause grows with the cluster, so that the control leader takes at most five censuses a second.
@@ -56,18 +56,20 @@ pub(crate) struct Monitor {
     notices: Notices,
     homes: Vec<GroupId>,
     latest: RefCell<Option<Rc<Survey>>>,
-    /// How many surveys have begun on request.
+    /// The number of requested surveys that have begun.
     begun: Cell<u64>,
-    /// The last of them that has ended, with its number. The lock lets one run at a time.
+    /// The last requested survey that has finished, with its number. The lock ensures that only one
+    /// runs at a time.
     requested: Mutex<Option<(u64, Rc<Survey>)>>,
-    /// What the node has been waiting for since its start. Once this is `None`, it stays so.
+    /// A description of what the node is still waiting for in order to finish starting. Once this
+    /// is `None`, it stays `None`.
     awaited: RefCell<Option<String>>,
-    /// That wait has ended.
+    /// Notified when `awaited` becomes `None`.
     started: Notify,
     /// When the local replicas of all home groups last knew their leaders.
     had_leaders: Cell<Option<Instant>>,
     is_stopping: Cell<bool>,
-    /// Whether this process throttles requests, once its API port runs.
+    /// Whether this process throttles requests. `None` until its API port is running.
     has_admission: Cell<Option<bool>>,
     rehearsals: Rc<next_start::Rehearsals>,
 }
@@ -104,12 +106,13 @@ impl Monitor {
         self.has_admission.set(Some(is_on));
     }
 
-    /// From now on the node is not ready, and other nodes count it as stopped.
+    /// Marks the node as stopping. From then on it is not ready, and other nodes count it as
+    /// stopped.
     pub(crate) fn begin_stop(&self) {
         self.is_stopping.set(true);
     }
 
-    /// A survey that began after this call. Concurrent callers share one.
+    /// Returns a survey that began after this call did. Concurrent callers share one survey.
     pub(crate) async fn survey(&self) -> Rc<Survey> {
         let earlier = self.begun.get();
         let mut requested = self.requested.lock().await;
@@ -118,7 +121,7 @@ impl Monitor {
         }
         self.begun.update(|it| it + 1);
         if self.node.is_client() {
-            // No probe reaches a router.
+            // A router receives no probes, which would otherwise trigger this refresh.
             self.rehearsals.refresh().await;
         }
         let survey = self.take_survey(true).await;

@@ -1,6 +1,6 @@
 //! Dynamo mode on a node: the `/kv` API, the task that runs the driver, and ring maintenance.
 //!
-//! Until the cluster has its first such table, the tasks here sleep and nothing is sent or stored.
+//! Until the cluster has its first `/kv` table, these tasks sleep, and nothing is sent or stored.
 
 mod absence;
 mod answer;
@@ -34,19 +34,19 @@ use tokio::time::Instant;
 
 type Node = ringleader_node::Node<NodeState>;
 
-/// The entry point of the API. Clones share everything.
+/// The entry point of the `/kv` API. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Kv {
     node: Node,
     registry: Registry,
-    /// A router has no store, and therefore none.
+    /// This node's replicas and driver. `None` on a router, which has no store.
     local: Option<Rc<Local>>,
-    /// The coordinator that has last told this router that it finds too few replicas, and when.
+    /// The last coordinator that told this router that it found too few replicas, and when it did.
     isolated: Rc<Cell<Option<(NodeId, Instant)>>>,
 }
 
 impl Kv {
-    /// For a router, which passes every call to a node.
+    /// Returns the API of a router, which forwards every call to a node.
     pub(crate) fn forwarding(node: &Node, registry: &Registry) -> Self {
         Self {
             node: node.clone(),

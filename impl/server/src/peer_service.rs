@@ -5,7 +5,8 @@ use ringleader_node::Node;
 use ringleader_state::NodeState;
 use ringleader_wire::cluster::FeatureLevel;
 
-/// The numbers are part of the wire format: they never change, and are never reused.
+/// A service on the peer port. The numbers are part of the wire format: they never change, and are
+/// never reused.
 #[derive(Clone, Copy, Debug)]
 #[repr(u8)]
 pub(crate) enum PeerService {
@@ -39,7 +40,7 @@ pub(crate) enum PeerService {
     Clock = 31,
     /// Returns the epoch for a repaired log of the given node, as JSON.
     NextEpoch = 32,
-    /// Has the node accept the time of the caller's machine.
+    /// Makes the node accept the time of the caller's machine.
     AcceptTime = 33,
     /// Returns the node's readiness, free space, hints and lagging followers, as JSON.
     HealthProbe = 40,
@@ -47,15 +48,16 @@ pub(crate) enum PeerService {
     HealthReplicas = 41,
     /// Answers the coordinator of a recovery.
     Recovery = 45,
-    /// One-way: a recovery has given up the receiver.
+    /// One-way: a recovery of the cluster has given up on the receiving node.
     Fenced = 46,
     /// Answers a request to the coordinator of backups, or uploads a file for it. Both are JSON.
     Backup = 50,
     /// Sends a message to another region for a server that has no link to it.
     RegionCall = 60,
-    /// Returns what the groups that the node leads owe other regions, as JSON.
+    /// Returns the replication backlog to other regions of the groups that the node leads, as JSON.
     RegionLag = 61,
-    /// Begins or describes a check on the control leader, or reads a replica for one.
+    /// Starts a check or reports its progress on the control leader, or reads a replica for a
+    /// check.
     Check = 70,
 }
 
@@ -65,8 +67,9 @@ impl From<PeerService> for u8 {
     }
 }
 
-/// Whether a connected peer runs a release from before feature level 4, which may lack the services for clocks, health
-/// and recovery. A refused call does not show that, because a busy or starting peer refuses calls too.
+/// Returns whether a connected peer runs a release from before feature level 4, which may lack the
+/// services for clocks, health and recovery. A refused call is not enough to tell, because a busy
+/// or starting peer refuses calls too.
 pub(crate) fn has_few_services(node: &Node<NodeState>, peer: NodeId) -> bool {
     node.supported_levels().iter().any(|&(id, level)| id == peer && level < FeatureLevel::FOURTH)
 }

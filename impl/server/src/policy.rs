@@ -29,32 +29,33 @@ use pattern::Pattern;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Effect {
     Allow,
-    /// The greater of the two, because it wins.
+    /// `Deny` compares greater than `Allow`, so taking the maximum gives it precedence.
     Deny,
 }
 
 #[derive(Debug)]
 pub(crate) struct Policy {
     pub(crate) statements: Vec<Statement>,
-    /// What the document allows to no effect here.
+    /// Warnings about the things that the document allows but that have no effect on this server.
     pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Statement {
-    /// Its `Sid`, or its number.
+    /// The statement's `Sid`, or its number if it has none.
     pub(crate) name: String,
     pub(crate) effect: Effect,
-    /// Only a resource's policy has them.
+    /// The principals that the statement applies to. Only a resource's policy has principals.
     principals: Option<Listed<Principal>>,
     actions: Actions,
     resources: Listed<Pattern>,
     conditions: Vec<Condition>,
-    /// The ARNs that the policy of a user denies, or leaves out of an Allow.
+    /// The ARNs that a statement of a user's policy denies, or excludes from an Allow with
+    /// `NotResource`.
     withheld: Vec<String>,
 }
 
-/// The content of an element, or of its `Not` form.
+/// The entries of an element such as `Resource`, or of its negated form such as `NotResource`.
 #[derive(Debug)]
 struct Listed<T> {
     is_negated: bool,
@@ -68,10 +69,10 @@ enum Principal {
     User { account: String, name: String },
 }
 
-/// One action on one resource.
+/// The question whether a caller may perform one action on one resource.
 pub(crate) struct Question<'a> {
     pub(crate) account: &'a str,
-    /// `None` for the account's root.
+    /// The name of the calling user, or `None` for the account's root.
     pub(crate) user: Option<&'a str>,
     pub(crate) action: Action,
     pub(crate) resource: &'a str,
@@ -93,7 +94,8 @@ pub(crate) enum Mismatch<'p> {
 }
 
 impl Policy {
-    /// Stands in for a policy that is missing or unreadable, because that one may have denied anything.
+    /// Returns a policy that denies everything. It replaces a policy that is missing or unreadable,
+    /// because that policy might have denied anything.
     pub(crate) fn denying_all(name: String) -> Self {
         let statement = Statement {
             name,
@@ -107,7 +109,8 @@ impl Policy {
         Self { statements: vec![statement], warnings: Vec::new() }
     }
 
-    /// `None` if no statement applies. The result counts only if the budget has lasted.
+    /// Returns the policy's effect on a question, or `None` if no statement applies. The result is
+    /// valid only if the budget has not run out.
     pub(crate) fn effect(&self, question: &Question<'_>) -> Option<Effect> {
         self.statements.iter().filter(|it| it.applies(question).is_ok()).map(|it| it.effect).max()
     }
@@ -131,7 +134,8 @@ impl Statement {
         failed.map_or(Ok(()), |it| Err(Mismatch::Condition(&it.name)))
     }
 
-    /// Denying an account denies its users. Allowing or exempting it does nothing for them.
+    /// Returns whether the statement's principals match the caller. Denying an account also denies
+    /// its users, but allowing or exempting an account does not extend to its users.
     fn names_caller(&self, listed: &Listed<Principal>, question: &Question<'_>) -> bool {
         let covers_users = self.effect == Effect::Deny && !listed.is_negated;
         let is_caller = |principal: &Principal| match principal {

@@ -11,8 +11,9 @@ use ringleader_item::TableId;
 use ringleader_table::backup::Operation;
 
 impl Coordinator {
-    /// Has the home group refuse writes from the entry on that begins a deletion. Each series repeats that, because a
-    /// recovery may have undone it.
+    /// Configures the table's home group to refuse writes starting from the log entry that begins a
+    /// deletion. The command is sent again for each series, because a recovery of the cluster may
+    /// have undone it.
     pub(super) async fn prepare_freezing(
         &self,
         table: &Archived,
@@ -48,7 +49,8 @@ impl Coordinator {
         .await
     }
 
-    /// Lets the partitions of a table take writes again, if a recovery has set its home group back to before its deletion.
+    /// Unfreezes a table's partitions if a recovery of the cluster has rolled its home group back
+    /// to before the table's deletion.
     pub(super) async fn thaw_if_undone(&self, table: &Archived, walk: &Walk) -> Result<(), Error> {
         let (backups, home) = (&*self.backups, self.backups.service.router.home(&table.name));
         let is_in_doubt = walk.groups.get(&home).is_some_and(|it| !it.journal.is_deleting)
@@ -73,8 +75,9 @@ impl Coordinator {
         walk.failure.take().map_or(Ok(walk), Err)
     }
 
-    /// Ends point-in-time recovery, and fails the backups that hold the table. Once the table is gone, a client's backup
-    /// that has its time may still succeed.
+    /// Turns off a table's point-in-time recovery, and fails the backups that are delaying its
+    /// deletion. If the table is already gone, a user's backup that has its source in the archive
+    /// is left to finish.
     pub(super) async fn give_up(&self, id: TableId, is_gone: bool) -> Result<(), Error> {
         let cause = if is_gone { "the table was deleted" } else { GIVEN_UP };
         let update = self.ledger.update(|documents, changes| {

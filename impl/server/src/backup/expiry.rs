@@ -1,6 +1,8 @@
-//! Deletes the files of a table that [`ringleader_core::backup::retention`] finds no client and no job can need.
+//! Deletes the archived files of a table that no client or job can need, as determined by
+//! [`ringleader_core::backup::retention`].
 //!
-//! That may take hours, so it runs beside the table's rounds. Only the table's own task changes the ledger.
+//! A deletion may take hours, so it runs concurrently with the table's rounds. It does not change
+//! the backup catalog; only the table's own task does.
 
 use super::Error;
 use super::coordinator::Coordinator;
@@ -16,20 +18,22 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// How long the table's task waits for a deletion before it goes on with its rounds.
+/// How long the table's task waits for a deletion before it continues with its rounds.
 const BRIEF: Duration = Duration::from_millis(500);
 
-/// How the error of a deletion begins. The table's writes may be archived all the same.
+/// The prefix of the error message for a failed deletion. The table's writes may still be archived
+/// despite this error.
 pub(super) const UNDELETED: &str = "old files cannot be deleted from the archive";
 
-/// A series, and the round below which its files go.
+/// A series, and the round before which its files are deleted.
 type Expired = (SeriesId, u64);
 
-/// The running deletion of a table, if there is one. Dropping it ends the deletion.
+/// The running deletion of a table's expired files, if any. Dropping the set cancels the deletion.
 pub(super) type Deletion = JoinSet<Result<Expired, archive::Error>>;
 
 impl Coordinator {
-    /// Begins or finishes a deletion, and at last deletes the table's document. Returns whether there may be more to do.
+    /// Starts or completes a deletion of expired files, and removes the table's document once
+    /// nothing is left. Returns whether there may be more to do.
     pub(super) async fn sweep(&self, id: TableId, task: &Task) -> Result<bool, Error> {
         let mut deletion = task.deletion.take();
         let ended = if deletion.is_empty() {
@@ -67,7 +71,8 @@ impl Coordinator {
     }
 
     async fn next_expiry(&self, id: TableId) -> Result<Option<Expiry<SeriesId>>, Error> {
-        // As an update, this comes after every job that was made from an earlier window.
+        // Decide inside an update, so that the decision is ordered after the addition of every job
+        // that was created from an earlier window.
         let next = self.ledger.update(|documents, changes| {
             let table = &documents.tables[&id];
             let read: Vec<_> = documents.jobs.values().filter_map(Job::window).collect();

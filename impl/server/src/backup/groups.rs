@@ -13,18 +13,20 @@ use ringleader_table::backup::{Answer, Found, Operation, Read, Status};
 use ringleader_table::request;
 use std::collections::BTreeMap;
 
-/// Groups that a walk asks at once.
+/// The maximum number of groups that a walk queries at once.
 const FAN_OUT_MAX: usize = 32;
 
-/// What a group says about a table. `None` if it does not have the table.
+/// A group's status of a table, or `None` if the group does not have the table.
 pub(super) type Visited = Result<Option<Box<Status>>, ApiError>;
 
-/// The groups of a table that have answered, and why some have not.
+/// The result of visiting all groups of a table: the status of each group that answered, and a
+/// failure if any did not.
 #[derive(Default)]
 pub(super) struct Walk {
     pub(super) groups: BTreeMap<GroupId, Box<Status>>,
     pub(super) failure: Option<Error>,
-    /// Whether a group has not answered. Otherwise `failure` only says that a group does not have the table.
+    /// Whether some group did not answer. If not, a `failure` only means that a group does not have
+    /// the table.
     pub(super) has_silent_group: bool,
 }
 
@@ -44,7 +46,8 @@ impl Backups {
             match Box::pin(self.service.router.write_in(group, operation)).await? {
                 Some(request::Answer::Backup(answer)) => return Ok(answer),
                 Some(_) => return Err(ApiError::outcome_unknown()),
-                // A group that is not in the router's map counts as gone whenever it has no leader.
+                // The router reports a group that is not in its map as gone whenever the group has
+                // no leader, so retry.
                 None if retries.wait().await => {}
                 None => return Err(not_reached(group)),
             }
@@ -84,7 +87,8 @@ impl Backups {
         Ok(if let Answer::Status(status) = answer { Some(status) } else { None })
     }
 
-    /// Repeats a command that deletes records, until none is left below a sequence number.
+    /// Repeats a command that deletes journal records, until no record of the series is left below
+    /// the sequence number `below`.
     pub(super) async fn drain(
         &self,
         group: GroupId,
@@ -100,8 +104,8 @@ impl Backups {
         }
     }
 
-    /// Visits a table's home group and all its descendants. Each names its children in its answer, so the walk
-    /// covers every token once, whatever splits meanwhile.
+    /// Visits a table's home group and all its descendants. Each group names its children in its
+    /// answer, so the walk covers every token exactly once, even if groups split during the walk.
     pub(super) async fn walk<'v>(
         &self,
         name: &TableName,
@@ -133,7 +137,7 @@ impl Backups {
         }
     }
 
-    /// The table that has a name now, if any.
+    /// Returns the table that currently has this name, if any.
     pub(super) async fn table(&self, name: &TableName) -> Result<Option<TableDetails>, ApiError> {
         match Box::pin(self.service.table(name, Consistency::Strong)).await {
             Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(None),

@@ -1,4 +1,4 @@
-//! The task of a job. It goes through the job's stages, and every step of a stage may be repeated.
+//! The task that runs a job through its stages. Every step of a stage can safely be repeated.
 
 use super::coordinator::{Coordinator, RETRY_DELAY};
 use super::records::{Job, Kind, Loss, Progress, Source, Stage};
@@ -19,15 +19,17 @@ use tokio::time::{Instant, sleep};
 /// How often a job stores its progress.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Failed attempts in a row after which a job gives up, if no request can cancel it.
+/// The number of consecutive failed attempts after which a job gives up. It applies only to jobs
+/// that a client cannot cancel.
 const ATTEMPTS_MAX: u32 = 3_600;
 
-/// Refusals in a row after which a job gives up. A new policy takes some seconds to reach all of S3.
+/// The number of consecutive refusals by the store after which a job gives up. The retries allow
+/// for a new policy, which takes a few seconds to reach all of S3.
 const REFUSALS_MAX: u32 = 10;
 
 const DENIED: &str = "S3AccessDenied";
 
-/// What becomes of a job whose bucket cannot be used at its beginning.
+/// Maps an error from a job's first access to its bucket to the job's error.
 pub(super) fn no_bucket(error: &archive::Error) -> Error {
     match error {
         archive::Error::Refused(cause) => Error::Final(DENIED, cause.clone()),
@@ -73,7 +75,9 @@ impl Coordinator {
                 Some(Error::Passing(cause) | Error::LacksKey(cause)) if gives_up => {
                     ("InternalServerError", cause)
                 }
-                // A backup waits for its rights, because its table waits too. A new copy helps against cold storage.
+                // A refused backup keeps waiting for the permission, because its table waits for it
+                // too. The exception is a source in cold storage, which is treated as damage so
+                // that a new copy is made.
                 Some(Error::Refused(error))
                     if is_backup && error.is_cold() && job.stage == Stage::Copying =>
                 {
@@ -100,10 +104,12 @@ impl Coordinator {
         self.jobs.borrow_mut().remove(&id);
     }
 
-    /// Damage in a series also ends that series, so that a new copy protects the table.
+    /// Fails a job. If the cause is damage in a series, also marks that series to be ended, so that
+    /// a new copy protects the table. A backup then starts over if its table is still guarded.
     async fn fail_job(&self, job: &Job, code: &str, cause: &str) -> Result<(), Error> {
         if code == DAMAGED && matches!(job.source, Source::Ready(_)) {
-            // If the archive has moved, the missing files are in the new place.
+            // If the archive has moved, the files are not lost but in the new location, so do not
+            // record damage.
             self.backups.archive()?.check_writable().await?;
         }
         if let (Source::Ready(Point::Backup(id)), DAMAGED) = (&job.source, code) {
@@ -176,7 +182,8 @@ impl Coordinator {
             Stage::Finishing => self.finish(job).await?,
             Stage::Cleaning => self.clean(job).await?,
             Stage::Ended if job.is_system_backup() && job.failure.is_none() => {
-                // A restore of it may have begun since.
+                // Check the expiry again, because a restore from this backup may have begun in the
+                // meantime.
                 let update = self.ledger.update(|documents, changes| {
                     if let Some(job) =
                         documents.jobs.get(&job.id).filter(|it| documents.has_expired(it))
@@ -196,13 +203,14 @@ impl Coordinator {
             })
             .await?;
         }
-        // Its series may not be needed any more.
+        // The job's series may not be needed anymore.
         self.wake(job.table.description.id);
         Ok(())
     }
 
-    /// Takes a backup as complete if its manifest exists. A recovery can set the ledger back to before that, and the
-    /// series is gone by then.
+    /// Marks a backup as complete if its manifest already exists, and returns whether it did. A
+    /// recovery of the cluster can roll the backup catalog back to before the backup finished,
+    /// although the backup's series is gone by then.
     async fn adopt(&self, job: &Job) -> Result<bool, Error> {
         if !matches!(job.kind, Kind::Backup { .. }) {
             return Ok(false);
@@ -215,7 +223,8 @@ impl Coordinator {
         let Backup { files, items, bytes, .. } = backup;
         self.update_job(job, &|job| {
             if !job.is_system_backup() {
-                // The job may have taken a later time since, whose writes the files do not hold.
+                // Use the manifest's time. The job may since have moved to a later time, whose
+                // writes the files do not contain.
                 job.started_ms = backup.unix_ms;
             }
             job.progress = Progress { files, items, bytes, percent: 100, ..Progress::default() };
@@ -225,7 +234,8 @@ impl Coordinator {
         Ok(true)
     }
 
-    /// Whether a backup has lost a file while it was written. Once it is finished, its series and its table may go.
+    /// Returns whether a backup has lost a file while it was being written. This is the last chance
+    /// to check, because the series and the table may be deleted once the backup is finished.
     async fn lacks_a_file(&self, job: &Job) -> Result<bool, Error> {
         if !matches!(job.kind, Kind::Backup { .. }) {
             return Ok(false);
@@ -246,8 +256,9 @@ impl Coordinator {
         self.backups.bucket(name).map_err(|cause| Error::Final(DENIED, cause))
     }
 
-    /// Chooses new names for the files of a backup that may have written files of another time before, also in a history
-    /// that a rollback has lost. A put of those files could still land, and would replace a part of the backup.
+    /// Chooses a new attempt number, and thus new file names, if the backup may already have
+    /// written files for another time. That includes files written in a history that a rollback has
+    /// lost. A delayed put of such a file could otherwise overwrite a part of the backup.
     fn new_attempt(&self, job: &Job) -> Option<u32> {
         let is_of_earlier_era = job.writer.as_ref().is_some_and(|it| it.era != self.era());
         let may_have_written = job.has_begun_again || is_of_earlier_era;
@@ -276,7 +287,8 @@ impl Coordinator {
         .await
     }
 
-    /// Copies for one turn. Returns the progress if that was all.
+    /// Copies items for one turn. Returns the final progress if the copy is complete, or `None` if
+    /// it needs another turn.
     async fn copy(&self, job: &Job) -> Result<Option<Progress>, Error> {
         let turn = self.turns.take(&job.kind).await;
         if matches!(job.kind, Kind::Restore | Kind::Import { .. }) {
@@ -334,7 +346,8 @@ impl Coordinator {
         Ok(Some(progress))
     }
 
-    /// Stores the progress, unless that was done just before. Returns whether the job's turn goes on.
+    /// Stores the job's progress, unless it was stored very recently. Returns whether the job's
+    /// turn continues.
     pub(super) async fn checkpoint(
         &self,
         job: &Job,
@@ -397,7 +410,8 @@ impl Coordinator {
                 };
                 let archive = self.backups.archive()?;
                 archive.write_json(&backup_manifest(&job.id), &backup).await?;
-                // An earlier release would delete the backup, and leave its entry.
+                // Write the entry only from feature level 7 on. An earlier release would delete the
+                // backup but leave its entry behind.
                 if self.backups.service.has_level_7() {
                     let entry = catalog::Entry {
                         table: job.table_name().to_string(),
@@ -429,7 +443,8 @@ impl Coordinator {
         }
     }
 
-    /// The files of an export belong to its bucket's owner, and stay.
+    /// Removes the files or the table of a failed job or a deleted backup. The files of an export
+    /// are kept, because they belong to the bucket's owner.
     async fn clean(&self, job: &Job) -> Result<(), Error> {
         match job.kind {
             Kind::Backup { .. } if matches!(job.source, Source::Ready(_)) => {

@@ -1,6 +1,6 @@
-//! Keeps backups working while the nodes get a master key, change it or give it up, one after another.
+//! Keeps backups working while a master key is added, changed or removed on one node after another.
 //!
-//! A node that lacks the key of a file has a peer read it. No key leaves a node.
+//! A node that lacks the key of a file asks a peer to decrypt the file. Keys never leave a node.
 
 use super::Error;
 use super::coordinator::Coordinator;
@@ -16,17 +16,20 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Comes before the file's name in a request, and before its frame in the answer. No JSON begins with it.
+/// The prefix of the file's name in a read request, and of the file's frame in the response. It
+/// cannot be confused with the start of a JSON message.
 pub(super) const READ: &[u8] = b"read:";
 
-/// Why a file cannot be read for the moment.
+/// The error message for a file that is temporarily unreadable.
 const PEER_IS_SILENT: &str =
     "this node lacks the master key of a file, and a node that may have it does not answer";
 
-/// The cause of the gap in a table's recovery period when the last node with a key has gone.
+/// The cause recorded for the gap in a table's recovery period once no node has the master key
+/// anymore.
 const KEY_IS_GONE: &str = "the cluster has stopped encrypting, and cannot read its earlier files";
 
-/// A node that has only the old master key may still create a data key.
+/// How often the data keys are rewrapped. The rewrap is repeated because a node that has only the
+/// old master key may still create a data key.
 const REWRAP_INTERVAL: Duration = Duration::from_mins(1);
 
 const CLUSTER_ID_INTERVAL: Duration = Duration::from_millis(100);
@@ -42,8 +45,9 @@ pub(super) fn start(archive: Archive, node: &Node<NodeState>) -> Archive {
     archive.with_peers(Some(peers))
 }
 
-/// Wraps the data keys with the current master key, unless another cluster has prepared the archive last. A cluster
-/// that only restores from an archive may hold its master key too, and must not open that archive to its own key.
+/// Periodically wraps the data keys with the current master key, unless another cluster was the
+/// last to prepare the archive. A cluster that only restores from an archive may hold that
+/// archive's master key too, but must not make the archive readable with its own key.
 async fn rewrap(archive: Archive, node: Node<NodeState>) {
     let own = loop {
         match node.cluster().identity().cluster {
@@ -61,7 +65,8 @@ async fn rewrap(archive: Archive, node: Node<NodeState>) {
     }
 }
 
-/// Returns `None` if no peer has the key either, and an error if one that may have it has not answered.
+/// Asks the peers to decrypt a file. Returns `None` if no peer has the key either, and an error if
+/// a peer that may have it has not answered.
 async fn ask(
     node: Node<NodeState>,
     request: Bytes,
@@ -80,7 +85,7 @@ async fn ask(
     result
 }
 
-/// The answer is empty if this node cannot read the file either.
+/// Decrypts a file for a peer. The response is empty if this node cannot read the file either.
 pub(super) async fn answer(archive: Option<&Archive>, name: &[u8]) -> Bytes {
     let name = str::from_utf8(name).ok().filter(|it| bucket::check_prefix(it).is_ok());
     let Some((archive, name)) = archive.zip(name) else { return Bytes::new() };
@@ -88,8 +93,8 @@ pub(super) async fn answer(archive: Option<&Archive>, name: &[u8]) -> Bytes {
 }
 
 impl Coordinator {
-    /// Marks a series while encryption is being switched off, and ends that series once the key is gone, so that a new
-    /// copy protects the table. Returns whether it has changed the ledger.
+    /// Marks a series while encryption is being turned off, and ends that series once the key is
+    /// gone, so that a new copy protects the table. Returns whether the backup catalog was changed.
     pub(super) async fn follow_end_of_encryption(
         &self,
         table: &Archived,

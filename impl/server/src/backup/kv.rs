@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 const WRITE_ATTEMPTS: usize = 3;
 
-/// An unfinished backup. The client holds it between two steps.
+/// The state of an unfinished backup, which the client holds between steps.
 #[derive(Serialize, Deserialize)]
 struct Cursor {
     id: String,
@@ -32,8 +32,9 @@ impl Cursor {
     }
 }
 
-/// A write that has failed may still arrive. So it is repeated only with the same content, and never by the client,
-/// whose next page could end at another key.
+/// Runs a write with retries. A failed write may still arrive later, so it may be repeated only
+/// with the same content. The client must not retry it, because the page that it would read next
+/// could end at another key.
 async fn persist(write: impl AsyncFn() -> Result<(), archive::Error>) -> Result<(), Refusal> {
     for _ in 1..WRITE_ATTEMPTS {
         if write().await.is_ok() {
@@ -96,7 +97,8 @@ impl Backups {
         }))
     }
 
-    /// Creates the table if need be, and loads the next file. A restore from another backup is only described.
+    /// Runs one step of a restore: creates the table if necessary, and loads the next file. If the
+    /// target is being restored from another backup, only describes that restore.
     pub(crate) async fn restore_kv(
         &self,
         kv: &Kv,

@@ -1,7 +1,9 @@
-//! The coordinator's documents: in memory, and in the log of group 0.
+//! The backup catalog, which holds the coordinator's documents about archived tables and jobs. It
+//! is stored in the log of group 0 and cached in memory.
 //!
-//! Every change names the revision that it was made on. A deposed coordinator therefore changes nothing behind its
-//! successor's back. After a change that was refused or whose outcome is unknown, the ledger is loaded again.
+//! Every change names the revision on which it is based, and is refused if that revision is out of
+//! date. A deposed coordinator therefore cannot change anything that its successor has not seen.
+//! After a change is refused or its outcome is unknown, the catalog is loaded again.
 
 use super::calls::json;
 use super::records::Stage;
@@ -26,7 +28,7 @@ pub(super) struct Documents {
 }
 
 impl Documents {
-    /// Whether a restore may still read a backup.
+    /// Returns whether a restore may still read the given backup.
     pub(super) fn is_restoring(&self, backup: &str) -> bool {
         self.jobs.values().any(|it| {
             it.stage < Stage::Finishing
@@ -34,7 +36,8 @@ impl Documents {
         })
     }
 
-    /// Whether a job is to be deleted. A system backup outlasts its time while it is restored.
+    /// Returns whether a job is due for deletion. A system backup is kept past its expiry while a
+    /// restore reads it.
     pub(super) fn has_expired(&self, job: &Job) -> bool {
         job.expiry_ms().is_some_and(has_expired)
             && !(job.is_system_backup() && self.is_restoring(&job.id))
@@ -56,7 +59,7 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// The changed copy of a table's document.
+    /// Returns the pending copy of a table's document, for the caller to modify.
     pub(super) fn table(&mut self, table: &Archived) -> &mut Archived {
         self.tables.entry(table.id).or_default().get_or_insert_with(|| table.clone())
     }
@@ -83,7 +86,8 @@ pub(super) struct Ledger {
     documents: RefCell<Documents>,
     turn: Mutex<()>,
     is_stale: Cell<bool>,
-    /// Wakes the coordinator when a task may have to start, or the ledger has become stale.
+    /// Wakes the coordinator when a task may have to start, or when the cached catalog has become
+    /// stale.
     pub(super) changed: Notify,
 }
 
@@ -146,12 +150,13 @@ impl Ledger {
         self.changed.notify_one();
     }
 
-    /// Whether memory has every committed change.
+    /// Returns whether the cached catalog includes every committed change.
     pub(super) async fn is_current(&self) -> bool {
         self.compare(Consistency::Strong).await
     }
 
-    /// Abandons the ledger if another coordinator has changed it. False if it is abandoned, or no replica answers.
+    /// Compares the cached revision with the stored one, and abandons the cached catalog if another
+    /// coordinator has changed it. Returns false if the catalog is abandoned or no replica answers.
     pub(super) async fn compare(&self, consistency: Consistency) -> bool {
         let Ok(Found::Documents(revision, _)) =
             self.backups.read(LEDGER_GROUP, Read::Revision, consistency).await
@@ -159,7 +164,8 @@ impl Ledger {
             return false;
         };
         if revision > self.documents().revision {
-            // The change may be this coordinator's own.
+            // The newer revision may come from this coordinator's own update, so wait for that
+            // update to finish.
             let _turn = self.turn.lock().await;
             if revision > self.documents().revision {
                 self.abandon();
@@ -184,7 +190,8 @@ impl Ledger {
         if self.is_stale() {
             return Err(deposed());
         }
-        // Loading finds a document by its own id, so one under another name could never be deleted.
+        // Loading indexes each document by the id inside it, so a document stored under another
+        // name could never be deleted.
         assert!(tables.iter().all(|(id, it)| it.as_ref().is_none_or(|it| it.id == *id)));
         assert!(jobs.iter().all(|(id, it)| it.as_ref().is_none_or(|it| it.id == *id)));
         let mut texts: Vec<_> =

@@ -1,7 +1,8 @@
 //! Creates, fills and opens the table of a restore or an import.
 //!
-//! Clients cannot use the table before it opens, and it takes no further load afterwards. So no client sees a part
-//! of a restore, and a late load overwrites no client's write.
+//! Clients cannot use the table before it is opened, and the table refuses to load items after
+//! that. Therefore no client sees a partial restore, and a delayed load cannot overwrite a client's
+//! write.
 
 use super::Error;
 use super::coordinator::Coordinator;
@@ -24,13 +25,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The weight of the items of one log entry. Other writes of the group wait while it is applied.
+/// The maximum size of the items in one log entry. The group's other writes wait while the entry is
+/// applied.
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
-/// The log entries that one job has outstanding, which paces it.
+/// The maximum number of log entries that one job has in flight, which limits its rate.
 const BATCHES_AT_ONCE: usize = 4;
 
-/// How many bad rows an import names in its description, and how many in the log.
+/// The maximum number of bad rows that an import names in its description. `LOGGED_ROWS_MAX` is the
+/// limit for the server's log.
 const NAMED_ROWS_MAX: u64 = 20;
 const LOGGED_ROWS_MAX: u64 = 10_000;
 const CAUSE_BYTES_MAX: usize = 300;
@@ -47,9 +50,11 @@ impl From<Refusal> for Error {
 }
 
 impl Progress {
-    /// Counts the rows of an object that follow the last one counted. Returns their items: of each key the last.
+    /// Counts the rows of an object that have not been counted yet, and returns their items. If
+    /// several rows have the same key, the last one wins.
     ///
-    /// `read` is the line of the object's latest row, and the number of rows before it on that line.
+    /// `read` is the position of the last row read from the object: its line, and the number of
+    /// rows before it on that line.
     fn take_rows(
         &mut self,
         job: &Job,
@@ -77,7 +82,7 @@ impl Progress {
                     if self.bad_rows <= NAMED_ROWS_MAX {
                         self.named_rows.push(format!("{name}, line {line}: {cause}"));
                     }
-                    // A cause may quote the row, so the log has none.
+                    // Leave the cause out of the log, because it may quote the row.
                     if self.bad_rows <= LOGGED_ROWS_MAX {
                         tracing::warn!(job = job.id, object = name, line, "a row is not imported");
                     }
@@ -89,7 +94,7 @@ impl Progress {
 }
 
 impl Coordinator {
-    /// The table's creation token makes a repetition harmless.
+    /// Creates the job's table. The table's creation token makes this safe to repeat.
     pub(super) async fn create_table(&self, job: &Job) -> Result<(), Error> {
         let (router, name) = (&self.backups.service.router, job.table_name());
         let table = Box::new((job.table.description.clone(), job.table.options.clone()));
@@ -106,7 +111,7 @@ impl Coordinator {
         }
     }
 
-    /// Deleting its table cancels a job.
+    /// Fails the job as canceled if its table has been deleted.
     pub(super) async fn check_table(&self, job: &Job) -> Result<(), Error> {
         let home = self.backups.service.router.home(job.table_name());
         let status =
@@ -116,7 +121,7 @@ impl Coordinator {
             .ok_or_else(|| Error::Final("Cancelled", "the table was deleted".to_owned()))
     }
 
-    /// Stores items that are in the order of their keys.
+    /// Writes items to the job's table. The items must be sorted by key.
     pub(super) async fn load(&self, job: &Job, mut left: Vec<Entry>) -> Result<(), Error> {
         let mut retries = Retries::default();
         loop {
@@ -186,7 +191,7 @@ impl Coordinator {
     /// Opens the table once its global indexes have all items.
     pub(super) async fn open_table(&self, job: &Job) -> Result<(), Error> {
         let (backups, name, id) = (&*self.backups, job.table_name(), job.table.description.id);
-        // A table that is open or gone by now needs no more waiting.
+        // Stop waiting if the table has been opened or deleted in the meantime.
         while backups.table(name).await?.is_some_and(|it| {
             it.description().id == id
                 && it.report.extent.status == ringleader_item::TableStatus::Creating
@@ -203,8 +208,9 @@ impl Coordinator {
         Ok(backups.change_table(name, Operation::Activate(id)).await?)
     }
 
-    /// An empty bucket gives an empty table, as on AWS. A prefix without files is more likely misspelled.
-    /// Returns the fingerprint of the files.
+    /// Checks the source of an import, and returns the fingerprint of its files. An empty bucket
+    /// yields an empty table, as on AWS. A prefix without files is an error, because it is probably
+    /// misspelled.
     pub(super) async fn check_import(
         &self,
         (bucket, prefix): (&str, &str),
@@ -224,7 +230,8 @@ impl Coordinator {
         Ok(listing.fingerprint())
     }
 
-    /// A resumed import reads its current object again from the start, and skips the rows that it has.
+    /// Imports rows for one turn. A resumed import rereads its current object from the start, and
+    /// skips the rows that it has already loaded.
     pub(super) async fn import(
         &self,
         job: &Job,
@@ -259,7 +266,7 @@ impl Coordinator {
                 progress.percent = progress.bytes * 100 / total.max(1);
                 let (loaded, read) = join(self.load(job, entries), reader.rows()).await;
                 loaded?;
-                // Rows that an earlier turn has read are no progress.
+                // Rereading the rows of an earlier turn does not count as progress.
                 if progress.items + progress.bad_rows > before
                     && !self.checkpoint(job, &progress, &mut turn).await?
                 {

@@ -1,4 +1,4 @@
-//! Notices the finished backups whose files are lost, so that none of them is described as available.
+//! Detects finished backups whose files are lost, so that they are not described as available.
 
 use super::coordinator::Coordinator;
 use super::records::{Job, Loss};
@@ -7,15 +7,15 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The pause before each pass over all backups, and that between two of them.
+/// The pause before each pass over all backups. `BACKUP_INTERVAL` is the pause between two backups.
 const PASS_INTERVAL: Duration = Duration::from_hours(1);
 const BACKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a request waits to learn whether a backup's files are there.
+/// How long a request waits to learn whether a backup's files exist.
 const LOOK_MAX: Duration = Duration::from_secs(2);
 
 impl Coordinator {
-    /// Looks for the files of each backup in turn, for ever.
+    /// Checks the files of each finished backup in turn. Never returns.
     pub(super) async fn watch_backups(self: Rc<Self>) {
         loop {
             sleep(PASS_INTERVAL).await;
@@ -35,7 +35,8 @@ impl Coordinator {
         }
     }
 
-    /// Brings the record of a backup's loss up to date, if the archive answers soon.
+    /// Checks whether a backup's files exist, and records or clears its loss. Changes nothing if
+    /// the archive does not answer in time.
     pub(super) async fn look_for_files(&self, id: &str) {
         let is_open_question = |job: &Job| {
             job.is_finished_backup() && job.loss.as_ref().is_none_or(|it| !it.is_in_data)
@@ -50,7 +51,8 @@ impl Coordinator {
         };
         let loss = match timeout(LOOK_MAX, Box::pin(archive.find_backup_files(id))).await {
             Ok(Ok(())) => None,
-            // A moved archive lacks the later backups.
+            // Record a loss only if the archive has not moved. A moved archive lacks the backups
+            // that were made after the move.
             Ok(Err(error))
                 if error.is_damage()
                     && timeout(LOOK_MAX, archive.check_writable())
@@ -59,7 +61,8 @@ impl Coordinator {
             {
                 Some(Loss { cause: error.to_string(), is_in_data: false })
             }
-            // Nothing is lost, so the backup stays available and only health reports the cause.
+            // Nothing is lost, so the backup stays available, and only the health report shows the
+            // cause.
             Ok(Err(crate::archive::Error::Misconfigured(cause))) => {
                 self.unreadable.borrow_mut().insert(id.to_owned(), cause);
                 return;
@@ -67,7 +70,7 @@ impl Coordinator {
             Ok(Err(_)) | Err(_) => return,
         };
         self.unreadable.borrow_mut().remove(id);
-        // The next look tries again if this fails.
+        // If this fails, the next check tries again.
         let _ = self.set_loss(id, loss).await;
     }
 

@@ -1,7 +1,9 @@
-//! Brings the archive of a table back to the present after a wrong clock has dated its writes in the future.
+//! Repairs the archive of a table after a wrong clock has given its writes timestamps in the
+//! future.
 //!
-//! Such a series would date every later write in the future too, so a restore of the present would lack them. The
-//! series ends, and its window shrinks to the times from before the wrong ones.
+//! Such a series would give every later write a future timestamp too, so a restore to the present
+//! time would miss those writes. The series is therefore ended, and its window is shrunk to the
+//! times before the wrong timestamps.
 
 use super::Error;
 use super::coordinator::Coordinator;
@@ -16,11 +18,12 @@ use ringleader_core::backup::retention::spare;
 use ringleader_table::check::{self, AHEAD_MAX_MS};
 use ringleader_table::request::Operation;
 
-/// The cause of the gap that this leaves.
+/// The cause recorded for the resulting gap in the recovery period.
 pub(super) const MISDATED: &str = "a clock that was ahead has dated writes in the future";
 
 impl Coordinator {
-    /// Takes the next step against times from the future. Returns false if the table has none.
+    /// Takes the next step in removing future timestamps from a table's archive. Returns false if
+    /// there is nothing to do.
     pub(super) async fn undo_misdating(
         &self,
         table: &Archived,
@@ -53,7 +56,7 @@ impl Coordinator {
             })
             .await?;
         } else if walk.groups.values().any(|it| is_ahead(it.clock_ms)) {
-            // An idle group does not look at its own times.
+            // An idle group does not check its own timestamps, so tell it to re-timestamp.
             for (&group, _) in walk.groups.iter().filter(|it| is_ahead(it.1.clock_ms)) {
                 Box::pin(
                     service.router.write_in(group, Operation::Check(check::Operation::Redate)),
@@ -67,8 +70,9 @@ impl Coordinator {
         Ok(true)
     }
 
-    /// Returns the part of an ended window that its rounds had reached before their clocks passed `now_ms`. A last
-    /// manifest tells the same to those who read the archive without the cluster.
+    /// Returns the part of an ended window that its rounds had covered before their clocks passed
+    /// `now_ms`. Also writes a final manifest with that window, for tools that read the archive
+    /// without the cluster.
     async fn shrink(&self, window: Window, now_ms: u64) -> Result<Option<Window>, Error> {
         let (archive, series) = (self.backups.archive()?, window.series);
         let shrinking = async {

@@ -1,5 +1,5 @@
-//! What the coordinator stores. Each archived table and each job is one JSON document, so the names of fields and
-//! variants are part of the storage format.
+//! The records that the coordinator stores. Each archived table and each job is one JSON document,
+//! so the names of fields and variants are part of the storage format.
 
 use crate::archive::export::Export;
 use crate::archive::import::{Fingerprint, Format};
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 pub(super) use retention::{DAY_MS, RECOVERY_DAYS_MAX};
 
-/// How long any other job than a finished backup can be described.
+/// The number of days for which a job's record is kept, unless the job is a finished backup.
 const HISTORY_DAYS: u64 = 90;
 
 /// A table that has journals or files in the archive.
@@ -28,19 +28,21 @@ pub(super) struct Archived {
     pub(super) name: TableName,
     /// The recovery period, while point-in-time recovery is on.
     pub(super) recovery_days: Option<u64>,
-    /// No earlier time may be restored: recovery was off then, or its period was shorter.
+    /// The earliest time that may be restored. Before it, recovery was off or its period was
+    /// shorter.
     pub(super) since_ms: u64,
     pub(super) series: Option<Series>,
     /// The series that have ended and still have files, oldest first.
     pub(super) ended: Vec<(SeriesId, Option<Window>)>,
-    /// The latest series that may have made deletions of the table wait.
+    /// The latest series that may have guarded the table. The deletion of a guarded table waits for
+    /// the archive.
     pub(super) guard: Option<SeriesId>,
     /// When and why a series last broke off.
     pub(super) gap: Option<(u64, String)>,
-    /// The last series in which a job has met damage, and what it was.
+    /// The last series in which a job has found damage, and a description of the damage.
     pub(super) damage: Option<(SeriesId, String)>,
-    /// The series that may hold writes which the cluster has lost, and until when each is kept although no client
-    /// can restore from it.
+    /// The series that may hold writes that the cluster has lost, each with the time until which it
+    /// is kept. They are kept although no client can restore from them.
     #[serde(default)]
     pub(super) spared: Vec<(SeriesId, u64)>,
 }
@@ -61,7 +63,8 @@ impl Archived {
         }
     }
 
-    /// What decides which times can be restored, and which files may go.
+    /// Returns the state that determines which times can be restored and which files may be
+    /// deleted.
     pub(super) fn retention(&self) -> Retention<'_, SeriesId> {
         let (current, swept) = self.series.as_ref().map_or((None, 0), |it| (it.window, it.swept));
         let Self { recovery_days, since_ms, .. } = *self;
@@ -75,13 +78,13 @@ impl Archived {
         }
     }
 
-    /// What clients may restore, oldest first.
+    /// Returns the windows that clients may restore, oldest first.
     pub(super) fn windows(&self, now_ms: u64) -> Vec<Window> {
         self.retention().windows(now_ms)
     }
 }
 
-/// Why a backup fails that its owner no longer wants.
+/// The failure message of a backup that the table's owner has given up.
 pub(super) const GIVEN_UP: &str = "recovery was switched off during the table's deletion";
 
 /// The current series of a table.
@@ -89,22 +92,24 @@ pub(super) const GIVEN_UP: &str = "recovery was switched off during the table's 
 pub(super) struct Series {
     pub(super) id: SeriesId,
     pub(super) timeline: Timeline,
-    /// The last round, until its manifest is in the archive. Every coordinator writes the same manifest.
+    /// The manifest of the last round, until it has been written to the archive. Storing it here
+    /// lets every coordinator write the same manifest.
     pub(super) unpublished: Option<Box<Round>>,
-    /// What the published rounds can restore.
+    /// The times that the published rounds can restore.
     pub(super) window: Option<Window>,
-    /// For each group, the sequence number after its archived records.
+    /// For each group, the sequence number of its first record that is not archived yet.
     pub(super) archived: BTreeMap<u64, u64>,
-    /// What the running copy has not read yet.
+    /// The key ranges that the running copy has not read yet.
     pub(super) uncopied: Vec<Span>,
-    /// The sizes of the latest copy, and of the journals since it began.
+    /// The size of the latest copy. `journal_bytes` is the size of the journals since that copy
+    /// began.
     pub(super) copy_bytes: u64,
     pub(super) journal_bytes: u64,
-    /// The files of earlier rounds than this are deleted.
+    /// The files of all rounds before this one have been deleted.
     pub(super) swept: u64,
-    /// Whether it has had its last round.
+    /// Whether the series has had its last round.
     pub(super) is_closing: bool,
-    /// The era in which the series was last seen to hold nothing that the table lacks.
+    /// The last era in which the series was known to hold no write that the table lacks.
     #[serde(default)]
     pub(super) era: Era,
     /// No archived write is later than this time.
@@ -113,7 +118,7 @@ pub(super) struct Series {
     /// The common time of all tables that the last round has recorded.
     #[serde(default)]
     pub(super) common_ms: u64,
-    /// Whether it may have files under a master key that the cluster is giving up.
+    /// Whether the series may have files under a master key that the cluster is giving up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_losing_key: bool,
 }
@@ -158,31 +163,32 @@ impl Kind {
     }
 }
 
-/// What a job reads from the archive.
+/// The data that a job reads from the archive.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Source {
-    /// Its table, at a time that the next complete round fixes.
+    /// The job's table, at a time that the next complete round will fix.
     NextRound,
-    /// Its table at this time, once the current series can restore it.
+    /// The job's table at this time, once the current series can restore that time.
     Time(u64),
     Ready(Point),
-    /// It is an import.
+    /// The job is an import, which does not read the archive.
     Nothing,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Stage {
-    /// Its table or its first file may not exist yet.
+    /// The job's table or first file may not exist yet.
     New,
     Copying,
-    /// All items are written. The manifests follow, or the table opens.
+    /// All items are written. It remains to write the manifests or to open the table.
     Finishing,
-    /// It has failed, or it is a backup that was deleted. Its files or its table are being removed.
+    /// The job has failed, or is a backup that was deleted. Its files or its table are being
+    /// removed.
     Cleaning,
     Ended,
 }
 
-/// From where a job resumes.
+/// The progress of a job, from which it resumes after an interruption.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) cursor: Cursor,
@@ -192,46 +198,49 @@ pub(super) struct Progress {
     pub(super) percent: u64,
     /// The object and the line of the last row of an import.
     pub(super) row: (String, u64),
-    /// The rows before it that begin on the same line.
+    /// The number of rows before the last row that begin on the same line.
     #[serde(default)]
     pub(super) earlier_in_line: u64,
     pub(super) bad_rows: u64,
-    /// The first of those.
+    /// Descriptions of the first bad rows.
     pub(super) named_rows: Vec<String>,
-    /// The files of an import. This is stored before any of their rows is loaded.
+    /// The fingerprint of an import's files. It is stored before any of their rows is loaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) listed: Option<Fingerprint>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Job {
-    /// It begins with the time, so the order of ids is that of the jobs.
+    /// The job's id. It begins with the time, so ids sort in the order in which the jobs were
+    /// created.
     pub(super) id: String,
     pub(super) kind: Kind,
-    /// The source of a backup or an export, and the target of a restore or an import.
+    /// The source table of a backup or an export, or the target table of a restore or an import.
     pub(super) table: Schema,
-    /// The members of the request that its description repeats.
+    /// The members of the request that are repeated in the job's description.
     pub(super) request: Value,
     pub(super) source: Source,
     pub(super) stage: Stage,
     pub(super) progress: Progress,
     pub(super) started_ms: u64,
     pub(super) ended_ms: Option<u64>,
-    /// A code and a message.
+    /// The error code and the message, if the job has failed.
     pub(super) failure: Option<(String, String)>,
-    /// It is fixed with the job, so that every attempt writes the same manifest.
+    /// The writer to record in the manifest. It is fixed when the job is created, so that every
+    /// attempt writes the same manifest.
     #[serde(default)]
     pub(super) writer: Option<Writer>,
-    /// What a finished backup has lost. The backup stays on record, because a copy of the archive may repair it.
+    /// The damage that a finished backup has suffered, if any. The backup's record is kept, because
+    /// a copy of the archive may repair the damage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) loss: Option<Loss>,
-    /// Whether a backup has given up an earlier time.
+    /// Whether a backup has abandoned an earlier point in time and started over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_begun_again: bool,
-    /// Part of the names of the data files that such a backup writes.
+    /// The attempt number in the names of the data files, for a backup that has started over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) attempt: Option<u32>,
-    /// Those of the table that a backup copies.
+    /// The other regions of the table that a backup copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) replicas: Replicas,
 }
@@ -239,7 +248,8 @@ pub(super) struct Job {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Loss {
     pub(super) cause: String,
-    /// Whether a restore has found it. Only another restore can then show that it is repaired.
+    /// Whether a restore found the damage. If so, only another restore can show that it has been
+    /// repaired.
     pub(super) is_in_data: bool,
 }
 
@@ -256,21 +266,23 @@ impl Job {
         self.stage < Stage::Cleaning
     }
 
-    /// Whether it waits for further rounds of a table.
+    /// Returns whether the job is waiting for further rounds of `table`.
     pub(super) fn awaits(&self, table: TableId) -> bool {
         self.is_running()
             && self.table.description.id == table
             && matches!(self.source, Source::NextRound | Source::Time(_))
     }
 
-    /// Whether a table must not be deleted yet. A backup begins again if it meets damage.
+    /// Returns whether the job is a running backup of `table`. The table must not be deleted yet,
+    /// because the backup starts over if it finds damage.
     pub(super) fn holds(&self, table: TableId) -> bool {
         self.is_running()
             && matches!(self.kind, Kind::Backup { .. })
             && self.table.description.id == table
     }
 
-    /// Has a backup begin again at the next round, because its series cannot restore its time. Its date moves on too.
+    /// Restarts a backup at the next round, because its series cannot restore the backup's time.
+    /// The backup's creation time will move forward too.
     pub(super) fn begin_again(&mut self, now_ms: u64) {
         (self.source, self.stage, self.progress) =
             (Source::NextRound, Stage::New, Progress::default());
@@ -284,8 +296,8 @@ impl Job {
             && self.failure.is_none()
     }
 
-    /// The window whose rounds it needs. A system backup that has failed keeps its series, which is all that is left of
-    /// the table.
+    /// Returns the window whose rounds the job still needs. A failed system backup keeps its
+    /// series, because that is all that is left of the table.
     pub(super) fn window(&self) -> Option<Window> {
         let Source::Ready(Point::Time(window, _) | Point::Changes(window, ..)) = self.source else {
             return None;
@@ -300,7 +312,8 @@ impl Job {
         (self.stage, self.failure) = (Stage::Cleaning, Some((code.to_owned(), message.to_owned())));
     }
 
-    /// When it is deleted.
+    /// Returns the time at which the job is deleted, or `None` for a user's backup that has not
+    /// failed.
     pub(super) fn expiry_ms(&self) -> Option<u64> {
         let is_backup = matches!(self.kind, Kind::Backup { .. }) && self.failure.is_none();
         let days = if self.is_system_backup() {
@@ -312,13 +325,13 @@ impl Job {
     }
 }
 
-/// The other regions that have a table.
+/// Returns the other regions that have a replica of the table.
 pub(super) fn replicas_of(table: &TableDetails) -> Vec<String> {
     let peers = table.options.replication.iter().flat_map(|it| it.view.peers());
     peers.map(|(_, member)| member.region.clone()).collect()
 }
 
-/// The schema of a table, without the indexes that are being deleted.
+/// Returns the schema of a table, without the indexes that are being deleted.
 pub(super) fn schema_of(table: TableDetails) -> Schema {
     let (mut report, mut options) = (table.report, table.options);
     let indexes = &mut report.description.definition.global_indexes;

@@ -43,7 +43,8 @@ impl From<archive::Error> for Refusal {
 }
 
 impl Backups {
-    /// Reads the manifest with which a restore begins.
+    /// Reads the manifest of a restore's source, and converts a failure to an error for the
+    /// operator.
     pub(super) async fn find_source<T>(
         &self,
         read: impl AsyncFnOnce(&Archive) -> Result<T, archive::Error>,

@@ -1,4 +1,5 @@
-//! Makes the list of backups agree with the archive again, after a rollback has set the ledger back.
+//! Reconciles the backup catalog with the archive after a rollback has reverted the catalog to an
+//! earlier state.
 
 use super::Error;
 use super::coordinator::{Coordinator, RETRY_DELAY};
@@ -12,7 +13,8 @@ use std::rc::Rc;
 use tokio::time::sleep;
 
 impl Coordinator {
-    /// Compares the ledger with the archive once in each era after the first, for ever.
+    /// Compares the backup catalog with the archive once in each era after the first. Runs for as
+    /// long as the coordinator does.
     pub(super) async fn watch_eras(self: Rc<Self>) {
         let Some(archive) = &self.backups.archive else { return };
         let mut compared = Era::default();
@@ -29,9 +31,11 @@ impl Coordinator {
         }
     }
 
-    /// Lists the finished backups of earlier eras that the ledger has lost, and marks those whose deletion it has lost.
+    /// Adds back the finished backups of earlier eras that the backup catalog has lost. If the
+    /// catalog has lost the deletion of a backup instead, marks that backup as lost.
     async fn relist(&self, archive: &Archive, own: &Writer) -> Result<(), Error> {
-        // The ledger is read first, so that a backup which is deleted meanwhile does not come back.
+        // Read the backup catalog first, so that a backup that is deleted in the meantime is not
+        // added back.
         let known: Vec<_> = self.ledger.documents().jobs.keys().cloned().collect();
         let (mut stored, mut result) = (archive.backup_ids().await?, Ok(()));
         for id in known {

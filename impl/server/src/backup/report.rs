@@ -1,4 +1,4 @@
-//! What operators see of backups: `GET /ringleader/backups` and the coordinator's metrics.
+//! The status of backups for operators: `GET /ringleader/backups` and the coordinator's metrics.
 
 use super::Backups;
 use super::coordinator::Coordinator;
@@ -9,7 +9,8 @@ use crate::clock::{expiry_ms, unix_ms};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
-/// The report lists every unfinished job, and so many of the latest others.
+/// The maximum number of ended jobs in the report. It lists the latest of those, and every
+/// unfinished job.
 const ENDED_JOBS_MAX: usize = 200;
 
 impl Job {
@@ -25,7 +26,7 @@ impl Job {
 }
 
 impl Archived {
-    /// Why the recovery period has a gap, if it has one.
+    /// Returns the cause of the gap in the recovery period, if there is a gap.
     pub(super) fn cause_of_gap(&self, now_ms: u64) -> Option<&str> {
         let (unix_ms, cause) = self.gap.as_ref()?;
         (*unix_ms >= self.retention().horizon_ms(now_ms)?).then_some(cause)
@@ -71,7 +72,7 @@ impl Coordinator {
         })
     }
 
-    /// Why a job has failed, or has to wait.
+    /// Returns the reason why a job has failed or has to wait, if any.
     pub(super) fn error_of(&self, job: &Job) -> Option<String> {
         let table = job.table.description.id;
         if job.awaits(table) {
@@ -81,7 +82,7 @@ impl Coordinator {
         cause.or_else(|| self.jobs.borrow().get(&job.id)?.clone())
     }
 
-    /// The values of [`TABLE_METRICS`].
+    /// Returns a table's values of [`TABLE_METRICS`].
     fn measure(&self, table: &Archived, now_ms: u64) -> [u64; 4] {
         let task = self.task(table.id).unwrap_or_default();
         let restorable_ms = table.windows(expiry_ms()).last().map_or(table.since_ms, |it| it.to_ms);
@@ -130,7 +131,8 @@ impl Backups {
         })
     }
 
-    /// In the text format of Prometheus. Only the coordinator has samples.
+    /// Returns the backup metrics in Prometheus's text format. The result is empty on every node
+    /// but the coordinator.
     pub(crate) fn metrics(&self) -> String {
         let Some(coordinator) = self.coordinator.borrow().upgrade() else { return String::new() };
         let (documents, now_ms, mut text) =
@@ -138,7 +140,8 @@ impl Backups {
         let mut line = |line: std::fmt::Arguments<'_>| {
             writeln!(text, "{line}").expect("a String takes every text");
         };
-        // A deleted table may still have files when another has its name.
+        // Leave out deleted tables, which may still have files after another table has taken their
+        // name.
         let current =
             documents.tables.values().filter(|it| it.guard.is_some() || it.recovery_days.is_some());
         let tables: std::collections::BTreeMap<_, _> =

@@ -1,7 +1,8 @@
 //! One round of a series: seal a time, upload the journals and some items, commit, publish, release.
 //!
-//! A round counts once the ledger has it. Its manifest is written afterwards, so the archive never holds the round of
-//! a deposed coordinator. Groups delete their records last.
+//! A round takes effect once it is committed to the backup catalog. Its manifest is written only
+//! after that, so the archive never holds a round of a deposed coordinator. The groups delete the
+//! archived journal records last.
 
 use super::Error;
 use super::coordinator::Coordinator;
@@ -28,22 +29,26 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Groups of one table that upload at once.
+/// The maximum number of groups of one table that upload at once.
 const GROUPS_AT_ONCE: usize = 8;
 
-/// The files of either kind in one round. The ledger holds their names.
+/// The maximum number of journal files, and of item files, in one round. It is limited because the
+/// backup catalog stores their names.
 const FILES_MAX: usize = 8_192;
 
 /// How long a round copies items.
 const COPYING_MAX: Duration = Duration::from_secs(2);
 
-/// A new copy begins once the journals are larger than the last copy, and than this many files.
+/// A new copy of the table begins once the journals are larger than both the last copy and this
+/// many data files.
 const JOURNAL_FILES_MIN: u64 = 32;
 
-/// What reading the manifest of a round costs a restore, in bytes. A journal costs at least as much.
+/// The cost to a restore of reading one round's manifest, expressed in bytes. A journal file is
+/// counted as at least this much too.
 const ROUND_BYTES: u64 = 16 << 10;
 
-/// How often the archive must be found to disagree with the ledger before a series ends, and the pause in between.
+/// How many times the archive must be found to disagree with the backup catalog before a series is
+/// ended. `LOOK_INTERVAL` is the pause between the checks.
 const LOOKS_BEFORE_GAP: usize = 3;
 const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -54,7 +59,8 @@ impl Series {
         self.archived.get(&group.0).copied().unwrap_or(0)
     }
 
-    /// Divides what is left to copy among its owners. What no visited group owns stays.
+    /// Takes the spans that remain to be copied, and divides them among the groups that own them. A
+    /// span that no visited group owns stays in `uncopied`.
     fn take_uncopied(&mut self, walk: &Walk) -> Vec<(GroupId, Part)> {
         let (mut parts, mut left) = (Vec::new(), std::mem::take(&mut self.uncopied));
         while let Some(span) = left.pop() {
@@ -75,7 +81,8 @@ impl Series {
         parts
     }
 
-    /// A new copy shortens restores, and lets items go that were deleted before the recovery period.
+    /// Returns whether to start a new copy of the table. A new copy shortens restores, and lets the
+    /// archive drop items that were deleted before the recovery period.
     fn wants_copy(&self, table: &Archived, now_ms: u64) -> bool {
         let Some((base, horizon_ms)) = self.timeline.base.zip(table.retention().horizon_ms(now_ms))
         else {
@@ -162,7 +169,8 @@ impl Coordinator {
         }));
         self.update_table(table.id, &|documents, changes, table| {
             changes.table(table).series = Some(series.clone());
-            // Every write that was acknowledged before this round has at most the time of the latest clock.
+            // Fix the time of the waiting backups. Every write that was acknowledged before this
+            // round has a timestamp no later than the latest clock of any group.
             for job in waiting.iter().filter_map(|id| documents.jobs.get(id)) {
                 if is_complete && timeline.is_journaled && matches!(job.source, Source::NextRound) {
                     let job = changes.job(job);
@@ -181,7 +189,8 @@ impl Coordinator {
         walk.failure.map_or(Ok(()), Err)
     }
 
-    /// Until a system backup is complete, the series is the latest state of a table with point-in-time recovery.
+    /// Returns the recovery period to record in a round. A deleted table keeps a period until its
+    /// system backup is complete, because until then the series holds the table's latest state.
     fn recovery_days(&self, table: &Archived) -> Option<u64> {
         let documents = self.ledger.documents();
         let is_deleting =
@@ -189,8 +198,9 @@ impl Coordinator {
         table.recovery_days.or(is_deleting.then_some(RECOVERY_DAYS_MAX))
     }
 
-    /// Why the archive is not where the ledger has left it, if it is not. Ending a series discards the records of its
-    /// groups, so a single answer of the store is not enough.
+    /// Checks that the archive matches the backup catalog's record of the series, and returns the
+    /// gap if it does not. A mismatch must be seen several times, because ending a series discards
+    /// the journal records of its groups.
     async fn check_archive(&self, series: &Series) -> Result<Option<Gap>, Error> {
         for _ in 1..LOOKS_BEFORE_GAP {
             if self.compare_with_archive(series).await?.is_none() {
@@ -211,11 +221,13 @@ impl Coordinator {
         let Some(previous) = round.checked_sub(1) else { return Ok(None) };
         let cause = match archive.round(series.id, previous).await {
             Err(error) if error.is_damage() => error.to_string(),
-            // After a long stop the manifest may be in cold storage. It exists, which is what counts here.
+            // After a long downtime the manifest may be in cold storage. That is no gap, because
+            // only its existence matters here.
             Err(error) if !error.is_cold() => return Err(error.into()),
             Ok(_) | Err(_) => return Ok(None),
         };
-        // If the archive has moved, another coordinator has written that round to the new place.
+        // If the archive has moved, the round is not lost: another coordinator has written it to
+        // the new location.
         archive.check_writable().await?;
         let left = archive.window_below(series.id, previous).await?.zip(series.window);
         let left = left.map(|(left, own)| Window {
@@ -265,7 +277,8 @@ impl Coordinator {
         while retries.wait().await {
             let now = self.backups.status(group, series.id.table, Consistency::Strong).await?;
             if now.is_none_or(|now| is_settled(&first.holders, &now.holders)) {
-                // The group must know how far its journal is archived, to notice a rollback.
+                // Seal again, because the group must know how far its journal is archived in order
+                // to detect a rollback.
                 return self.backups.change(group, seal).await;
             }
         }
@@ -308,7 +321,8 @@ impl Coordinator {
         files
     }
 
-    /// Returns the files, and what is left of the parts. The walk gets any failure.
+    /// Uploads the parts. Returns the files that were written, and the remainders of the parts. Any
+    /// failure is recorded in `walk`.
     async fn upload_all(
         &self,
         series: &Series,
@@ -345,7 +359,7 @@ impl Coordinator {
         (files.take(), left.into_iter().flatten().collect())
     }
 
-    /// The window after the round that has just ended, without what has expired.
+    /// Returns the window after the round that has just ended, without the times that have expired.
     async fn next_window(&self, table: &Archived, series: &Series, now_ms: u64) -> Option<Window> {
         let mut earlier = series.window;
         if let Some((window, from_ms)) = earlier.zip(table.retention().due_cut_ms(now_ms))
@@ -359,12 +373,14 @@ impl Coordinator {
         Window::after_round(series.id, &series.timeline, earlier.as_ref())
     }
 
-    /// Writes the manifest of the last round, and lets the backups begin whose time it reaches.
+    /// Writes the manifest of the last round to the archive, and unblocks the backups whose time
+    /// the new window covers.
     pub(super) async fn publish(&self, series: &Series) -> Result<(), Error> {
         let Some(round) = &series.unpublished else { return Ok(()) };
         let archive = self.backups.archive()?;
         archive.write_json(&round_manifest(series.id, series.timeline.round - 1), round).await?;
-        // An earlier release would delete the series, and leave its entry.
+        // Write the entry only from feature level 7 on. An earlier release would delete the series
+        // but leave its entry behind.
         if series.window.is_none() && round.window.is_some() && self.backups.service.has_level_7() {
             let table = round.schema.description.definition.name.to_string();
             archive
@@ -386,7 +402,8 @@ impl Coordinator {
         .await
     }
 
-    /// The next round releases what this one could not.
+    /// Tells the groups to delete the journal records that are archived. Failures are ignored,
+    /// because the next round releases those records too.
     async fn release(&self, series: &Series, walk: &Walk) {
         let groups =
             walk.groups.iter().filter(|(group, it)| it.journal.first < series.archived(**group));

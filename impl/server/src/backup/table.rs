@@ -26,10 +26,11 @@ use tokio::time::{Instant, timeout};
 /// The pause between the rounds of a table that is written to.
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// That for an idle table. A round wakes its groups.
+/// The pause between the rounds of an idle table. It is long because a round wakes the table's
+/// groups.
 const IDLE_INTERVAL_MS: u64 = 600_000;
 
-/// The archive counts as away once every step has failed for this long.
+/// The archive counts as unavailable once every step has failed for this long.
 const AWAY_AFTER: Duration = Duration::from_secs(10);
 
 /// The schema of a table, and the other regions that have the table.
@@ -40,32 +41,35 @@ fn describe(table: TableDetails) -> Described {
     (schema_of(table), replicas)
 }
 
-/// What the task of a table shares with requests and reports.
+/// The state that a table's task shares with request handlers and reports.
 #[derive(Default)]
 pub(super) struct Task {
     pub(super) wake: Notify,
-    /// Counts the attempts at a round: those that have begun, the last that succeeded, and the last that is wanted.
+    /// The number of the last attempt at a round that has begun. `succeeded` is the last attempt
+    /// that succeeded, and `wanted` is the last that a request is waiting for.
     begun: Cell<u64>,
     succeeded: Cell<u64>,
     wanted: Cell<u64>,
-    /// Why the last step has failed.
+    /// The error of the last step, if it failed.
     pub(super) error: RefCell<Option<String>>,
     pub(super) backlog_bytes: Cell<u64>,
-    /// The backlog of the group that has the longest.
+    /// The largest backlog of any one group.
     longest_backlog_bytes: Cell<u64>,
-    /// When the first of the steps began that have failed in a row.
+    /// The start time of the first step in the current run of failures.
     failing_since: Cell<Option<Instant>>,
     pub(super) deletion: RefCell<super::expiry::Deletion>,
-    /// When the archive was last seen to have every write.
+    /// The last time at which the archive was seen to have every write.
     pub(super) idle_ms: Cell<u64>,
-    /// The number of the series for which the home group was told to freeze, or 0 before a series.
+    /// The number of the series for which the home group was last told to freeze the table on
+    /// deletion. It is 0 if that happened before a series began.
     pub(super) freezes_in: Cell<Option<u64>>,
-    /// The table and its recovery period in the last round.
+    /// The table's description and recovery period, as recorded by the last round.
     pub(super) described: RefCell<Option<(Described, Option<u64>)>>,
 }
 
 impl Task {
-    /// Why the table is not archived, if that has lasted.
+    /// Returns the reason why the table is not being archived, if the failure has lasted for
+    /// `AWAY_AFTER`.
     pub(super) fn lasting_error(&self) -> Option<String> {
         self.error
             .borrow()
@@ -74,17 +78,19 @@ impl Task {
     }
 }
 
-/// Why a series cannot go on.
+/// The reason why a series cannot continue.
 pub(super) enum Gap {
     /// The archive lacks writes, or has the wrong times for them.
     Incomplete(String),
     /// The archive holds writes that the cluster has lost.
     Rollback(String),
-    /// Rounds are lost or can no longer be decrypted, and the cluster can restore only this window.
+    /// Rounds are lost or cannot be decrypted anymore. The cluster can restore only the given
+    /// window.
     Lost(String, Option<Window>),
 }
 
-/// Why a series cannot go on, if a journal has broken off.
+/// Returns the reason why a series cannot continue, if the journal of any group has broken off. A
+/// rollback takes precedence over other reasons.
 pub(super) fn find_gap(walk: &Walk, series: SeriesId) -> Option<Gap> {
     let journals = walk.groups.iter().filter(|(_, it)| it.journal.series == series.number);
     let gaps = journals.filter_map(|(GroupId(group), it)| match it.journal.phase {
@@ -100,8 +106,8 @@ pub(super) fn find_gap(walk: &Walk, series: SeriesId) -> Option<Gap> {
     gaps.min_by_key(|it| matches!(it, Gap::Incomplete(_)))
 }
 
-/// Returns an id that no lost history has used. After a recovery, groups may know higher numbers than the ledger's
-/// revision.
+/// Returns a new series id that no lost history has used. After a recovery of the cluster, groups
+/// may know series numbers that are higher than the backup catalog's revision.
 fn next_series(documents: &Documents, table: TableId, walk: &Walk, era: Era) -> SeriesId {
     let last = documents.tables.get(&table).and_then(|it| it.ended.last()).map(|it| it.0.number);
     let known = walk.groups.values().map(|it| it.journal.series).chain(last);
@@ -137,7 +143,8 @@ impl Coordinator {
         self.tables.borrow_mut().remove(&id);
     }
 
-    /// Ends the point-in-time recovery of a table that a recovery has given another name. Its rounds would fail for ever.
+    /// Turns off point-in-time recovery for a table that a recovery of the cluster has renamed.
+    /// Otherwise its rounds would fail forever.
     async fn give_up_if_set_aside(&self, table: &Archived) -> Result<(), Error> {
         if table.recovery_days.is_none() {
             return Ok(());
@@ -149,7 +156,7 @@ impl Coordinator {
         self.give_up(table.id, true).await
     }
 
-    /// Ends a series whose backlog would fill the disk while the archive is away.
+    /// Ends a series whose backlog would fill the disk while the archive is unavailable.
     async fn spare_the_disk(&self, id: TableId, task: &Task) -> Result<(), Error> {
         if task.lasting_error().is_none()
             || task.longest_backlog_bytes.get() <= self.backups.service.backlog_room()
@@ -162,8 +169,8 @@ impl Coordinator {
         self.break_off(&table, &Gap::Incomplete(cause.to_owned())).await
     }
 
-    /// Waits briefly until every acknowledged write of a table can be restored. One round finds the latest clock, and
-    /// the next seals it.
+    /// Waits briefly until every acknowledged write of a table can be restored. This takes two
+    /// rounds: one finds the latest clock of the groups, and the next seals that time.
     pub(super) async fn catch_up(&self, id: TableId) {
         self.until(WAIT_MAX, &|| self.task(id).is_some() || self.ledger.table(id).is_none()).await;
         let Some(task) = self.task(id) else { return };
@@ -175,7 +182,8 @@ impl Coordinator {
         self.until(WAIT_MAX, &|| task.succeeded.get() >= wanted && has_window()).await;
     }
 
-    /// Changes the document of a table, which only its task deletes.
+    /// Changes the document of a table. The document must exist, which holds in the table's task
+    /// because only that task deletes it.
     pub(super) async fn update_table(
         &self,
         id: TableId,
@@ -187,7 +195,8 @@ impl Coordinator {
             .await?)
     }
 
-    /// Does what is next. Returns whether there is more to do at once.
+    /// Runs the next step of a table's task. Returns whether another step should follow
+    /// immediately.
     async fn step(&self, table: &Archived, task: &Task) -> Result<bool, Error> {
         let stage = match (&table.series, table.guard) {
             (Some(series), _) if series.is_closing => Stage::Closing,
@@ -225,7 +234,8 @@ impl Coordinator {
         Ok(true)
     }
 
-    /// Looks at any replica of each group, which wakes none, and runs a round if one is needed.
+    /// Checks the status of each group, and runs a round if one is needed. The status is read from
+    /// any replica, so the check wakes no group.
     async fn advance(&self, table: &Archived, task: &Task) -> Result<bool, Error> {
         let (backups, now_ms) = (&*self.backups, unix_ms());
         let walk = backups
@@ -281,7 +291,7 @@ impl Coordinator {
         Ok(self.sweep(table.id, task).await? || self.is_urgent(table.id, task))
     }
 
-    /// Whether a request, a job or a copy waits for the next step.
+    /// Returns whether a request, a job or a copy of the table is waiting for the next step.
     fn is_urgent(&self, id: TableId, task: &Task) -> bool {
         let documents = self.ledger.documents();
         let table = documents.tables.get(&id).filter(|it| it.recovery_days.is_some());
@@ -291,7 +301,7 @@ impl Coordinator {
             || documents.jobs.values().any(|job| job.awaits(id))
     }
 
-    /// Whether the last round has the table's schema and recovery period.
+    /// Returns whether the last round recorded the table's current schema and recovery period.
     async fn is_described(&self, table: &Archived, task: &Task) -> Result<bool, Error> {
         let details =
             Box::pin(self.backups.service.table(&table.name, Consistency::Eventual)).await?;
@@ -309,8 +319,10 @@ impl Coordinator {
         details.map(describe).ok_or_else(|| Error::Passing("the table was deleted".to_owned()))
     }
 
-    /// Ends the journals of a table that the ledger does not know to be open, because one of the two has gone back.
-    /// They would only grow, and make a deletion wait for ever. Returns why some groups were not asked, if so.
+    /// Starts closing a table's journals if they are open although the backup catalog has no record
+    /// of that, which happens after a rollback of either side. Such journals would keep growing,
+    /// and would block the table's deletion forever. Returns the failure, if any, that kept some
+    /// groups from being checked.
     pub(super) async fn close_forgotten(
         &self,
         id: TableId,
@@ -334,7 +346,8 @@ impl Coordinator {
             .values()
             .any(|it| it.journal.phase != Phase::Closed || it.journal.is_deleting)
         {
-            // A new number, so that the files of the forgotten series stay in the archive.
+            // Use a new series number, so that the files of the forgotten series stay in the
+            // archive.
             let update = self.ledger.update(|documents, changes| {
                 if !is_known(documents) {
                     let (series, new) = (
@@ -362,11 +375,13 @@ impl Coordinator {
         .await
     }
 
-    /// Ends a series that lacks writes. A backup whose time it cannot restore takes a later one.
+    /// Ends a series because of a gap. The backups that are waiting for the series start over at a
+    /// later time.
     pub(super) async fn break_off(&self, table: &Archived, gap: &Gap) -> Result<(), Error> {
         let (Gap::Incomplete(cause) | Gap::Rollback(cause) | Gap::Lost(cause, _)) = gap;
         let rolled_back = table.series.as_ref().filter(|_| matches!(gap, Gap::Rollback(_)));
-        // A copy of the archive may bring lost rounds back.
+        // Keep the files of the series unless it is merely incomplete. For example, a copy of the
+        // archive may bring lost rounds back.
         let spared = table.series.as_ref().filter(|_| !matches!(gap, Gap::Incomplete(_)));
         self.update_table(table.id, &|documents, changes, table| {
             for job in documents.jobs.values().filter(|job| job.awaits(table.id)) {
@@ -384,9 +399,10 @@ impl Coordinator {
         })
         .await?;
         tracing::error!(table = %table.name, cause, "the recovery window has a gap");
-        // A wrong clock may have dated it.
+        // Reset the idle time, which may come from a wrong clock.
         self.task(table.id).inspect(|it| it.idle_ms.set(0));
-        // The archive is the only witness if all nodes have gone back together.
+        // If all nodes were rolled back together, only the archive reveals the rollback, so end the
+        // era here.
         if let Some(series) = rolled_back.filter(|it| it.era == self.era()) {
             self.backups.service.registry.end_era(series.era).await;
         }

@@ -1,7 +1,8 @@
-//! Which jobs copy at the same time. That bounds their memory.
+//! Limits how many jobs copy at the same time, which bounds their memory.
 //!
-//! Each kind of job has its own places, so that imports never hold up a backup. Within a kind, a long job lets the
-//! waiting ones run now and then, and resumes from its stored progress afterwards.
+//! Each kind of job has its own slots, so that imports, for example, never delay a backup. Within a
+//! kind, jobs take turns: a long job periodically yields its slot to the waiting jobs, and later
+//! resumes from its stored progress.
 
 use super::records::Kind;
 use std::cell::Cell;
@@ -9,32 +10,33 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-/// The places of backups, exports, restores and imports.
+/// The number of slots for backups, exports, restores and imports, in that order.
 const PLACES: [usize; 4] = [2, 1, 2, 2];
 
 /// The shortest turn.
 const TURN_MIN: Duration = Duration::from_secs(5);
 
-/// A turn lasts this many times as long as the job has taken to resume, so that little of its work is repeated.
+/// A turn lasts this many times as long as the job took to resume, so that resuming is only a small
+/// part of its work.
 const TURN_PER_RESUMING: u32 = 10;
 
 struct Lane {
     places: Semaphore,
-    /// The jobs that run or wait.
+    /// The number of jobs that are running or waiting.
     jobs: Cell<usize>,
     size: usize,
 }
 
 pub(super) struct Turns([Lane; 4]);
 
-/// A job's turn, from when it begins to wait.
+/// A job's turn. It exists from the moment the job starts waiting for a slot.
 pub(super) struct Turn<'a> {
     lane: &'a Lane,
     place: Option<SemaphorePermit<'a>>,
     begun: Instant,
-    /// It is known once the job has made progress.
+    /// The time at which the turn ends. It is set when the job first makes progress.
     ends: Option<Instant>,
-    /// When the job has last stored its progress.
+    /// When the job last stored its progress.
     pub(super) stored: Instant,
 }
 
@@ -43,7 +45,7 @@ impl Turns {
         Self(PLACES.map(|size| Lane { places: Semaphore::new(size), jobs: Cell::new(0), size }))
     }
 
-    /// Waits for a turn. Jobs of one kind get theirs in order.
+    /// Waits for a turn. Jobs of one kind get their turns in the order of their arrival.
     pub(super) async fn take(&self, kind: &Kind) -> Turn<'_> {
         let [backups, exports, restores, imports] = &self.0;
         let lane = match kind {
@@ -62,7 +64,7 @@ impl Turns {
 }
 
 impl Turn<'_> {
-    /// Notes that the job has made progress, and returns whether it must let another one run.
+    /// Notes that the job has made progress, and returns whether it must yield to a waiting job.
     pub(super) fn is_over(&mut self) -> bool {
         let length = (self.begun.elapsed() * TURN_PER_RESUMING).max(TURN_MIN);
         Instant::now() >= *self.ends.get_or_insert(self.begun + length)

@@ -1,5 +1,6 @@
-//! Moves one file's worth of a group's journal or items to the archive. Any node can do that, and the group's leader
-//! does it without the network. An upload changes nothing until the coordinator names its file in a round.
+//! Uploads one file's worth of a group's journal or items to the archive. Any node can do this, but
+//! the group's leader is preferred because it reads the data locally. An upload has no effect until
+//! the coordinator names its file in a round.
 
 use super::calls::Request;
 use super::{Backups, Error};
@@ -22,7 +23,7 @@ const COLLECTING_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Part {
-    /// The records from one sequence number to before another.
+    /// The journal records from the first sequence number up to, but not including, the second.
     Journal(u64, u64),
     Items(Span),
 }
@@ -35,11 +36,12 @@ pub(super) struct Upload {
     pub(super) part: Part,
 }
 
-/// The file, unless there was nothing to write, and what is left of the part.
+/// The uploaded file, unless there was nothing to write, and the remainder of the part, if any.
 type Uploaded = (Option<File>, Option<Part>);
 
 impl Backups {
-    /// Has the group's leader do an upload. This node does it if that leader is not found or takes too long.
+    /// Asks the group's leader to do an upload. If the leader is not found or takes too long, this
+    /// node does the upload itself.
     pub(super) async fn delegate(&self, upload: Upload) -> Result<Uploaded, Error> {
         match self.ask_leader(&Request::Upload(upload.clone())).await {
             Some(Ok(answer)) => {
@@ -52,7 +54,8 @@ impl Backups {
 
     pub(super) async fn upload(&self, upload: &Upload) -> Result<Uploaded, Error> {
         let _turn = self.uploads.acquire().await;
-        // A file in a folder that only this node sees would be lost.
+        // Check that this node sees the previous round's manifest. A file written to a folder that
+        // only this node sees would be lost.
         let previous = round_manifest(upload.series, upload.round.saturating_sub(1));
         self.archive()?.objects.get(&previous, Some(0..1)).await.map_err(|error| {
             let id = self.service.node.id().0;
@@ -64,7 +67,8 @@ impl Backups {
         }
     }
 
-    /// Journals are not paced, because they must keep up with the writes.
+    /// Uploads journal records. Journals are not rate-limited, because they must keep up with the
+    /// writes.
     async fn upload_journal(
         &self,
         upload: &Upload,
@@ -98,7 +102,7 @@ impl Backups {
         Ok((file, (from < to).then_some(Part::Journal(from, to))))
     }
 
-    /// Ends early if the group has split.
+    /// Uploads the items of a span. Stops early if the group has split.
     async fn upload_items(&self, upload: &Upload, span: Span) -> Result<Uploaded, Error> {
         let (mut all, mut bytes, mut rest, begun) = (Vec::new(), 0, Some(span), Instant::now());
         while bytes < file_bytes()

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tokio::task::yield_now;
 
-/// Keys that are read at the same time.
+/// The maximum number of keys that are read at the same time.
 const FAN_OUT_MAX: usize = 25;
 
 impl Cache {
@@ -79,7 +79,8 @@ impl Cache {
         })
     }
 
-    /// `None` if a table is to be read consistently, or the batch is invalid.
+    /// Returns the cache lookup for each key of a batch. Returns `None` if the batch asks for a
+    /// consistent read of any table, or is invalid.
     pub(super) fn wanted_items<'a>(
         &self,
         batch: &'a BatchGet,
@@ -98,7 +99,8 @@ impl Cache {
     }
 }
 
-/// Each further round of reads might wait as long again.
+/// Returns whether a read has failed with a server error. The batch then stops, because each
+/// further round of reads might wait for the full timeout again.
 fn is_unavailable(failure: Option<&ApiError>) -> bool {
     failure.is_some_and(|it| it.status() >= 500)
 }

@@ -12,7 +12,7 @@ use ringleader_item::{Consumed, TableName};
 use ringleader_node::LocalBoxFuture;
 use std::rc::Rc;
 
-/// A value, and what reading it has cost this request.
+/// A value, and the capacity that this request consumed to read it, if any.
 pub(super) type Filled = (Rc<Value>, Option<Consumed>);
 
 type Reading = LocalBoxFuture<Result<Filled, ApiError>>;
@@ -20,20 +20,21 @@ type Reading = LocalBoxFuture<Result<Filled, ApiError>>;
 pub(super) struct Fill {
     number: u64,
     claim: Claim,
-    /// The requests that wait for it drive it. It ends with the last of them.
+    /// The read, which is polled by the requests that wait for it. It is canceled when the last of
+    /// them is dropped.
     reading: WeakShared<Reading>,
 }
 
-/// What a read looks for.
+/// A lookup in the cache.
 pub(super) struct Wanted<'a> {
     pub(super) table: &'a TableName,
     pub(super) key: Key,
-    /// The hash of the item collection, if any write to it changes the value.
+    /// The hash of the item collection, if any write to that collection invalidates the value.
     pub(super) collection: Option<u64>,
     pub(super) session: Option<&'a Tracker>,
 }
 
-/// A fill's place in the list, which it leaves however it ends.
+/// A guard that removes a fill from `Cache::fills` when the fill ends or is canceled.
 struct Listed {
     cache: Rc<Cache>,
     key: Key,
@@ -73,7 +74,8 @@ impl Cache {
         Some(value)
     }
 
-    /// The cached value, or that of a fill. `request` must read the whole value, and ask for its cost.
+    /// Returns the cached value, or else waits for a fill. The request that `request` builds must
+    /// read the whole value and ask for its consumed capacity.
     pub(super) async fn look_up(
         self: &Rc<Self>,
         wanted: Wanted<'_>,
@@ -83,7 +85,8 @@ impl Cache {
             return Ok((value, None));
         }
         self.counters(wanted.key.kind).misses.update(|it| it + 1);
-        // A fill that begins from here on has all that the session has seen.
+        // A fill that begins after this point reflects everything that the session has seen. An
+        // earlier fill must be checked against the session.
         let (before, mut passed) = (self.last_number.get(), 0);
         while let Some((number, reading)) = self.joinable(&wanted.key).filter(|it| it.0 > passed) {
             let (value, _) = reading.await?;
@@ -130,10 +133,12 @@ impl Cache {
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "only these are cached")]
     async fn read_at_leader(&self, request: Request) -> Result<Filled, ApiError> {
-        // A follower could bring back what a write has just replaced.
+        // Read at the leader, because a follower could return a value that a write has just
+        // replaced.
         let tracker = Tracker::at_leaders();
         let answer = self.at_tables(&self.service.router.tracking(&tracker), request).await?;
-        // A copy has no spare capacity, which the entry's size would not count.
+        // Store a clone. Unlike the original, it has no spare allocated memory that the entry's
+        // size would fail to count.
         let (content, consumed) = match &answer {
             Answer::GetItem { item, consumed } => (Content::Item(item.clone()), consumed),
             Answer::Query { page, consumed } => (Content::Page(page.clone()), consumed),

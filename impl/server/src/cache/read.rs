@@ -1,4 +1,5 @@
-//! Eventually consistent `GetItem` and `Query`. A request that does not fit its table goes there for its error.
+//! Serves eventually consistent `GetItem` and `Query` requests. A request that is invalid for its
+//! table bypasses the cache, so that the table reports the error.
 
 use super::Cache;
 use super::fill::Wanted;
@@ -17,7 +18,8 @@ use std::rc::Rc;
 /// A query whose encoding is longer is not cached.
 const QUERY_BYTES_MAX: usize = 16 << 10;
 
-/// What a client is shown of the cost of its read. Only the request that has begun a fill has one.
+/// Returns the consumed capacity to report to the client. Only the request that started a fill has
+/// a cost; all others report zero.
 pub(super) fn shown(
     table: &TableName,
     cost: Option<Consumed>,
@@ -28,14 +30,15 @@ pub(super) fn shown(
 }
 
 impl Cache {
-    /// The whole item of an eventually consistent read, if that is a hit.
+    /// Returns the whole item for an eventually consistent read, if the read is a cache hit.
     pub(crate) fn stored(&self, get: &Get, caller: &Caller) -> Option<Stored> {
         let value = self.hit(&self.wanted_item(&get.table, &get.key, caller)?)?;
         let Content::Item(item) = &value.content else { return None };
         Some(Stored(item.as_ref().map(|it| it.as_bytes().to_vec())))
     }
 
-    /// Whether an eventual read would be answered without a leader: it is a hit, or a scan, which is never cached.
+    /// Returns whether an eventually consistent read counts as answerable without a leader. This
+    /// holds for a cache hit, and for a scan without a session, because scans are never cached.
     pub(crate) fn has_answer(&self, request: &Request, caller: &Caller) -> bool {
         if let Request::Query(query) = request {
             let query = Query { capacity: ReturnCapacity::Indexes, ..query.clone() };
@@ -77,7 +80,7 @@ impl Cache {
         Some(Wanted { table, key, collection: None, session: caller.session.as_deref() })
     }
 
-    /// The whole item, and what it has cost.
+    /// Looks up a whole item, and returns it with the capacity that the lookup consumed.
     pub(super) async fn item(
         self: &Rc<Self>,
         wanted: Wanted<'_>,
@@ -116,14 +119,16 @@ impl Cache {
         let description = facts.details.description();
         let plan = query.plan_page(&description.definition, &facts.details.options).ok()?;
         let (Bound::Included(start) | Bound::Excluded(start)) = &plan.range.0 else { return None };
-        // Another router may replace an index by a different one of its name.
+        // Include the index's definition in the key, because the index may be replaced through
+        // another router by a different one of the same name.
         let indexes = &description.definition.global_indexes;
         let index = indexes.iter().find(|it| Some(&it.name) == query.index.as_ref());
         let index = index.map(|it| (&it.key_schema, &it.projection));
         let bytes =
             encoding::bytes(&(query, index)).ok().filter(|it| it.len() <= QUERY_BYTES_MAX)?;
         let generation = self.generation(table, description.id);
-        // A global index follows its table later, so no invalidation could make it show a write.
+        // A global index is updated asynchronously, so invalidating its pages on a write would not
+        // make them show that write.
         let follows_writes = plan.layout.kind() != SourceKind::Global;
         Some(Wanted {
             table,

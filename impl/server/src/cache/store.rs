@@ -9,10 +9,11 @@ use ringleader_item::{PackedItem, Page};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::rc::Rc;
 
-/// What an entry takes beside its key and its items: its value's header, and its share of the library's tables.
+/// The memory that an entry takes in addition to its key and its items: the value's header, and the
+/// entry's share of the library's tables.
 const ENTRY_BYTES: usize = 512;
 
-/// What a key takes as a tree of attributes.
+/// The memory overhead of a page's last key, which is stored as a tree of attributes.
 const LAST_KEY_BYTES: usize = 1_024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,7 +37,7 @@ impl Hash for Key {
     }
 }
 
-/// Hashes with a secret, so that no client can choose keys that collide.
+/// A hasher with a secret seed, so that no client can choose keys that collide.
 pub(super) struct Hasher(u64);
 
 impl Hasher {
@@ -52,7 +53,7 @@ impl Hasher {
         Key { hash: self.hash((generation, kind, bytes)), generation, kind, bytes: bytes.into() }
     }
 
-    /// The hash of the item collection in which a key or a query's range begins.
+    /// Returns the hash of the item collection that contains a key or the start of a query's range.
     pub(super) fn collection(&self, generation: u64, key: &[u8]) -> u64 {
         self.hash((generation, ringleader_table::partition::token_of(key)))
     }
@@ -60,12 +61,13 @@ impl Hasher {
 
 pub(super) struct Value {
     pub(super) content: Content,
-    /// Where it was read. A written item has none, and neither has a page of a partitioned index.
+    /// The log position at which the value was read. It is `None` for an item that a write has
+    /// stored, and for a page of a partitioned index.
     pub(super) position: Option<Position>,
 }
 
 pub(super) enum Content {
-    /// The whole item, if there is one.
+    /// The whole item, or `None` if the item does not exist.
     Item(Option<PackedItem>),
     Page(Page),
 }
@@ -94,7 +96,8 @@ pub(super) struct Store(
 
 impl Store {
     pub(super) fn new(bytes: u64) -> Self {
-        // The library remembers half as many evicted keys, which takes a few percent of the memory.
+        // The library also remembers half this many evicted keys, which take a few percent of the
+        // memory.
         let entries = usize::try_from(bytes / 2_048).unwrap_or(usize::MAX);
         let lifecycle = unsync::DefaultLifecycle::default();
         Self(unsync::Cache::with(
@@ -106,7 +109,7 @@ impl Store {
         ))
     }
 
-    /// The number of entries, and their bytes.
+    /// Returns the number of entries and their total size in bytes.
     pub(super) fn size(&self) -> (u64, u64) {
         (self.0.len() as u64, self.0.weight())
     }
@@ -120,7 +123,8 @@ impl Entries for Store {
         self.0.get(key)
     }
 
-    /// For an entry that is too large, the library removes the old one and stores nothing.
+    /// Stores an entry. If the entry is too large, the library removes the old entry and stores
+    /// nothing.
     fn insert(&mut self, key: Key, entry: Entry<Rc<Value>>) {
         self.0.insert(key, entry);
     }

@@ -1,4 +1,5 @@
-//! Writes. Each goes to its table, and updates the cache before its client is answered.
+//! Writes through the cache. Each write goes to its table, and updates the cache before the client
+//! gets the response.
 
 use super::Cache;
 use super::store::{Content, Key, Kind, Value};
@@ -8,12 +9,13 @@ use ringleader_core::cache::Claim;
 use ringleader_item::{ReturnValues, TableName};
 use std::rc::Rc;
 
-/// A write in progress. It ends when it is dropped, so a request that is cancelled counts as of unknown outcome.
+/// A write in progress. Dropping it updates the cache, so a canceled request is treated as a write
+/// with an unknown outcome.
 struct Writing<'a> {
     cache: &'a Cache,
     /// Each item's table, and its claim if its key is known.
     items: Vec<(&'a TableName, Option<Claimed>)>,
-    /// What a write of one item has stored.
+    /// The new content of the item, if a single-item write has succeeded and its result is known.
     stored: Option<Content>,
 }
 
@@ -43,8 +45,9 @@ impl Drop for Writing<'_> {
     }
 }
 
-/// Whether a failed write leaves its entries as they are. After a failed condition they go: the client may have read an
-/// outdated one, and will read again.
+/// Returns whether a failed write leaves the cached entries of its items in place. A failed
+/// condition removes them, because the client may have read an outdated entry and is going to read
+/// again.
 fn leaves_entries(error: &ApiError) -> bool {
     use ErrorKind::{ConditionalCheckFailed, TransactionCanceled, TransactionInProgress};
     let had_no_effect = error.status() < 500 || error.kind() == ErrorKind::ServiceUnavailable;
@@ -84,7 +87,8 @@ impl Cache {
                 self.forget(&first.table);
             }
             Err(error) if leaves_entries(error) => writing.items.clear(),
-            // A key that does not fit its table has no entry, and has not been written.
+            // A key that is invalid for its table has no entry and has not been written, so it
+            // needs no invalidation.
             Err(error) if error.status() < 500 => writing.items.retain(|it| it.1.is_some()),
             Err(_) => {}
         }

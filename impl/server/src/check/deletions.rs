@@ -1,7 +1,8 @@
 //! Handles a deletion that a partition has applied and that its home group has lost.
 //!
-//! The disks of a cluster may go back to different moments, and a router that outlives the rollback may still be
-//! sending a deletion from the lost history. The partition's data is gone then, and its keys have no owner.
+//! This can happen because the disks of a cluster may be rolled back to different moments, or
+//! because a router that survives the rollback is still sending a deletion from the lost history.
+//! The partition's data is then gone, and its keys have no owner.
 
 use super::Checker;
 use super::pass::{Pass, Step};
@@ -12,13 +13,14 @@ use ringleader_item::{IndexUpdate, TableChange, TableName};
 
 const INDEX_ADVICE: &str = "repeat the deletion, and check again";
 
-/// A table that lacks a partition can get no system backup, and its deletion would wait for one.
+/// The advice for a partly deleted table. Point-in-time recovery must be turned off because a table
+/// that lacks a partition cannot get a system backup, and its deletion would wait for one.
 const TABLE_ADVICE: &str =
     "repeat the deletion, switch the table's point-in-time recovery off, and check again";
 
 impl Checker {
-    /// Whether a step cannot succeed until the cluster repeats the deletion of an index. The index looks active and
-    /// answers no read meanwhile, so such a step must not wait for further attempts.
+    /// Returns whether a step cannot succeed until the cluster repeats the deletion of an index.
+    /// Until then the index looks active but answers no reads, so the step should not be retried.
     pub(super) async fn awaits_index_deletion(&self, step: &Step) -> bool {
         let (router, registry) = (&self.service.router, &self.service.registry);
         let Step::Indexes(name) = step else { return false };
@@ -38,11 +40,13 @@ impl Checker {
         false
     }
 
-    /// Looks for a lost deletion as the cause of a comparison's `failure`. Succeeds if it has left that deletion to the
-    /// operator, because comparing again would not help.
+    /// Checks whether a lost deletion caused a comparison's `failure`, and returns `failure` if
+    /// not. Returns `Ok` if it has reported the deletion for the operator to handle, because
+    /// comparing again would not help.
     ///
-    /// The deletion of an index is repeated, because the index holds nothing that its table lacks. The operator decides
-    /// about a table, whose other partitions may still have items, and about an index that other regions share.
+    /// The deletion of an index is repeated automatically, because the index holds nothing that its
+    /// table lacks. Two cases are left to the operator: a table, whose other partitions may still
+    /// have items, and an index that other regions share.
     pub(super) async fn handle_lost_deletion(
         &self,
         name: &TableName,
@@ -58,7 +62,8 @@ impl Checker {
             let step = Step::Indexes(name.clone());
             let is_reported = registry.checked().findings.iter().any(|it| step.is_source_of(it));
             if !registry.is_rebuilding() && !is_reported {
-                // The partitions may ignore a change of the schema until a new era has raised its version.
+                // Start a new era first. The partitions may ignore a schema change until a new era
+                // has raised the schema's version.
                 registry.end_era(era).await;
                 return Err(unavailable("the home group has gone back behind a partition"));
             }

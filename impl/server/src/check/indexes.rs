@@ -1,8 +1,10 @@
-//! Compares an index with its table, and feeds it again with the items in which it differs.
+//! Compares an index with its table, and repairs the index by feeding it the differing items again.
 //!
-//! One scan of each side adds up the digests of the entries in buckets. Only the entries of buckets that differ are
-//! then looked up on the other side. An entry that differs may just be on its way, so it counts only if its item was
-//! not written from before the index had all earlier writes until after the entry was read.
+//! Each side is scanned once, and the digests of its entries are summed in buckets. Only the
+//! entries of buckets whose sums differ are then looked up on the other side. An entry may differ
+//! only because an update is still in flight. To rule that out, the check picks a moment, waits
+//! until the index has all writes from before that moment, and reads the entry. The difference
+//! counts only if the item has not been written since that moment.
 
 use crate::router::Router;
 use crate::router::encoding::not_understood;
@@ -21,18 +23,20 @@ use tokio::time::{Instant, sleep};
 
 const BUCKETS: u16 = 1 << 14;
 
-/// How long an index may take to get the earlier writes, beside the lag that it has on purpose.
+/// How long an index may take to receive the earlier writes, in addition to its configured lag.
 const FEEDING_MAX: Duration = Duration::from_secs(10);
 
-/// One command carries stale entries of about so many bytes.
+/// The approximate maximum size of the stale entries in one command.
 const STALE_BYTES_MAX: usize = 256 << 10;
 
-/// The key of an item whose entry may be wrong, and the place of an entry that the index may have too many.
+/// The key of an item whose index entry may be wrong, and the position of a possibly surplus entry
+/// in the index, if any.
 type Suspect = (Vec<u8>, Option<Vec<u8>>);
 
 pub(super) struct Index<'r> {
     router: &'r Router,
-    /// What the index should hold, and what it holds.
+    /// A reader of the entries that the index should hold, as derived from the table. `stored`
+    /// reads the entries that it does hold.
     derived: Reader<'r>,
     stored: Reader<'r>,
     pace: &'r Pace,
@@ -54,8 +58,8 @@ impl<'r> Index<'r> {
         Self { router, derived, stored, pace }
     }
 
-    /// Returns the era of a change record that the index has had and the table lacks, if there is such a record. The
-    /// index would skip new records of that number.
+    /// Looks for a change record that the index has applied but the table has lost, and returns
+    /// that record's era. The index would skip new records that reuse its sequence number.
     pub(super) async fn lost_era(&self) -> Result<Option<Era>, ApiError> {
         let (mut marks, mut next) = (BTreeMap::<Token, u64>::new(), Some(Token(0)));
         while let Some(token) = next {
@@ -88,8 +92,8 @@ impl<'r> Index<'r> {
         Ok(None)
     }
 
-    /// Repeats the reports of the partitions that have filled a new index. A home group that has gone back would
-    /// wait for those for ever.
+    /// Resends the reports of the partitions that have finished filling a new index. A home group
+    /// that was rolled back would otherwise wait for those reports forever.
     pub(super) async fn repeat_reports(&self) -> Result<(), ApiError> {
         let subject = &self.derived.subject;
         for (group, _) in self.router.partitions(&subject.name, None).await? {
@@ -138,7 +142,7 @@ impl<'r> Index<'r> {
         Ok(differences)
     }
 
-    /// Returns the items among these whose entry the index does not show.
+    /// Returns the items of `rows` whose entry in the index is missing or different.
     async fn lacking(&self, mut rows: Vec<Row>) -> Result<Vec<Suspect>, ApiError> {
         rows.sort_unstable_by(|a, b| a.place.cmp(&b.place));
         let held =
@@ -151,7 +155,7 @@ impl<'r> Index<'r> {
             .collect())
     }
 
-    /// Returns the entries among these in whose place their item has none.
+    /// Returns the index entries of `rows` that their item does not produce at that position.
     async fn surplus(&self, mut rows: Vec<Row>) -> Result<Vec<Suspect>, ApiError> {
         rows.sort_unstable();
         let held =
@@ -163,7 +167,8 @@ impl<'r> Index<'r> {
         Ok(surplus.map(|(row, _)| (row.key, Some(row.place))).collect())
     }
 
-    /// Waits until the index has a group's writes from before a moment, and says which items were not written since.
+    /// Waits until the index has all of a group's writes from before `moment`. Returns, for each
+    /// key, whether its item has not been written since then.
     async fn unwritten(
         &self,
         group: GroupId,
@@ -189,7 +194,8 @@ impl<'r> Index<'r> {
         Err(unavailable("the table's writes do not reach the index"))
     }
 
-    /// Decides about the first of these suspects, and returns how many those are.
+    /// Confirms or dismisses the first few suspects, and returns how many it has handled. Repairs
+    /// the index if `mends` is set.
     async fn confirm(
         &self,
         suspects: &[Suspect],
@@ -232,7 +238,8 @@ impl<'r> Index<'r> {
             if is_certain {
                 differences.add(example);
             }
-            // Further writes would never remove a stale entry, and removing it is harmless if it is not stale.
+            // Remove a possibly stale entry even if it is unconfirmed. Later writes would never
+            // remove a stale entry, and the repair is harmless if the entry is not stale.
             if mends && (is_certain || stale.is_some()) {
                 repairs.push((keys[at].clone(), stale));
             }

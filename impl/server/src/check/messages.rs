@@ -1,4 +1,5 @@
-//! What a check asks of the nodes. The order of variants and fields is the wire form.
+//! The requests that a check sends to the nodes. The order of variants and fields is part of the
+//! wire format.
 
 use super::Checker;
 use super::pass::{Pass, Progress};
@@ -28,7 +29,8 @@ pub(super) enum Request {
     Progress,
     /// Asks for the groups of which the node has a replica: all, or those with a part of one table.
     Groups(Option<TableName>),
-    /// Reads the node's own replica, once that has applied this entry and can answer.
+    /// Reads from the node's own replica of the group, once that replica has applied the given log
+    /// entry and is able to answer.
     Read(GroupId, u64, Read),
     /// Commits a command, if the node leads the group.
     Propose(GroupId, Operation),
@@ -36,13 +38,14 @@ pub(super) enum Request {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Response {
-    /// The node cannot do that now.
+    /// The node cannot serve the request at the moment.
     Unable,
     Done,
     Progress(Progress),
-    /// Each group with the nodes of its storage voters, if the answering node leads it.
+    /// The node's groups. For each group that the node leads, also lists the nodes of the group's
+    /// storage voters.
     Groups(Vec<(GroupId, Option<Vec<NodeId>>)>),
-    /// What was found, and the last entry that the replica had applied.
+    /// The result of a read, and the last log entry that the replica had applied.
     Found(Found, u64),
 }
 

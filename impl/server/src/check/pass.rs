@@ -1,4 +1,4 @@
-//! One check: its steps, and what each has found.
+//! One run of a check: its steps, and the findings of each.
 
 use super::Checker;
 use super::indexes::Index;
@@ -17,11 +17,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// A step is tried so often, because elections, moves and splits interrupt it.
+/// The maximum number of attempts at a step. Steps are retried because elections, moves and splits
+/// interrupt them.
 const ATTEMPTS_MAX: usize = 4;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A report lists at most so many findings, and so many steps that have failed.
+/// The maximum number of findings in a report, and also of failed steps.
 const LISTED_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub(super) enum Step {
 }
 
 impl Step {
-    /// Whether a finding comes from a step like this one.
+    /// Returns whether a finding has the same kind and subject as this step.
     pub(super) fn is_source_of(&self, finding: &Finding) -> bool {
         self.subject() == (finding.kind, finding.subject.clone())
     }
@@ -65,7 +66,7 @@ pub(crate) enum Stage {
     Done,
 }
 
-/// A finding with some of its items.
+/// A finding, with some examples of the differences.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Detailed {
     pub(crate) kind: Compared,
@@ -76,7 +77,7 @@ pub(crate) struct Detailed {
     pub(crate) examples: Vec<String>,
 }
 
-/// The fields are those of the JSON document.
+/// The progress of a check. The fields are serialized as the JSON document that the operator sees.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) id: String,
@@ -98,12 +99,12 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    /// A check that rests for `rest` times as long as it works.
+    /// Returns a check that pauses `rest` times as long as it works.
     pub(super) fn new(rest: u32) -> Self {
         Self { progress: RefCell::default(), pace: Pace::new(rest) }
     }
 
-    /// A check that an operator waits for.
+    /// Returns a check that an operator has requested and is waiting for.
     pub(super) fn requested(id: u64, table: Option<TableName>) -> Self {
         let progress = Progress {
             id: format!("{id:016x}"),
@@ -127,7 +128,8 @@ impl Pass {
         failures.extend((failures.len() < LISTED_MAX).then(|| format!("{what}: {why}")));
     }
 
-    /// Adds a finding, if anything differs. `left` is how many of the differences a mending has not removed.
+    /// Adds a finding if there are any differences. `left` is the number of differences that remain
+    /// after any repair.
     pub(super) fn note(
         &self,
         step: &Step,
@@ -152,7 +154,8 @@ impl Pass {
     }
 }
 
-/// The holders of each group, as last heard.
+/// The nodes with a storage replica of each group, as last reported. The value is `None` for a
+/// group without a leader.
 pub(super) type Groups = BTreeMap<GroupId, Option<Holders>>;
 
 impl Checker {
@@ -176,7 +179,7 @@ impl Checker {
         Ok(indexes.chain(tables.iter().cloned().map(Step::Regions)).collect())
     }
 
-    /// Takes a step, and returns whether it has compared all that it should.
+    /// Runs a step, with retries. Returns whether the step has compared everything that it should.
     pub(super) async fn take(&self, step: &Step, pass: &Pass, groups: &mut Groups) -> bool {
         pass.progress.borrow_mut().current = step.to_string();
         let (mut comparison, mut result) = (Comparison::default(), Ok(()));
@@ -238,7 +241,9 @@ impl Checker {
         result.inspect_err(|error| pass.note_failure(step, error.message())).is_ok()
     }
 
-    /// Whether derived data may be made to follow its source. A replica that is wrong may be the source.
+    /// Returns whether derived data may be repaired to match its source. That is normally not
+    /// allowed while replicas are known to differ, because the source may be read from a wrong
+    /// replica.
     fn may_mend(&self, pass: &Pass) -> bool {
         let (registry, found) = (&self.service.registry, pass.progress.borrow());
         let kinds = registry.checked().findings.into_iter().map(|it| it.kind);
@@ -261,7 +266,8 @@ impl Checker {
         };
         let (description, era) = (table.description(), registry.era());
         if registry.is_rebuilding() {
-            // A partition may have versions that its home group has lost, and would ignore changes that reuse them.
+            // A partition may have schema versions that its home group has lost, and would ignore
+            // changes that reuse those versions.
             router.raise_schema((name, description.id), era.floor()).await?;
         }
         if table.report.extent.status == TableStatus::Deleting {
@@ -338,7 +344,8 @@ impl Checker {
             pass.note_failure(step, &format!("region {region} is still comparing its own tables"));
         };
         for pair in &pairs {
-            // Two regions that have both gone back must not wait for each other.
+            // Defer only if this region is not recovering from a rollback itself, so that two such
+            // regions do not wait for each other.
             if pair.is_comparing && !registry.may_have_gone_back() {
                 defer(&pair.region);
                 continue;

@@ -1,7 +1,9 @@
 //! Compares the replicas of a group, record by record.
 //!
-//! Replicas are read at slightly different log entries, so a record that differs may just have been written. A log
-//! entry then has every replica take that record's digest at one and the same point. An idle group needs no entry.
+//! Replicas are read at slightly different log positions, so a record may differ only because it
+//! was just written. To confirm a difference, the leader commits a log entry at which every replica
+//! takes the record's digest. The replicas of an idle group show no such differences, so they need
+//! no log entry.
 
 use super::Checker;
 use super::messages::{Request, Response, ask};
@@ -16,17 +18,18 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The nodes with a storage replica of a group. The leader is first.
 pub(super) type Holders = Vec<NodeId>;
 
-/// How far the comparison of a group has come. It goes on from there after a failure.
+/// The progress of a group's comparison, from which it resumes after a failure.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     from: Vec<u8>,
     pub(super) differences: Differences,
-    /// The nodes whose replicas differ from most others, or all if there is no majority.
+    /// The nodes whose replicas differ from the majority, or all nodes if there is no majority.
     pub(super) odd: BTreeSet<NodeId>,
 }
 
 impl Checker {
-    /// Returns the groups of the nodes that answer, with the holders of those that have a leader.
+    /// Returns the groups of all nodes that answer. For each group that has a leader, also returns
+    /// the nodes with a storage replica.
     pub(super) async fn groups(
         &self,
         table: Option<&TableName>,
@@ -114,7 +117,8 @@ impl Checker {
         }
     }
 
-    /// Compares the first of these records at one log entry, and returns how many it has compared.
+    /// Compares the first few of these records at a single log position, and returns how many it
+    /// has compared.
     async fn confirm(
         &self,
         group: GroupId,
@@ -158,7 +162,7 @@ impl Checker {
     }
 }
 
-/// Returns the words for some nodes.
+/// Formats a list of nodes, as in `node 1` or `nodes 1, 2`.
 pub(super) fn named<'n>(nodes: impl IntoIterator<Item = &'n NodeId>) -> String {
     let ids: Vec<_> = nodes.into_iter().map(ToString::to_string).collect();
     format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))

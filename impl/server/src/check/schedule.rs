@@ -1,7 +1,7 @@
-//! Decides which check runs, and keeps what it has found in the control plane.
+//! Decides which check runs, and stores the findings in the control plane.
 //!
-//! An operator's check comes first. Otherwise indexes and regions are compared after each new era and each cold
-//! start, and everything is compared once a day.
+//! A check that an operator has requested takes priority. Otherwise, indexes and regions are
+//! compared after each new era and each cold start, and everything is compared once a day.
 
 use super::Checker;
 use super::pass::{Groups, Pass, Stage, Step};
@@ -19,17 +19,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a check that could not finish.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// The time between two checks of everything, and that time while something differs.
+/// The time between two full checks. `DIFFERING_INTERVAL_MS` applies instead while differences are
+/// known.
 const INTERVAL_MS: u64 = 86_400_000;
 const DIFFERING_INTERVAL_MS: u64 = 3_600_000;
 
-/// The daily check rests for so many times as long as it works.
+/// The daily check pauses this many times as long as it works.
 const BACKGROUND_REST: u32 = 9;
 
-/// The control plane keeps at most so many findings.
+/// The maximum number of findings that the control plane stores.
 const FINDINGS_MAX: usize = 50;
 
-/// The steps that an era or a cold start still needs.
+/// The steps that remain to be run because of a new era or a cold start.
 struct Owed {
     covers: (Era, u64),
     steps: Vec<Step>,
@@ -89,7 +90,7 @@ fn is_due(checked: &Checked, covers: (Era, u64)) -> bool {
 }
 
 impl Checker {
-    /// Whether this node runs the checks.
+    /// Returns whether this node is the one that runs the checks.
     pub(super) fn leads(&self) -> bool {
         let node = &self.service.node;
         node.leader(GroupId::CONTROL) == Some(node.id())
@@ -97,7 +98,7 @@ impl Checker {
             && node.with_host(Host::is_recovering) == Some(false)
     }
 
-    /// Compares everything, or everything of the pass's table.
+    /// Compares everything, or everything about one table if the pass names one.
     async fn check_all(&self, pass: &Pass) {
         let table = pass.progress.borrow().table.clone();
         let covers = self.service.registry.to_be_covered();
@@ -134,7 +135,8 @@ impl Checker {
         (progress.state, progress.current) = (Stage::Done, String::new());
     }
 
-    /// Compares the indexes and regions that have not been compared since the cluster may have gone back.
+    /// Compares the indexes and regions that have not been compared since the last possible
+    /// rollback of the cluster.
     async fn check_owed(&self, covers: (Era, u64), owed: &mut Option<Owed>) {
         owed.take_if(|it| it.covers != covers);
         if owed.is_none() {
@@ -164,7 +166,8 @@ impl Checker {
         }
     }
 
-    /// Compares the deferred tables with their regions. Those that cannot be compared yet stay deferred.
+    /// Compares the deferred tables with their other regions. A table that cannot be compared yet
+    /// stays deferred.
     async fn check_deferred(&self) {
         for table in self.deferred.take() {
             if !self
@@ -176,7 +179,8 @@ impl Checker {
         }
     }
 
-    /// Takes a step, and replaces the stored findings of that step. Returns whether the step has compared all.
+    /// Runs a step, and replaces the stored findings of that step. Returns whether the step has
+    /// compared everything and its findings were stored.
     async fn take_and_store(&self, step: &Step, pass: &Pass, groups: &mut Groups) -> bool {
         let is_complete = self.take(step, pass, groups).await;
         let found = pass.progress.borrow().findings.clone().into_iter();
@@ -197,7 +201,8 @@ impl Checker {
         is_stored.await && is_complete
     }
 
-    /// Changes the stored outcome, and returns whether that has worked. Only this node writes it meanwhile.
+    /// Applies `change` to the stored results, and returns whether they were written. No other node
+    /// writes them while this one runs the checks.
     async fn store(&self, change: impl FnOnce(&mut Checked)) -> bool {
         let registry = &self.service.registry;
         let (version, old) = (registry.version(CHECKED), registry.checked());

@@ -1,4 +1,4 @@
-//! Changes of a global table that other regions have to agree to.
+//! Changes to a global table that other regions have to agree to.
 //!
 //! `UpdateTable` with `ReplicaUpdates` only records its change, and the table's home group carries it out.
 
@@ -20,7 +20,8 @@ use ringleader_table::partition::Schema;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long a request waits for its changes, so that those of a small table are done before the next request.
+/// How long a request waits for its changes to complete, so that the changes to a small table are
+/// done before the client's next request.
 const SMALL_CHANGE_MAX: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -29,7 +30,7 @@ fn view_of(table: &TableDetails) -> Option<&View> {
     table.options.replication.as_ref().map(|it| &it.view)
 }
 
-/// The regions of the other replicas that stay.
+/// Returns the regions of the table's other replicas, except those that are being removed.
 fn staying(table: &TableDetails) -> impl Iterator<Item = &String> {
     view_of(table).into_iter().flat_map(View::staying).map(|it| &it.1.region)
 }
@@ -60,7 +61,7 @@ impl Global {
             }
             changes.push((region, Petition { is_final: true, ..petition }, consent));
         }
-        // Otherwise the table could stop being global in between.
+        // Add replicas before removing any. Otherwise the table could stop being global in between.
         changes.sort_by_key(|it| it.1.purpose != Purpose::Create);
         for (at, (region, petition, consent)) in changes.into_iter().enumerate() {
             let purpose = petition.purpose;
@@ -71,7 +72,8 @@ impl Global {
                 self.petition(region, petition).await.map_err(failed)?;
             }
             if let (Purpose::Delete(member), Some(view)) = (purpose, view_of(&table)) {
-                // The other region may have begun to leave.
+                // If the other region has consented, it may already have begun to leave, so the
+                // outcome of a failure is unknown.
                 let dismissing = self
                     .remove(
                         &Replica { table: name.clone(), id: view.own },
@@ -84,7 +86,8 @@ impl Global {
             } else {
                 let (here, member) =
                     (self.service.place.region.clone(), (self.new_member(), region.clone()));
-                // The table may have stopped being global, and must not take its old id again.
+                // Propose a fresh id for the local replica. The table may have stopped being
+                // global, and must not reuse its old id.
                 let own = Replica { table: name.clone(), id: self.new_member() };
                 self.change(&own, Step::Invite { table: table.description().id, here, member })
                     .await
@@ -97,7 +100,8 @@ impl Global {
         Ok(encode_changed_table(&table, &self.service.place, unix_ms()))
     }
 
-    /// Waits a moment for the replicas to be active or gone. Fails if all updates are additions that were withdrawn.
+    /// Waits briefly until every replica is active or gone. Fails if all updates are additions and
+    /// all of them were withdrawn.
     async fn await_small_changes(&self, updates: &ReplicaUpdates) -> Result<(), ApiError> {
         let is_changing = |table: &TableDetails| {
             view_of(table).is_some_and(|it| it.peers().any(|it| it.1.state != State::Active))
@@ -127,7 +131,8 @@ impl Global {
         MemberId(self.service.random.next().max(1))
     }
 
-    /// Checks one update against the local table.
+    /// Validates one replica update against the local table, and returns what the update asks of
+    /// the other region.
     fn purpose(
         &self,
         table: &TableDetails,
@@ -157,7 +162,8 @@ impl Global {
         }
     }
 
-    /// Asks a region whether it can hold a replica, and can reach all others that the table will have.
+    /// Asks a region whether it can hold a replica, and whether it can reach all other regions that
+    /// the table will have.
     async fn check_addition(
         &self,
         table: &TableDetails,
@@ -187,7 +193,8 @@ impl Global {
         }
     }
 
-    /// Has all regions of a table authorize a change of its time to live, which deletes items in each.
+    /// Asks all regions of a table to authorize a change to its time to live, because the change
+    /// deletes items in each of them.
     pub(crate) async fn authorize_expiry(
         &self,
         name: &TableName,

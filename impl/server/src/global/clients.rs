@@ -1,4 +1,5 @@
-//! Requests of clients that affect another region: that region authorizes and audits them, or executes them.
+//! Client requests that affect another region. That region either authorizes and audits the
+//! request, or executes it.
 
 use super::history::is_of_earlier_release;
 use super::messages::{Request, Response};
@@ -16,18 +17,20 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// How long a request waits for a region that it can do without. A lost region must be removable.
+/// How long a request waits for a region whose answer is optional. The wait is limited so that a
+/// lost region can still be removed.
 pub(super) const SILENT_REGION_MAX: Duration = Duration::from_secs(2);
 
-/// How long a router goes by the regions that the nodes have named.
+/// How long a router caches the names of regions that it got from the nodes.
 const NAMES_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The layers above, which know about clients and policies.
+/// The interface to the higher layers, which handle clients and policies.
 pub(crate) trait Host {
-    /// Decides a petition by this region's policies, and audits it.
+    /// Authorizes another region's request against this region's policies, and audits it.
     fn judge<'a>(&'a self, petition: &'a Petition) -> LocalBoxFuture<'a, Result<(), ApiError>>;
 
-    /// Decides for a region that cannot be asked, by the policies of the user alone.
+    /// Authorizes a request on behalf of a region that cannot be asked, using only the user's
+    /// policies.
     fn judge_for(&self, region: &str, petition: &Petition) -> Result<(), ApiError>;
 
     /// Authenticates, authorizes and executes a request, and returns the body of its answer.
@@ -37,11 +40,11 @@ pub(crate) trait Host {
     fn record(&self, operation: &str, table: &TableName);
 }
 
-/// A client, as the region that has authenticated it describes it.
+/// A description of a client, made by the region that authenticated it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Asker {
     pub(crate) region: String,
-    /// The user and its policies, as JSON. The root has none.
+    /// The user and its policies, as JSON, or `None` for the root.
     pub(crate) user: Option<String>,
     pub(crate) access_key: Option<String>,
     pub(crate) address: IpAddr,
@@ -50,7 +53,8 @@ pub(crate) struct Asker {
     pub(crate) request_id: String,
 }
 
-/// What a client wants in another region. The order of variants is the wire form.
+/// The change that a client requests in another region. The order of variants is part of the wire
+/// format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Purpose {
     Create,
@@ -58,7 +62,7 @@ pub(crate) enum Purpose {
     UpdateTimeToLive,
 }
 
-/// A request for a region's consent.
+/// A request for another region's authorization of a change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Petition {
     pub(crate) asker: Asker,
@@ -78,14 +82,15 @@ pub(crate) struct Forwarded {
     pub(crate) is_secure: bool,
 }
 
-/// How a petition was allowed.
+/// How a request for another region's authorization was allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Consent {
-    /// By its region.
+    /// The other region allowed the request.
     Given,
-    /// By the user's policies alone, because one of the two regions runs an earlier release.
+    /// Only the user's policies were checked, because one of the two regions runs an earlier
+    /// release.
     NotKnown,
-    /// By the user's policies alone, because its region does not answer.
+    /// Only the user's policies were checked, because the other region does not answer.
     Silent,
 }
 
@@ -112,7 +117,8 @@ impl Global {
         }
     }
 
-    /// The names of the other regions. A server without the setting `regions` asks the nodes.
+    /// Returns the names of the other regions. A server without the setting `regions` gets them
+    /// from the nodes.
     pub(crate) async fn other_regions(&self) -> Result<BTreeSet<String>, ApiError> {
         if !self.links.regions.is_empty() {
             return Ok(self.links.regions.keys().cloned().collect());
@@ -136,7 +142,8 @@ impl Global {
         Ok(names)
     }
 
-    /// Has a region decide a petition. Only a new replica cannot do without its region's answer.
+    /// Asks a region to authorize a change. The region's answer is required only for creating a
+    /// replica. For other changes, the user's policies decide if the region does not answer.
     pub(super) async fn petition(
         &self,
         region: &str,
@@ -167,7 +174,9 @@ impl Global {
         }
     }
 
-    /// Answers a petition. A replica notes the consent to its removal, without which a policy would keep its table.
+    /// Answers another region's request for authorization. If the request is the final one to
+    /// remove this replica, records the consent. Without that record, a policy would make this
+    /// region keep its table.
     pub(super) async fn answer_petition(&self, petition: &Petition) -> Result<Response, ApiError> {
         let host = self.host()?;
         match host.judge(petition).await {
@@ -182,7 +191,7 @@ impl Global {
         Ok(answered(Ok(Vec::new())))
     }
 
-    /// Has another region execute a request, and returns the body of its answer.
+    /// Forwards a request to another region for execution, and returns the body of the response.
     pub(crate) async fn forward(
         &self,
         region: &str,

@@ -1,8 +1,9 @@
-//! Compares the items of a global table with those in another region, and mends them by the rule of
-//! [`ringleader_core::global::Version`].
+//! Compares the items of a global table with those in another region, and repairs differences
+//! according to [`ringleader_core::global::Version`].
 //!
-//! Pages of equal content cost one digest. A key that differs may just be on its way, so it counts only if neither
-//! side has changed while all regions have delivered their earlier writes.
+//! For pages with equal content, only one digest is exchanged. An item may differ only because a
+//! write is still in flight. A difference therefore counts only if it persists, with neither side
+//! changing, after all regions have delivered their earlier writes.
 
 use super::history::is_of_earlier_release;
 use super::messages::{Request, Response};
@@ -21,10 +22,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long a region waits for its earlier writes to arrive. The asking region waits a little longer.
+/// How long a region waits for its earlier writes to be delivered. The requesting region waits a
+/// little longer for the answer.
 const FLUSH_MAX: Duration = Duration::from_secs(4);
 
-/// So many differing keys share one wait for all regions.
+/// The number of differing keys that are collected before they are confirmed together, with a
+/// single wait for all regions.
 const SUSPECTS_MAX: usize = 2_048;
 
 /// One comparison of this region with another.
@@ -35,7 +38,8 @@ pub(crate) struct Pair<'g> {
     view: View,
     peer: MemberId,
     pub(crate) region: String,
-    /// Whether the other region has yet to compare its own tables, so that it may still be mending itself.
+    /// Whether the other region has yet to compare its own tables, and so may still be repairing
+    /// them.
     pub(crate) is_comparing: bool,
 }
 
@@ -54,8 +58,9 @@ impl Global {
         Ok(Reader::new(&self.service.router, table.description(), Side::Items))
     }
 
-    /// Returns a pair for each other region of a table, after the two have exchanged their marks. A region of an
-    /// earlier release cannot be compared, and only its name is returned.
+    /// Exchanges history marks with each other region of a table, and returns a `Pair` for each. A
+    /// region that runs an earlier release cannot be compared, so only its name is returned, in the
+    /// second list.
     pub(crate) async fn pairs(
         &self,
         table: &TableName,
@@ -102,7 +107,7 @@ impl Global {
         Ok(if is_equal { Response::Done } else { Response::Rows(rows, next) })
     }
 
-    /// Waits until every other region has the writes that this one has taken so far.
+    /// Waits until every other region has the writes that this region has accepted so far.
     pub(super) async fn flush(&self, replica: &Replica) -> Result<(), ApiError> {
         let (reader, deadline) = (self.reader(replica).await?, Instant::now() + FLUSH_MAX);
         let mut wanted = BTreeMap::<GroupId, u64>::new();
@@ -208,7 +213,8 @@ impl Pair<'_> {
             .collect())
     }
 
-    /// Returns and counts the keys whose difference no write on its way explains.
+    /// Returns the keys whose difference cannot be explained by a write in flight, and adds them to
+    /// `differences`.
     async fn confirm(
         &self,
         keys: Vec<Vec<u8>>,
@@ -227,7 +233,8 @@ impl Pair<'_> {
             .await?;
         }
         let mut second = self.differing(first.keys().cloned().collect()).await?;
-        // A stamp may have been deleted for its age, but a write leaves another.
+        // A missing stamp does not count as a change: it may have been deleted because of its age,
+        // whereas a write always leaves a new stamp.
         let is_same = |old: &Held, new: &Held| {
             old.row == new.row && new.version.stamp.is_none_or(|it| Some(it) == old.version.stamp)
         };
@@ -283,7 +290,8 @@ impl Pair<'_> {
         Ok(())
     }
 
-    /// Has this region send its recent writes to all others again. A lost write may have reached only one of them.
+    /// Makes this region resend its recent writes to all other regions, because a lost write may
+    /// have reached only one of them.
     pub(crate) async fn relay(&self) -> Result<(), ApiError> {
         let relay = Step::Relay(unix_ms(), self.own.id);
         self.global.survey(&self.own, Some(&relay), Consistency::Strong).await.map(drop)

@@ -1,4 +1,5 @@
-//! Makes the calls that [`ringleader_core::global::coordinator`] decides on, for the leader of a table's home group.
+//! Executes the calls that [`ringleader_core::global::coordinator`] requests. This runs on the
+//! leader of a table's home group.
 
 use super::history::{PAUSE, is_of_earlier_release};
 use super::jobs::{Job, Running};
@@ -22,17 +23,18 @@ use tokio::time::{Instant, sleep};
 /// How often views are exchanged while nothing changes.
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a change is looked for.
+/// How often the coordinator checks for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long an exchange waits for the table's partitions.
 const PARTITIONS_MAX: Duration = Duration::from_secs(1);
 
-/// What the calls of one turn share.
+/// The state that the calls of one turn share.
 struct Context<'j> {
     job: &'j Job,
     running: &'j Running,
-    /// The table when the turn began. A round keeps its replicas up to date.
+    /// The table's schema at the start of the turn. During a round, the list of replicas in `known`
+    /// is kept up to date.
     schema: Schema,
     known: Replication,
     /// The last answer to an exchange.
@@ -46,7 +48,7 @@ impl Context<'_> {
     }
 }
 
-/// The command for a removal below feature level 7.
+/// Returns the command that performs a removal below feature level 7.
 fn earlier_step(removal: Removal) -> Step {
     match removal {
         Removal::Dismiss(member) => Step::Advance(member, State::Leaving),
@@ -72,7 +74,7 @@ fn log_removal(it: &Context<'_>, removal: Removal) {
 }
 
 impl Global {
-    /// The table, as this node has applied it.
+    /// Returns the table's schema and replication state, as this node has applied them.
     fn local(&self, job: &Job) -> Result<(Schema, Replication), ApiError> {
         let schema = self.at_leader(job.group, |it| it.tables().global_schema(&job.replica));
         let both = schema
@@ -80,7 +82,8 @@ impl Global {
         both.ok_or_else(|| unavailable("the leader has changed, or the table is no longer global"))
     }
 
-    /// Takes in what another region knows, unless it is nothing new.
+    /// Merges another region's replication state into the local one. Proposes nothing if the merge
+    /// would change nothing.
     pub(super) async fn merge(
         &self,
         replica: &Replica,
@@ -143,7 +146,8 @@ impl Global {
         Ok(())
     }
 
-    /// `time` is that of a round.
+    /// Creates the turn for a job. `time` is the time to seal if the turn is a round, and `None`
+    /// otherwise.
     fn begin(&self, job: &Job, time: Option<u64>, schema: &Schema, known: &Replication) -> Turn {
         let Duty::Exchange(peer) = job.kind else {
             let reconciliation =
@@ -256,13 +260,15 @@ impl Global {
         Ok(Reply::Done)
     }
 
-    /// Applies a step in all groups of this region, and returns how far they are.
+    /// Applies a step, if one is given, in all of the table's groups in this region, and returns
+    /// their combined progress.
     async fn progress(&self, own: &Replica, step: Option<Step>) -> Result<Reply, ApiError> {
         let surveying = Box::pin(self.survey(own, step.as_ref(), Consistency::Strong));
         Ok(Reply::Progress(surveying.await?.0))
     }
 
-    /// Tells the operator of a region that answers without its replica, and returns the same as an error.
+    /// Posts a notice for the operator that a region is reachable but has lost its replica, and
+    /// returns the same message as an error.
     async fn report_doubt(&self, it: &Context<'_>, doubt: Doubt) -> ApiError {
         let Duty::Exchange(peer) = it.job.kind else { return not_understood() };
         let (table, region) = (&it.job.replica.table, it.region(peer));
@@ -285,7 +291,8 @@ impl Global {
         unavailable(message)
     }
 
-    /// Waits until a round is due. Returns its time, if there are stamps to delete.
+    /// Waits until a round is due. Returns the time that the round should seal, or `None` if there
+    /// are no stamps to delete.
     async fn await_round(&self, job: &Job) -> Result<Option<u64>, ApiError> {
         let (begun_ms, shift) = (unix_ms(), self.local(job)?.1.shift());
         let mut due = Instant::now() + self.retention;
@@ -294,7 +301,8 @@ impl Global {
                 other.replica == job.replica && matches!(other.kind, Duty::Exchange(_));
             is_exchange && running.error.borrow().is_some()
         };
-        // A seal raises the stamps of expiries above those of writes that are on their way, so it waits for those.
+        // A seal raises the stamps of later expiries above those of writes that are still in
+        // flight. To let those writes arrive first, restart the wait while an exchange is failing.
         while Instant::now() < due {
             if self.with_share(job, |it| it.replication.map(|_| ())).is_none() {
                 return Ok(None);
@@ -305,7 +313,7 @@ impl Global {
             }
         }
         let (_, has_stamps) = self.survey(&job.replica, None, Consistency::Eventual).await?;
-        // The clock may have been wrong when the wait began.
+        // Cap the time, because the clock may have been wrong when the wait began.
         Ok(has_stamps
             .then(|| begun_ms.min(expiry_ms()).saturating_mul(1_000).saturating_add(shift)))
     }

@@ -10,7 +10,7 @@ use ringleader_core::host::GroupId;
 use ringleader_table::global::{Answer, Found, Operation, Read, Replica, Status, Step};
 use ringleader_table::request;
 
-/// Groups that a survey asks at once.
+/// The maximum number of groups that a survey queries at once.
 const FAN_OUT_MAX: usize = 32;
 
 pub(super) fn command(replica: &Replica, step: Step) -> request::Operation {
@@ -52,7 +52,8 @@ impl Global {
         }
     }
 
-    /// The status of a group after a step.
+    /// Applies a step, if one is given and needed, in one group, and returns the group's status
+    /// afterward.
     async fn visit(
         &self,
         group: GroupId,
@@ -74,8 +75,9 @@ impl Global {
         self.status(group, replica, consistency).await
     }
 
-    /// Visits the home group and all its descendants. Returns their progress, and whether any wants a round. A group
-    /// that is born after its parent was visited inherits the step and the progress.
+    /// Visits the home group and all its descendants. Returns their combined progress, and whether
+    /// any of them needs a round. A group that is created after its parent was visited inherits the
+    /// step and the progress from that parent.
     pub(super) async fn survey(
         &self,
         replica: &Replica,

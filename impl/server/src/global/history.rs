@@ -1,8 +1,9 @@
-//! Notices a region that has gone back or was replaced, by the rules of [`ringleader_core::history`], and stamps that
-//! a wrong clock has put ahead.
+//! Detects a region that was rolled back or replaced, by the rules of [`ringleader_core::history`].
+//! Also detects stamps that a wrong clock has put in the future.
 //!
-//! A table's home group remembers the cluster of each other replica. Two regions present those marks to each other
-//! when they meet, before either deletes stamps, and before one believes that the other has removed its replica.
+//! For each other replica, a table's home group remembers the id of that replica's cluster and a
+//! *mark* of that cluster's history. Two regions show each other these marks on first contact,
+//! before either deletes stamps, and before one accepts that the other has removed its replica.
 
 use super::groups::command;
 use super::jobs::Job;
@@ -30,12 +31,15 @@ const BELOW_LEVEL: &str = "it has not reached feature level 6";
 /// A replica, and the name of its region.
 type Peer<'r> = (MemberId, &'r str);
 
-/// Whether an error says that a region cannot take part yet. A node of an earlier release cannot read the request.
+/// Returns whether an error means that the other region does not support the request yet. Either it
+/// is below the feature level, or it runs an earlier release that cannot decode the request.
 pub(super) fn is_of_earlier_release(error: &ApiError) -> bool {
     [BELOW_LEVEL, "a message cannot be read"].iter().any(|it| error.message().contains(it))
 }
 
-/// No stamp is later than this, unless a clock has been wrong. Regions whose clocks differ more do not talk.
+/// Returns the latest plausible stamp, in microseconds. A later stamp means that a clock has been
+/// wrong, because regions whose clocks differ by more than `SKEW_MS_MAX` refuse each other's
+/// messages.
 fn latest_sound_us(shift: u64) -> u64 {
     (unix_ms() + SKEW_MS_MAX + AHEAD_MAX_MS).saturating_mul(1_000).saturating_add(shift)
 }
@@ -49,7 +53,8 @@ impl Global {
         self.service.registry.may_have_gone_back()
     }
 
-    /// Has the control plane judge what another region remembers of this cluster, and returns the present state.
+    /// Has the control plane compare this cluster's history with the mark that another region
+    /// remembers. Returns this cluster's id and current mark.
     async fn judge(&self, known: Option<Acquaintance>) -> Result<Acquaintance, ApiError> {
         let cluster =
             self.service.node.cluster().identity().cluster.ok_or_else(not_understood)?.folded();
@@ -92,7 +97,8 @@ impl Global {
         })
     }
 
-    /// Exchanges marks with a peer. If either cluster has gone back, its new era has begun when this returns.
+    /// Exchanges history marks with a peer. If either cluster was rolled back, it has begun a new
+    /// era by the time this returns.
     pub(super) async fn vouch(
         &self,
         own: &Replica,
@@ -137,7 +143,8 @@ impl Global {
         Ok(())
     }
 
-    /// Returns the shift with which new stamps pass those of a group, if a wrong clock has put those ahead.
+    /// If a wrong clock has put a group's stamps in the future, returns the offset to add to new
+    /// stamps so that they are later than the existing ones.
     pub(super) fn needed_shift(&self, share: &Share<'_>) -> Option<u64> {
         let is_ahead = share.latest > latest_sound_us(share.replication?.shift());
         (is_ahead && may_redate(&self.service.node))
@@ -148,7 +155,8 @@ impl Global {
         let Some(view) = self.with_share(job, |it| Some(it.replication?.view.clone())) else {
             return Ok(());
         };
-        // An answer shows that the region agrees about the time, and that it knows the setting.
+        // An answer shows that the other region agrees about the time, and that its release
+        // supports the shift.
         for (peer, member) in view.peers() {
             self.vouch(&job.replica, (peer, &member.region)).await?;
         }

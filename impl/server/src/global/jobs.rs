@@ -1,4 +1,5 @@
-//! A leader's work. The state of a group says which jobs it needs, and each runs until it has nothing left to do.
+//! Runs the replication jobs of a group's leader. The group's state determines which jobs it needs,
+//! and each job runs until it has nothing left to do.
 
 use super::Global;
 use super::groups::command;
@@ -27,23 +28,26 @@ pub(super) struct Job {
     pub(super) kind: Duty,
 }
 
-/// What a job keeps in memory, across its failures.
+/// The in-memory state of a running job, which survives the job's retries.
 pub(super) struct Running {
-    /// The group has applied another entry.
+    /// Notified when the group has applied another entry.
     pub(super) woken: Notify,
-    /// The peer has the log below this position, although the group may not have noted that yet.
+    /// The position up to which the peer has received the log, exclusive. The group may not have
+    /// recorded this position yet.
     pub(super) delivered: Cell<u64>,
-    /// When the oldest record was logged that the peer lacks, in milliseconds since 1970.
+    /// The time at which the oldest record that the peer lacks was logged, in milliseconds
+    /// since 1970.
     pub(super) oldest_ms: Cell<Option<u64>>,
-    /// Its latest error, until it next succeeds.
+    /// The job's latest error, which is cleared by its next success.
     pub(super) error: RefCell<Option<String>>,
-    /// When it began or last succeeded.
+    /// When the job last succeeded, or when it began if it has not succeeded yet.
     pub(super) succeeded: Cell<Instant>,
-    /// When it began.
+    /// When the job began.
     pub(super) begun: Instant,
-    /// What an exchange remembers of its peer.
+    /// The state that an exchange job keeps about its peer.
     pub(super) contact: RefCell<Contact>,
-    /// Present while the peer's region answers without the replica.
+    /// The notice for the operator, which is posted while the peer's region answers but lacks the
+    /// replica.
     pub(super) notice: RefCell<Option<Notice>>,
 }
 
@@ -69,7 +73,7 @@ impl Global {
         self.backlog_bytes.min(self.service.backlog_room())
     }
 
-    /// What `look` finds in a group that this node leads.
+    /// Calls `look` on the state of a group. Returns `None` if this node does not lead the group.
     pub(super) fn at_leader<T>(
         &self,
         group: GroupId,
@@ -80,7 +84,8 @@ impl Global {
             .then(|| node.reader(group).read_eventual(look))??
     }
 
-    /// The same for the share that a job works on.
+    /// Calls `look` on the group's share of the job's table. Returns `None` if this node does not
+    /// lead the group, or the group has no such share.
     pub(super) fn with_share<T>(
         &self,
         job: &Job,
@@ -89,7 +94,8 @@ impl Global {
         self.at_leader(job.group, |state| look(state.tables().global_share(&job.replica)?))
     }
 
-    /// Returns the jobs that a group needs, whether or not they run, if this node leads it.
+    /// Returns the jobs that a group needs, whether or not they are running. The result is empty
+    /// unless this node leads the group.
     pub(super) fn needed_jobs(&self, group: GroupId) -> Vec<Job> {
         let jobs_of = |share: Share<'_>| {
             let replica = Replica { table: share.table.clone(), id: share.outbox.own };
@@ -157,7 +163,8 @@ impl Global {
             pause = if is_first { RETRY_MIN } else { RETRY_MAX.min(2 * pause) };
             sleep(pause).await;
             if matches!(job.kind, Duty::SendLog(_)) {
-                // The disk may have filled up, although the group has applied nothing since.
+                // Check again which jobs are needed. The disk may have filled up, even if the group
+                // has applied nothing new.
                 self.wake(job.group);
             }
         }

@@ -30,29 +30,33 @@ use tokio_rustls::rustls::pki_types::ServerName;
 pub(crate) const ROUTE: &str = "/ringleader/replication";
 pub(crate) const SIGNATURE: &str = "x-ringleader-signature";
 
-/// Marks a refusal whose body a node has written. Any other body may come from a proxy, and repeat secrets.
+/// The header that marks a refusal as written by a node. The body of any other error response is
+/// not shown, because it may come from a proxy and repeat secrets.
 pub(crate) const REFUSAL: &str = "x-ringleader-refusal";
 
-/// Batches of records in memory for one region. The other connections stay free for views and rounds.
+/// The maximum number of batches of records in memory for one region. The remaining connections
+/// stay free for exchanges of views and for rounds.
 const BATCHES_MAX: usize = 20;
 
 const FORWARDED_MAX: usize = 2;
 
-/// How long a region tries to reach another for a third, which waits for [`ANSWER_TIMEOUT`].
+/// How long a region tries to reach another region on behalf of a third, which itself waits for
+/// [`ANSWER_TIMEOUT`].
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The limit for the TCP connection, and again for the TLS handshake.
+/// The timeout for establishing the TCP connection, and separately for the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longer than the other region waits for a leader.
+/// How long to wait for an answer. This is longer than the other region waits for a leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A long request gets more time, as on a link of this speed.
+/// The assumed speed of a link, which determines the extra time that a long request gets.
 const BYTES_PER_MS: u64 = 50;
 
 pub(super) struct Links {
     pub(super) regions: BTreeMap<String, Region>,
-    /// The first signs, and all are accepted.
+    /// The keys from `replication_secret_file`. The first one signs requests, and all of them are
+    /// accepted.
     pub(super) keys: RefCell<Vec<hmac::Key>>,
     tls: RefCell<Option<TlsConnector>>,
     pub(super) delay: Duration,
@@ -67,7 +71,7 @@ pub(super) struct Region {
     pub(super) batches: Semaphore,
     connections: Semaphore,
     idle: RefCell<Vec<Connection>>,
-    /// Counts new connections, so that they go to each address in turn.
+    /// The number of connections opened so far, which is used to try the addresses round-robin.
     turn: Cell<usize>,
 }
 
@@ -140,8 +144,8 @@ impl Links {
         links.load_keys(config).map(|()| links)
     }
 
-    /// Reads the secrets and the authority. Idle connections end, so that a wrong authority shows now, and not at some
-    /// later reconnect.
+    /// Loads the secrets and the certificate authority. Closes the idle connections, so that a
+    /// wrong authority causes an error now instead of at some later reconnect.
     fn load_keys(&self, config: &Config) -> Result<(), String> {
         let tls = config.replication_authority.as_deref().map(tls::client).transpose();
         let (tls, secrets) = (tls.map_err(|it| it.to_string())?, config.replication_secrets()?);
@@ -164,7 +168,7 @@ impl Links {
         Connection::over(url, stream.map_err(tls::explain)?).await
     }
 
-    /// An idle connection, or a new one to the next address that takes one.
+    /// Returns an idle connection, or opens a new one to the next address that accepts it.
     async fn connect(&self, region: &Region) -> Result<Connection, ApiError> {
         region.idle.borrow_mut().retain(|it| !it.sender.is_closed());
         if let Some(connection) = region.idle.borrow_mut().pop() {
@@ -192,7 +196,7 @@ impl Links {
             .unwrap_or_else(|_| Err("no answer".into()));
         let answer = answer.map_err(|it| unavailable(format!("{}: {it}", connection.url)));
         if matches!(answer, Err(_) | Ok(Response::Unavailable(_))) {
-            // That node may be cut off from its region.
+            // The node may be cut off from its own region, so drop all idle connections to it.
             region.idle.borrow_mut().retain(|it| it.url != connection.url);
         } else {
             region.idle.borrow_mut().push(connection);
@@ -207,7 +211,8 @@ impl Links {
     }
 }
 
-/// Lets routers, and nodes without `regions`, use this node's links. An empty answer says that it has none.
+/// Lets routers, and nodes without the setting `regions`, send requests over this node's links. An
+/// empty answer means that this node has no link to the region.
 pub(super) fn serve(global: &Rc<Global>) {
     let own = Rc::downgrade(global);
     global.service.node.serve(PeerService::RegionCall.into(), move |_, body| {
@@ -286,7 +291,8 @@ impl Global {
         let body = Bytes::from(messages::encode(&(region, Request::MayDelete(table.clone())))?);
         let sending = async {
             match self.links.regions.get(region) {
-                // Without the artificial delay, because the asking region allows for one round trip only.
+                // Skip the artificial delay, because the requesting region's timeout allows for
+                // only one round trip.
                 Some(region) => self.links.send(region, body).await,
                 None => self.send_through_node(body).await,
             }

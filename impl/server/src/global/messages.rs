@@ -1,5 +1,5 @@
-//! What regions say to each other. The order of variants is the wire form, so new ones are added at the end.
-//! Every request may be repeated or arrive late.
+//! The messages between regions. The order of variants is part of the wire format, so add new
+//! variants at the end. Any request may be duplicated or delayed.
 
 use super::{Forwarded, Petition};
 use ringleader_api::{ApiError, ErrorKind};
@@ -19,52 +19,60 @@ pub(super) const BYTES_MAX: usize = 4 << 20;
 /// A request, with the name of the region that it is meant for.
 pub(super) type Addressed = (String, Request);
 
-/// A replica in a request is the receiver's.
+/// A request to another region. A `Replica` in a request identifies the receiver's replica.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Whether the region could create a replica of this table, whose other replicas are in these regions.
+    /// Asks whether the receiver could create a replica of this table, whose other replicas are in
+    /// the given regions.
     MayCreate(Box<Schema>, Vec<String>),
-    /// Whether it could delete its replica.
+    /// Asks whether the receiver could delete its replica.
     MayDelete(TableName),
-    /// Merges views and settings. A sponsor adds the schema, and the receiver then creates the table.
+    /// Merges the sender's view and settings with the receiver's. The region that invites a new
+    /// replica adds the schema, from which the receiver creates the table.
     Exchange(Replica, Box<Replication>, Option<Box<Schema>>),
     /// Applies the sender's records.
     Deliver(Replica, MemberId, Vec<Record>),
     /// Seals a time in all groups, and asks for their progress.
     Survey(Replica, u64),
-    /// Exchanges what the two clusters remember of each other. It names the sender, and has what the sender remembers.
-    /// This and the following requests need feature level 6.
+    /// Exchanges the history marks that the two clusters remember of each other. Holds the sender's
+    /// id, and the mark that the sender remembers of the receiver. This request and the following
+    /// ones need feature level 6.
     Vouch(Replica, MemberId, Option<Acquaintance>),
-    /// Asks for the first rows from a key on, unless those before the second key have this digest.
+    /// Asks for a page of rows starting at the first key. The answer is `Done` instead if the rows
+    /// from there to the second key have the given digest.
     Rows(Replica, Vec<u8>, Option<Vec<u8>>, u64),
-    /// Asks what the region holds for the first of these keys.
+    /// Asks for the receiver's items for the first few of these keys.
     Held(Replica, Vec<Vec<u8>>, Extra),
-    /// Is answered once all other regions have the writes that this one has taken so far.
+    /// Asks the receiver to answer once all other regions have the writes that it has accepted so
+    /// far.
     Flush(Replica),
-    /// Whether the region can open a connection to any of these. Without any, it only shows that the region knows the
-    /// request. This and the following requests are new with feature level 7.
+    /// Asks whether the receiver can open a connection to any of these regions. With an empty list,
+    /// it only tests whether the receiver supports this request. This request and the following
+    /// ones need feature level 7.
     Reach(TableName, Vec<String>),
-    /// Whether all its nodes encrypt their files. From then on, they have to.
+    /// Asks whether all of the receiver's nodes encrypt their files. If so, they are required to
+    /// from then on.
     Encrypt,
-    /// Whether its policies allow what a client of the sender asks for.
+    /// Asks whether the receiver's policies allow a change that a client of the sender has
+    /// requested.
     Judge(Box<Petition>),
-    /// Executes the request of a client. It is sent once.
+    /// Executes a client's request. The sender never retries this request.
     Forward(Box<Forwarded>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Response {
     Done,
-    /// The request fails, and would fail again.
+    /// The request has failed, and would fail again.
     Refused(String),
-    /// It may succeed later.
+    /// The request has failed, but may succeed later.
     Unavailable(String),
     /// The leader of the home group has no such replica.
     Gone,
     Exchanged(Box<Replication>),
     Surveyed(Progress),
     Vouched(Vouched),
-    /// Rows, and the key at which they go on.
+    /// A page of rows, and the key at which the next page starts.
     Rows(Vec<Row>, Option<Vec<u8>>),
     Held(Vec<Held>),
     /// The result of [`Request::Judge`] or [`Request::Forward`]: a body, or an error for the client.
@@ -73,12 +81,13 @@ pub(super) enum Response {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Vouched {
-    /// The answering cluster, at present.
+    /// The id and the current history mark of the answering cluster.
     pub(super) own: Acquaintance,
-    /// What it remembers of the asking one.
+    /// The id and the history mark that the answering cluster remembers of the requesting one.
     pub(super) of_sender: Option<Acquaintance>,
     pub(super) has_replica: bool,
-    /// Whether it still has to compare its tables after a rollback or a cold start.
+    /// Whether the answering cluster still has to compare its tables after a rollback or a cold
+    /// start.
     pub(super) is_comparing: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Answering another region. Any node can.
+//! Answers the requests of other regions. Any node can do this.
 
 use super::groups::command;
 use super::messages::{self, Addressed, Request, Response};
@@ -29,7 +29,7 @@ fn denied(cause: &str) -> ApiError {
 }
 
 impl Global {
-    /// Checks the header of a message.
+    /// Verifies the signature header of a request. Also fails if this region is cut off.
     pub(crate) fn admit(&self, header: Option<&HeaderValue>) -> Result<Signature, ApiError> {
         let signature = Signature::verify(
             &self.links.keys.borrow(),
@@ -126,7 +126,8 @@ impl Global {
         }
     }
 
-    /// Refuses the items of a table that another region has encrypted, unless this one encrypts them too.
+    /// Refuses to accept the items of a table that another region encrypts, unless this region
+    /// encrypts them too.
     async fn check_encrypted(&self, name: &TableName) -> Result<(), ApiError> {
         let cached = || self.service.router.cached_schema(name).map(|it| it.options.clone());
         let options = self.service.table_here(name).map(|it| it.options).or_else(cached);
@@ -220,7 +221,7 @@ impl Global {
         }
     }
 
-    /// Returns the records that have to be routed again.
+    /// Applies records in one group, and returns those that have to be routed again.
     async fn apply_in(
         &self,
         replica: &Replica,

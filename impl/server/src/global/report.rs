@@ -1,4 +1,5 @@
-//! What this region owes each other one. A node knows that for the groups that it leads.
+//! Reports the replication backlog from this region to each other region. Each node reports on the
+//! groups that it leads.
 
 use super::Global;
 use super::jobs::Job;
@@ -18,7 +19,8 @@ use std::time::Duration;
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Replication is failing once a job has had no success for this long, or a write has not arrived for that long.
+/// Replication counts as failing once a job has not succeeded for this long, or a write has not
+/// arrived after `LAG_MAX_MS`.
 const FAILING_AFTER: Duration = Duration::from_secs(15);
 const LAG_MAX_MS: u64 = 300_000;
 
@@ -26,21 +28,22 @@ const LAG_MAX_MS: u64 = 300_000;
 #[serde(default)]
 pub(super) struct Lag {
     endpoints: BTreeSet<String>,
-    /// The tables that have a replica there.
+    /// The tables that have a replica in the region.
     tables: BTreeSet<String>,
     /// The age of the oldest write that the region lacks.
     #[serde(rename = "lag_ms")]
     age_ms: u64,
     backlog_bytes: u64,
-    /// The groups that are copying or resending items.
+    /// The number of groups that are copying or resending items.
     seeding: u64,
     error: Option<String>,
 }
 
-/// By region.
+/// The replication lag of each other region, by name.
 pub(super) type Lags = BTreeMap<String, Lag>;
 
-/// A request that is not empty makes the node read the control plane first.
+/// Serves this node's lags to the other servers. If the request is not empty, the node first
+/// refreshes its view of the control plane.
 pub(super) fn serve(global: &Rc<Global>) {
     global.service.notices.watch(Condition::ReplicationFailing, global, Global::problem);
     let own = Rc::downgrade(global);
@@ -57,7 +60,7 @@ pub(super) fn serve(global: &Rc<Global>) {
 }
 
 impl Global {
-    /// Describes the first region that does not get the writes of a group which this node leads.
+    /// Describes the first region that is not receiving the writes of a group that this node leads.
     fn problem(&self) -> Option<String> {
         self.jobs.borrow().iter().find_map(|(job, running)| {
             let (Duty::SendLog(peer) | Duty::SendPasses(peer) | Duty::Exchange(peer)) = job.kind
@@ -87,7 +90,8 @@ impl Global {
             lags.entry(name.clone()).or_default().endpoints.extend(region.urls.iter().cloned());
         }
         let jobs = self.jobs.borrow();
-        // A job may not have started yet, and none starts during a dispute about the time. Its writes are owed all the same.
+        // Include needed jobs that are not running, because their writes are outstanding too. A job
+        // may not have started yet, and none starts while the nodes disagree about the time.
         let needed = self.service.node.groups().into_iter().flat_map(|it| self.needed_jobs(it));
         for job in &needed.chain(jobs.keys().cloned()).collect::<BTreeSet<_>>() {
             let (Duty::SendLog(peer) | Duty::SendPasses(peer) | Duty::Exchange(peer)) = job.kind
@@ -117,7 +121,7 @@ impl Global {
         lags
     }
 
-    /// `None` for each node that does not answer.
+    /// Asks every node for its lags. The result has `None` for each node that does not answer.
     pub(super) async fn ask_nodes(&self, refreshes: bool) -> Vec<Option<Lags>> {
         let ask = async |id| {
             let call = self.service.node.call(
@@ -132,7 +136,7 @@ impl Global {
         join_all(nodes.map(|it| ask(it.id))).await
     }
 
-    /// The sums over all nodes.
+    /// Returns the replication report, with the lags combined over all nodes.
     pub(crate) async fn report(&self) -> Value {
         let (answers, mut sums) = (self.ask_nodes(false).await, Lags::new());
         let silent_nodes = answers.iter().filter(|it| it.is_none()).count();
@@ -149,7 +153,8 @@ impl Global {
         json!({ "version": 1, "region": region, "cut": cut, "evacuated": evacuated, "silent_nodes": silent_nodes, "regions": sums })
     }
 
-    /// This node's share, in Prometheus's text format.
+    /// Returns the replication metrics of the groups that this node leads, in Prometheus's text
+    /// format.
     pub(crate) fn metrics(&self) -> String {
         let lags = self.lags();
         let gauge = |name: &str, help: &str, value: fn(&Lag) -> String| {

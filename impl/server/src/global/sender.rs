@@ -1,5 +1,7 @@
-//! Sending a group's records to one region. One batch of the log is on its way at a time, with all that has gathered
-//! since the last, so the other region applies a group's writes in their order. Passes travel beside it.
+//! Sends a group's records to one region. Only one batch of the log is in flight at a time, so the
+//! other region applies the group's writes in order. Each batch holds the records that have
+//! accumulated since the previous one. *Passes*, which copy or resend the group's items, are sent
+//! concurrently with the log.
 
 use super::jobs::{Job, Running, done};
 use super::messages::{Request, Response};
@@ -14,10 +16,10 @@ use ringleader_table::request;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How often a busy group notes in its log what a region has.
+/// How often a busy group records in its own log how far a region has received its records.
 const RECEIPT_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The least time between two batches. Each costs the other region a log entry.
+/// The minimum time between two batches. Each batch costs the other region a log entry.
 const BATCH_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Global {
@@ -25,7 +27,7 @@ impl Global {
         self.with_share(job, |it| Some(it.replication?.view.members.get(&peer)?.region.clone()))
     }
 
-    /// Reads one batch and delivers it. `None` if there is none.
+    /// Reads one batch, delivers it, and returns its receipt. Returns `None` if there is no batch.
     async fn deliver(
         &self,
         job: &Job,
@@ -63,7 +65,8 @@ impl Global {
         Ok(Some(receipt))
     }
 
-    /// Sends for one interval, and has the group note how far it got.
+    /// Sends log records for one `RECEIPT_INTERVAL`, and then has the group record how far they
+    /// were delivered.
     pub(super) async fn send_log(
         &self,
         job: &Job,
@@ -91,7 +94,8 @@ impl Global {
             sleep_until(begun + BATCH_INTERVAL).await;
         }
         if lacking().is_some_and(|it| it.start < running.delivered.get()) {
-            // Sending does not wait for this. If it fails, the next interval repeats it.
+            // Record the progress in the background, so that sending does not wait. If this fails,
+            // the next interval repeats it.
             let noting =
                 self.propose(job, Step::Acknowledge(peer, Receipt::Log(running.delivered.get())));
             spawn(async { drop(noting.await) });
@@ -105,7 +109,8 @@ impl Global {
         running: &Running,
         peer: MemberId,
     ) -> Result<(), ApiError> {
-        // What a pass sends is at least as old as its job.
+        // The items that a pass sends are at least as old as its job, so count the lag from the
+        // job's start.
         running.oldest_ms.update(|it| it.or(Some(crate::clock::unix_ms())));
         let receipt =
             self.deliver(job, running, peer, Read::Pass(job.replica.clone(), peer)).await?;

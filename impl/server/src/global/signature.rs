@@ -1,4 +1,5 @@
-//! Both ends of a message prove that they have `replication_secret_file`.
+//! Authenticates the messages between regions. Both sides prove that they know the secret in
+//! `replication_secret_file`.
 //!
 //! ```text
 //! header of a request = base64(time (8), nonce (16), sha256(body), hmac("request", all that))
@@ -11,7 +12,8 @@ use base64::prelude::BASE64_STANDARD;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 
-/// A region whose clock is further off would win or lose every conflict. This also bounds replays.
+/// The maximum difference between the clocks of two regions. A region whose clock is further off
+/// would win or lose every conflict. The limit also bounds how long a request can be replayed.
 pub(super) const SKEW_MS_MAX: u64 = 15 * 60_000;
 
 pub(super) type BodyHash = [u8; 32];
@@ -68,7 +70,8 @@ impl Signature {
         content
     }
 
-    /// The content of the answer to this very request.
+    /// Verifies that `body` is the signed answer to this particular request, and returns its
+    /// content.
     pub(super) fn verify_answer<'b>(&self, body: &'b [u8]) -> Option<&'b [u8]> {
         let (content, tag) = body.split_last_chunk::<32>()?;
         hmac::verify(&self.key, &[b"answer", &self.signed[..], content].concat(), tag)

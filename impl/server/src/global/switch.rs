@@ -1,4 +1,5 @@
-//! Cutting a region off and evacuating it. Each is a value of the region's control plane, so it outlasts restarts.
+//! The switches that cut a region off and evacuate it. Each is stored in the region's control
+//! plane, so it survives restarts.
 
 use super::{Global, unavailable};
 use crate::control::PutError;
@@ -13,26 +14,28 @@ const EVACUATED: &str = "region/evacuated";
 /// often, do so every two seconds.
 pub(crate) const SWITCH_DELAY_MAX: Duration = Duration::from_millis(2_500);
 
-/// How long a server that is out of touch holds its clients back. It then serves them, as it must if the control plane is down.
+/// How long a server that has lost contact with the control plane makes its clients wait. After
+/// that it serves them, as it must if the control plane is down.
 const HOLD_MAX: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The wait of a server that may have missed a switch.
+/// A period in which a server makes its clients wait, because it may have missed a switch.
 #[derive(Clone, Copy)]
 pub(super) struct Hold {
-    /// The last update of the registry before the wait. Each time out of touch has one wait.
+    /// The time of the registry's last update before the wait. It identifies the loss of contact,
+    /// so that each one causes only one wait.
     after: Option<Instant>,
     until: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Switch {
-    /// Stop all replication to and from the region. It goes on serving clients.
+    /// Stop all replication to and from the region. The region continues to serve clients.
     Cut,
-    /// Answer clients with 503. Replication goes on.
+    /// Answer clients with status 503. Replication continues.
     Evacuate,
-    /// Undo both.
+    /// Undo both a cut and an evacuation.
     Restore,
 }
 
@@ -45,8 +48,8 @@ impl Global {
         self.service.registry.version(EVACUATED) > 0
     }
 
-    /// Whether clients have to wait, because this server has started or was paused, and so may have missed an evacuation.
-    /// The first call that finds this begins the wait.
+    /// Returns whether clients have to wait because this server may have missed an evacuation, for
+    /// example after a start or a pause. The first call that detects this starts the wait.
     pub(crate) fn holds_clients(&self) -> bool {
         if self.links.regions.is_empty() {
             return false;
@@ -79,7 +82,8 @@ impl Global {
         }
     }
 
-    /// When this returns, the nodes that answer have made the switch. Routers follow within two seconds.
+    /// Sets or clears a switch. By the time this returns, every reachable node has applied the
+    /// change. Routers follow within two seconds.
     pub(crate) async fn switch(&self, switch: Switch) -> Result<(), PutError> {
         let registry = &self.service.registry;
         registry.refresh().await.then_some(()).ok_or(PutError::Unavailable)?;

@@ -1,4 +1,4 @@
-//! The one problem of the clocks, whatever its cause.
+//! Combines all causes of clock trouble into a single reported problem.
 
 use super::report::Severity;
 use super::survey::Survey;
@@ -12,8 +12,9 @@ const CAUSES: [(Condition, &str); 3] = [
 ];
 
 impl Survey {
-    /// Describes what is wrong with the time, and names the nodes whose clocks differ from it. The description is `None` unless
-    /// `kind` is that of the most severe cause.
+    /// Describes the trouble with the clocks, and names the nodes whose clocks differ from the
+    /// cluster's time. The description is `None` unless `kind` is the kind of the most severe
+    /// cause, so that the problem is reported only once.
     pub(super) fn clock_problem(
         &self,
         kind: &'static str,

@@ -30,13 +30,14 @@ fn voter(node: NodeId, is_log: bool) -> MemberHealth {
     MemberHealth { node, is_log, is_changing: false, works: true }
 }
 
-/// A group that should have the members which it has.
+/// Returns the health of a group, assuming that its current members are the ones that it should
+/// have.
 fn group(id: GroupId, leader: Option<NodeId>, members: Vec<MemberHealth>) -> GroupHealth {
     let logs = members.iter().filter(|it| it.is_log).count();
     GroupHealth { id, leader, storage: (members.len() - logs).max(1), logs, members }
 }
 
-/// A group as its local replica sees it, if that is a voter.
+/// Returns the health of a group as its local replica sees it, if that replica is a voter.
 fn of_replica(host: &Host<NodeState>, id: GroupId) -> Option<GroupHealth> {
     let raft = host.replica(id)?.group();
     let logs = raft.members().log_replicas;
@@ -53,8 +54,9 @@ fn of_partition(view: &PartitionView) -> GroupHealth {
     group
 }
 
-/// A home group or the control group, as the registry has cached it. The cache names no leader, so with
-/// `presume_leader` any member that answers stands for one.
+/// Returns the health of a home group or the control group, from the registry's cached record. The
+/// record does not name a leader, so if `presume_leader` is set, any member that has answered is
+/// taken as the leader.
 fn of_record(
     monitor: &Monitor,
     id: GroupId,
@@ -82,14 +84,16 @@ async fn listings(node: &Node, evidence: &Evidence) -> BTreeMap<NodeId, Listing>
     concurrently(evidence.answered.keys().map(call).collect()).await.into_iter().flatten().collect()
 }
 
-/// Without `partitions`, the census misses a partition whose nodes are all silent.
+/// Takes a census from the nodes' own listings. If `partitions` is `None`, the census misses any
+/// partition whose nodes all fail to answer.
 pub(super) async fn census(
     monitor: &Monitor,
     evidence: &Evidence,
     partitions: Option<&[PartitionView]>,
 ) -> Census {
     let listings = listings(&monitor.node, evidence).await;
-    // Each source replaces the less reliable ones before it.
+    // The sources are added from least to most reliable, so a later entry for a group replaces an
+    // earlier one.
     let mut groups: Vec<_> = monitor.homes.iter().map(|&id| group(id, None, Vec::new())).collect();
     let cached = monitor.homes.iter().chain([&GroupId::CONTROL]);
     groups.extend(cached.filter_map(|&id| of_record(monitor, id, evidence, partitions.is_some())));
@@ -105,7 +109,8 @@ pub(super) async fn census(
         for member in group.members.iter_mut().filter(|it| !it.is_changing) {
             member.works = listings.get(&member.node).is_none_or(|it| it.contains_key(&id));
         }
-        // A partition inherits the shape of its home group, with at least three voters if there are the nodes.
+        // A partition inherits the shape of its home group, but has at least three voters if there
+        // are enough nodes.
         if let Some(home) = monitor.registry.group(if id.is_home() { id } else { GroupId(0) }) {
             let least = group.members.len().min(3).saturating_sub(home.shape.logs);
             (group.storage, group.logs) = (home.shape.storage.max(least), home.shape.logs);

@@ -1,8 +1,10 @@
-//! Finds out whether this process would come back from a restart, and whether its connections would.
+//! Checks whether this process would start again after a restart, and whether it could reopen its
+//! connections.
 //!
-//! A running process has read its files long ago, and open connections outlive the certificates, secrets and names with
-//! which they were made. So the process rehearses its start: it reads and checks every file again, and opens new
-//! connections to some peers with the keys that those files hold.
+//! A running process read its files long ago, and open connections outlive the certificates,
+//! secrets and names with which they were made. A broken file could therefore go unnoticed until
+//! the next restart. To catch that, the process runs a *rehearsal* of its start: it reads and
+//! checks every file again, and opens new connections to some peers with the keys in those files.
 
 use super::survey::Survey;
 use super::{Monitor, Node};
@@ -21,29 +23,33 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-/// The pause between two rehearsals that nobody has asked for: usually, and while the last one has failed.
+/// The pause between two background rehearsals. `FAILING_INTERVAL` applies instead if the last one
+/// failed.
 const INTERVAL: Duration = Duration::from_secs(30);
 const FAILING_INTERVAL: Duration = Duration::from_secs(3);
 
-/// How long a report waits for a new rehearsal. Then the last one counts.
+/// How long a report waits for a new rehearsal. After that, it uses the result of the previous one.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The peers that a rehearsal connects to. They are those with the next ids, so that every node is among some.
+/// The maximum number of peers that a rehearsal connects to. Each node picks the peers with the
+/// next higher ids, wrapping around, so that every node is tested by some others.
 const PEERS_MAX: usize = 4;
 
-/// The most nodes whose findings a problem quotes.
+/// The maximum number of nodes whose findings are quoted in one problem.
 const QUOTED_MAX: usize = 5;
 
-/// Reads and checks all that the next start of this process would, and returns its configuration. It changes nothing.
+/// A function that reads and checks everything that the next start of this process would, and
+/// returns the configuration. It has no side effects.
 pub(crate) type Load = Arc<dyn Fn() -> Result<Config, Failure> + Send + Sync>;
 
 /// The rehearsals of a process.
 #[derive(Default)]
 pub(super) struct Rehearsals {
-    /// What would fail, and which certificates expire soon.
+    /// The reason why the next start would fail, if any. `expiring` describes the certificates that
+    /// expire soon.
     obstacle: RefCell<Option<String>>,
     expiring: RefCell<Option<String>>,
-    /// How many have begun, and how many have ended.
+    /// The number of rehearsals that have begun. `ended` counts those that have ended.
     begun: Cell<u64>,
     ended: Cell<u64>,
     is_started: Cell<bool>,
@@ -52,7 +58,8 @@ pub(super) struct Rehearsals {
 }
 
 impl Monitor {
-    /// Rehearses the start of this process from now on. `running` is the configuration in use.
+    /// Starts the task that periodically rehearses the start of this process. `running` is the
+    /// configuration in use.
     pub(crate) fn rehearse_starts(&self, running: &Config, load: Load) {
         let (rehearsals, node) = (Rc::clone(&self.rehearsals), self.node.clone());
         self.notices.watch(Condition::StartFails, &rehearsals, |it| it.obstacle.borrow().clone());
@@ -77,7 +84,8 @@ impl Monitor {
 }
 
 impl Rehearsals {
-    /// Waits briefly for a rehearsal that begins after this call. Concurrent callers share one.
+    /// Waits briefly for a rehearsal that begins after this call. Concurrent callers share one
+    /// rehearsal.
     pub(super) async fn refresh(&self) {
         let earlier = self.begun.get();
         self.wanted.notify_one();
@@ -98,10 +106,11 @@ fn joined(parts: Vec<String>) -> Option<String> {
     parts.into_iter().reduce(|all, it| format!("{all}; {it}"))
 }
 
-/// Returns the certificates that expire soon, or else what would fail.
+/// Runs one rehearsal. Returns the certificates that expire soon, or an error that says what would
+/// fail.
 async fn rehearse(node: &Node, load: Load, had_keys: bool) -> Result<Vec<String>, String> {
     let reading = move || {
-        // The start has logged its warnings once.
+        // Suppress logging, because the real start has already logged the same warnings.
         let config = tracing::dispatcher::with_default(&tracing::Dispatch::none(), || load())?;
         let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
         Ok((tls::expiring(&config), tls, config))
@@ -125,7 +134,7 @@ async fn rehearse(node: &Node, load: Load, had_keys: bool) -> Result<Vec<String>
 }
 
 impl Survey {
-    /// Quotes the processes that report a condition.
+    /// Lists the processes that report a condition, each with its message.
     pub(super) fn quoted(&self, condition: Condition) -> Option<String> {
         let nodes = self.probes.iter().map(|(id, it)| (format!("node {id}"), &it.notices));
         let all = [("this router".to_owned(), &self.own_notices)].into_iter().chain(nodes);
@@ -139,7 +148,7 @@ impl Survey {
         })
     }
 
-    /// Describes the processes that would not come back from a restart or a lost connection.
+    /// Describes the processes that would fail to restart or to reconnect.
     pub(super) fn failing_starts(&self) -> Option<String> {
         let failing = self.quoted(Condition::StartFails)?;
         Some(format!("a restart or a reconnect would fail on {failing}"))
@@ -152,7 +161,7 @@ impl Survey {
         Some(format!("certificates expire soon on {expiring}"))
     }
 
-    /// Why a node would not come back if it were stopped.
+    /// Returns the reason why a node would fail to start again if it were stopped, if there is one.
     pub(super) fn reason_not_to_return(&self, node: NodeId) -> Option<String> {
         let found =
             self.probes.get(&node)?.notices.iter().find(|it| it.0 == Condition::StartFails)?;

@@ -1,4 +1,5 @@
-//! Asks every node for its present state, so that no answer rests on the last report of a node that has stopped.
+//! Asks every node for its current state, so that the health report does not rely on the last
+//! report of a node that has since stopped.
 
 use super::{Monitor, Node};
 use crate::control::messages::decode;
@@ -20,7 +21,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A node that takes longer to answer is silent.
+/// How long to wait for a node's answer before the node counts as silent.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A follower lags if it takes longer than this to store what its leader has committed.
@@ -29,7 +30,8 @@ const LAG_MAX: Duration = Duration::from_secs(1);
 /// A disk has stalled if one commit of the log, or one read of the store, takes this long.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The request of a probe that an operator waits for. The node then rehearses its start anew.
+/// The request body of a probe that an operator is waiting for. It makes the node run a new
+/// rehearsal of its start.
 const FRESH: &[u8] = b"fresh";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -43,15 +45,15 @@ pub(super) struct Probe {
     is_stopping: bool,
     /// Why the node is not ready.
     pub(super) not_ready: Option<String>,
-    /// The followers that lag or are out of reach, in the groups that the node leads.
+    /// The followers that lag or are unreachable, in the groups that the node leads.
     pub(super) lagging: Vec<(NodeId, GroupId)>,
     pub(super) has_kv_failed: bool,
     pub(super) is_disk_stalled: bool,
-    /// Whether the disk does not answer at all, so that the node helps no write.
+    /// Whether the disk does not respond at all, so that the node contributes to no write.
     pub(super) is_disk_hung: bool,
-    /// The nodes that it reaches only through others.
+    /// The nodes that this node reaches only through a relay.
     pub(super) broken_links: Vec<NodeId>,
-    /// Whether it is known to run no admission server.
+    /// Whether the node is known to run no admission server.
     pub(super) lacks_admission: bool,
     pub(super) hint_bytes: u64,
     pub(super) disk: Option<Disk>,
@@ -140,7 +142,8 @@ impl Follower {
     }
 }
 
-/// Under load some follower is always a little behind, so each gets time to reach the present commit index.
+/// Returns the followers that lag, in the groups that this node leads. Under load some follower is
+/// always slightly behind, so each gets `LAG_MAX` to reach the current commit index.
 async fn lagging(node: &Node) -> Vec<(NodeId, GroupId)> {
     let deadline = Instant::now() + paced(LAG_MAX);
     let mut behind = node.with_host(Follower::all).unwrap_or_default();
@@ -154,7 +157,8 @@ async fn lagging(node: &Node) -> Vec<(NodeId, GroupId)> {
     }
 }
 
-/// The answers of those nodes that answer in time and are not stopping.
+/// Probes the given nodes, and returns the answers of those that respond in time and are not
+/// stopping.
 pub(super) async fn all(
     node: &Node,
     asked: &BTreeSet<NodeId>,
@@ -174,7 +178,8 @@ async fn one(node: &Node, to: NodeId, is_fresh: bool) -> Option<Probe> {
     if !matches!(answer, Err(CallError::NotSent)) || !has_few_services(node, to) {
         return serde_json::from_slice(&answer.ok()?).ok();
     }
-    // A node of an earlier release shows only that it runs. Below feature level 3 it takes no calls.
+    // A node of an earlier release has no probe service, so only check that it is running. Below
+    // feature level 3 it accepts no calls at all.
     if node.cluster().identity().level < FeatureLevel::THIRD {
         return node.is_reachable(to).then(Probe::default);
     }

@@ -1,7 +1,8 @@
 //! Decides whether this node or router is ready.
 //!
-//! After its start a node waits once until it holds what it should. From then on it is ready as long as it can
-//! serve: a node that fails elsewhere must not take the others out of a load balancer.
+//! After it starts, a node is not ready until it holds the data that it should. From then on it is
+//! ready as long as it can serve requests, so that the failure of one node does not take the others
+//! out of a load balancer.
 
 use super::survey::{ControlPlane, is_quorum};
 use super::{Monitor, probe};
@@ -17,28 +18,32 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The store has this empty record from its first start until it has received its copies.
+/// The key of an empty record that marks a store as new. It exists from the store's first start
+/// until the store has received its replicas.
 pub(crate) const NEW_STORE: &[u8] = b"cnew";
 
-/// The pause between two checks grows from the first of these to the second.
+/// The pause between two checks grows from `PAUSE_MIN` to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How long a request waits for a node that is about to become ready. Probes often time out after a second.
+/// How long a request waits for a node that is about to become ready. It is short because external
+/// readiness probes often time out after a second.
 const ANSWER_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// A node whose disk has not answered for this long is not ready, because its replicas fall behind.
 const DISK_HUNG: Duration = Duration::from_secs(10);
 
-/// A ready node stays ready through an election of this length.
+/// The longest election through which a ready node stays ready.
 const ELECTION_MAX: Duration = Duration::from_secs(5);
 
-/// How long after the start a replica without a leader delays readiness. Its group may have removed it.
+/// How long after startup a replica without a leader can delay readiness. The delay is limited
+/// because the replica's group may have removed it.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
 
 impl Monitor {
-    /// A store is new if it has never heard from the control plane. The flush that makes the registry's cache
-    /// durable includes this record, so a restart cannot make a new store look old.
+    /// Marks the store as new if it has never heard from the control plane. The flush that makes
+    /// the registry's cache durable also includes this record, so a restart cannot make a new store
+    /// look old.
     pub(super) fn mark_new_store(&self) {
         if let Some(store) = self.node.store()
             && self.registry.revision() == 0
@@ -48,10 +53,11 @@ impl Monitor {
         }
     }
 
-    /// Why the node is not ready, after a short wait if it is still starting.
+    /// Checks whether the node is ready, after a short wait if it is still starting. The error says
+    /// why it is not ready.
     pub(crate) async fn await_readiness(&self) -> Result<(), String> {
         if self.awaited.borrow().is_some() {
-            // After a timeout the reason is read below.
+            // Ignore a timeout: `readiness` then reports what the node is waiting for.
             let _ = timeout(ANSWER_DELAY_MAX, self.started.notified()).await;
         }
         self.readiness()
@@ -71,7 +77,8 @@ impl Monitor {
         self.awaited.borrow().clone().map_or(Ok(()), Err)
     }
 
-    /// Whether this is a router whose requests wait in vain for their tokens.
+    /// Returns whether this is a router that throttles requests although no node runs an admission
+    /// server. Its requests would never get tokens.
     fn lacks_admission_server(&self) -> bool {
         let latest = self.latest.borrow();
         let mut probes = latest.iter().flat_map(|it| it.probes.values()).peekable();
@@ -80,14 +87,15 @@ impl Monitor {
             && probes.all(|it| it.lacks_admission)
     }
 
-    /// Whether requests that come here have a leader to go to.
+    /// Checks that every home group has a leader to which this server could send requests.
     fn can_serve(&self) -> Result<(), String> {
         self.homes.iter().try_for_each(|&home| self.can_serve_home(home))
     }
 
     fn can_serve_home(&self, home: GroupId) -> Result<(), String> {
         let (node, members, latest) = (&self.node, self.members(home), self.latest.borrow());
-        // A node that hangs keeps its connections open.
+        // Consult the last survey too, because a node that hangs keeps its connections open and so
+        // looks reachable.
         let is_up = |it: NodeId| {
             node.is_reachable(it) && latest.as_ref().is_none_or(|all| !all.silent.contains(&it))
         };
@@ -145,7 +153,7 @@ impl Monitor {
         self.check_replicas(started).await
     }
 
-    /// Whether a new store has received what it should hold.
+    /// Checks that a new store has received all the data that it should hold.
     async fn check_copies(&self, store: &Store) -> Result<(), String> {
         let survey = self.survey().await;
         let own = survey.records.get(&self.node.id()).filter(|it| it.info.store == store.id());
@@ -159,7 +167,8 @@ impl Monitor {
         awaited.map_or(Ok(()), |it| Err(format!("the node has a new store, and {it}")))
     }
 
-    /// Whether the local voters have stored and applied what their leaders had committed when the check began.
+    /// Checks that the local voters have stored and applied everything that their leaders had
+    /// committed when the check began.
     async fn check_replicas(&self, started: Instant) -> Result<(), String> {
         let node = &self.node;
         let replicas = || node.groups().into_iter().filter_map(|it| Some((it, node.report(it)?)));

@@ -1,7 +1,7 @@
 //! What an operator should do about each kind of problem. For each kind, a test causes the problem, applies its remedy, and sees
 //! the problem end.
 
-/// An area, kinds of problem in that area, and their remedy.
+/// Each entry holds an area, some kinds of problem in that area, and their remedy.
 const REMEDIES: &[(&str, &[&str], &str)] = &[
     (
         "nodes",
@@ -128,7 +128,7 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
-/// The area of a kind of problem, and its remedy.
+/// Returns the area and the remedy of a kind of problem.
 pub(super) fn of(kind: &str) -> (&'static str, &'static str) {
     let found = REMEDIES.iter().find(|(_, kinds, _)| kinds.contains(&kind));
     let (area, _, remedy) = found.expect("every kind of problem has a remedy");

@@ -21,7 +21,7 @@ pub(super) enum Severity {
     Unavailable,
     /// The cluster tolerates fewer failures than it should.
     Degraded,
-    /// The cluster is healthy all the same.
+    /// The problem is worth knowing about, but the cluster is still healthy.
     Notice,
 }
 
@@ -40,20 +40,21 @@ const REBUILDING: &str = "the cluster has gone back to an earlier state or was r
 
 const STORE_KEPT: &str = "an operator has kept an outdated store on";
 
-/// A sentence that ends with these nodes, unless there are none.
+/// Returns `beginning` followed by a list of the nodes, or `None` if there are no nodes.
 fn about(beginning: &str, nodes: &[NodeId]) -> Option<String> {
     (!nodes.is_empty()).then(|| format!("{beginning} {}", named(nodes)))
 }
 
 impl Survey {
-    /// The health of each node that still matters. A node that holds nothing stops mattering once it is dead
-    /// or removed.
+    /// Returns the health of each node that is still relevant. A node that holds no data is left
+    /// out once it is dead or removed.
     fn nodes(&self) -> BTreeMap<NodeId, &'static str> {
         let ids = self.probes.keys().chain(self.census.nodes.keys()).chain(&self.ring.nodes);
         let health = |id: NodeId| {
             let counted = self.census.nodes.get(&id);
             let holds = counted.is_some_and(|it| it.replicas > 0) || self.ring.nodes.contains(&id);
-            // A new control leader takes `heal_after` to find again that a node is dead.
+            // A new control leader needs `heal_after` to find out again that a node is dead. Until
+            // then, report an empty node as silent only if it has reported to this leader.
             let was_live = counted.is_some_and(|it| it.has_reported) && self.silent.contains(&id);
             if !holds && self.records.get(&id).is_some_and(|it| it.state == NodeState::Removed) {
                 None
@@ -81,7 +82,7 @@ impl Survey {
         self.probes.values().fold(0, |sum, it| sum.saturating_add(it.hint_bytes))
     }
 
-    /// What the first node says about a condition, if any has it.
+    /// Returns the message of the first node that reports a condition, if any does.
     pub(super) fn noticed(&self, condition: Condition) -> Option<String> {
         self.probes
             .values()
@@ -110,7 +111,8 @@ impl Survey {
         Some(format!("{message}; check {place}"))
     }
 
-    /// Adds the peer addresses of some nodes to a sentence about them, because an id does not say which machine is meant.
+    /// Appends the peer addresses of some nodes to a sentence about them, because a node id does
+    /// not identify the machine.
     fn with_addresses(&self, sentence: Option<String>, nodes: &[NodeId]) -> Option<String> {
         let known =
             nodes.iter().filter_map(|it| Some(self.records.get(it)?.info.peer_address.as_str()));
@@ -133,7 +135,8 @@ impl Survey {
         })
     }
 
-    /// Describes the full disks: first if they stop writes, and second if they do not.
+    /// Describes the full disks. The first result is set if they block writes, and the second if
+    /// they do not.
     fn full_disks(&self) -> (Option<String>, Option<String>) {
         let full = self.nodes_with(&|it| it.disk.is_some_and(|it| it.full));
         let refusing = about("writes are refused for a full disk on", &full);
@@ -145,7 +148,7 @@ impl Survey {
         }
     }
 
-    /// Describes the broken links, each once.
+    /// Describes the broken links, naming each link once.
     fn broken_link(&self) -> Option<String> {
         let own =
             self.own_broken_links.iter().map(|it| format!("between this router and node {it}"));
@@ -155,7 +158,8 @@ impl Survey {
         Some(format!("requests take a detour {named}"))
     }
 
-    /// The differences of one kind that the last checks have left, or with `None` those that they have mended.
+    /// Describes the unrepaired differences of the given kind that the last checks have found. If
+    /// `kind` is `None`, describes the repaired differences instead.
     fn found(&self, kind: Option<Compared>) -> Option<String> {
         let mut found =
             self.findings.iter().filter(|it| (!it.is_mended).then_some(it.kind) == kind);
@@ -166,7 +170,7 @@ impl Survey {
         })
     }
 
-    /// At most one problem of each kind, the most severe first.
+    /// Returns the problems, most severe first. There is at most one of each kind.
     pub(super) fn problems(&self) -> Vec<Problem> {
         use Severity::{Degraded, Notice, Unavailable};
         let Self { census, ring, .. } = self;
@@ -235,7 +239,8 @@ impl Survey {
             ("draining", Notice, drains.reduce(|all, it| format!("{all}; {it}"))),
         ];
         let problem = |(kind, severity, message): (_, _, Option<_>)| {
-            // The remedy is looked up first, so that a kind without one fails in every test.
+            // Look up the remedy even if the problem is absent, so that a kind without a remedy
+            // panics in every test.
             let (area, remedy) = remedies::of(kind);
             Some(Problem { area, kind, severity, message: message?, remedy })
         };
@@ -290,7 +295,8 @@ impl Survey {
 }
 
 impl Monitor {
-    /// The gauges in Prometheus's text format. Those of the cluster are absent until the first survey has ended.
+    /// Returns the health gauges in Prometheus's text format. The cluster-wide gauges are absent
+    /// until the first survey has finished.
     pub(crate) fn metrics(&self, lacks_credentials: bool) -> String {
         let mut text = String::new();
         let mut gauge = |name: &str, help: &str, series: &[(&str, u64)]| {

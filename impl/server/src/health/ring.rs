@@ -1,4 +1,4 @@
-//! Judges the ring of Dynamo mode by which of its nodes answer.
+//! Assesses the ring of Dynamo mode, based on which of its nodes answer.
 
 use crate::control::census::takes_storage;
 use ringleader_core::control::NodeRecord;
@@ -17,7 +17,7 @@ pub(super) struct RingHealth {
     pub(super) nodes: Vec<NodeId>,
 }
 
-/// `node 1` or `nodes 1, 2`.
+/// Formats a list of nodes, as in `node 1` or `nodes 1, 2`.
 pub(super) fn named(nodes: &[NodeId]) -> String {
     let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     format!("node{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
@@ -44,13 +44,13 @@ impl RingHealth {
         self.tables() > 0 && self.layout.next.is_some()
     }
 
-    /// Whether a node answers, with the store that this ring names.
+    /// Returns whether a node answers and has the store that `ring` expects of it.
     fn serves(&self, ring: &Ring, node: NodeId) -> bool {
         let both = ring.member(node).zip(self.stores.get(&node));
         both.is_some_and(|(member, &store)| [0, store].contains(&member.store))
     }
 
-    /// Whether some keys have fewer working owners than their table asks for.
+    /// Returns whether some keys have fewer working owners than their table requires.
     pub(super) fn is_short(&self) -> bool {
         let Layout { ring, lost, tables, .. } = &*self.layout;
         let is_whole =
@@ -58,8 +58,8 @@ impl RingHealth {
         tables.iter().any(|table| !is_whole || usize::from(table.n) > ring.members().len())
     }
 
-    /// A table in which some keys lack a default quorum. With `stopped`, only the keys of that node count,
-    /// and the node itself does not.
+    /// Returns a table in which some keys lack the table's default quorum. If `stopped` is given,
+    /// assumes that this node is down and considers only the keys that it owns.
     pub(super) fn table_without_quorum(&self, stopped: Option<NodeId>) -> Option<&Table> {
         let Layout { ring, next, lost, tables, .. } = &*self.layout;
         let lacks = |ring: &Ring, lost: &[NodeId], (n, quorum): (u8, u8)| {
@@ -82,8 +82,8 @@ impl RingHealth {
         })
     }
 
-    /// How many further nodes the ring can lose before some keys lack a default quorum. It assumes that the nodes which are
-    /// down own the same keys.
+    /// Returns how many more nodes the ring can lose before some keys lack their default quorum.
+    /// Assumes the worst case, in which all nodes that are down own the same keys.
     pub(super) fn tolerated_losses(&self) -> usize {
         let Layout { ring, tables, .. } = &*self.layout;
         let down = ring.members().iter().filter(|it| !self.serves(ring, it.node)).count();
@@ -94,7 +94,8 @@ impl RingHealth {
         tables.iter().map(of_table).min().unwrap_or(usize::MAX)
     }
 
-    /// Why the ring cannot do without a node now.
+    /// Returns the reason why the ring needs a node at the moment, or `None` if the node can be
+    /// stopped.
     pub(super) fn reason_to_keep(&self, node: NodeId, hint_bytes: u64) -> Option<String> {
         if !self.nodes.contains(&node) {
             None
@@ -103,19 +104,20 @@ impl RingHealth {
         } else if self.is_transferring() || self.layout.leaving.contains(&node) {
             Some(MOVING.to_owned())
         } else {
-            // Hints for a node that is down cannot be delivered, however long the operator waits.
+            // Ignore the hints while any node is down, because hints for that node cannot be
+            // delivered however long the operator waits.
             (hint_bytes > 0 && self.down().is_empty())
                 .then(|| format!("node {node} has {hint_bytes} bytes of hints to deliver"))
         }
     }
 
-    /// What a node with a new store still waits for.
+    /// Describes what a node with a new store is still waiting for from the ring, if anything.
     pub(super) fn awaited_by(&self, node: &NodeRecord) -> Option<String> {
         let has_keys = self.layout.lost.is_empty() && self.serves(&self.layout.ring, node.id);
         (self.tables() > 0 && takes_storage(node) && !has_keys).then(|| self.progress())
     }
 
-    /// Why a draining node is still in the ring.
+    /// Returns the reason why a draining node is still in the ring, or `None` if it has left.
     pub(super) fn drain_obstacle(
         &self,
         node: NodeId,
@@ -134,7 +136,7 @@ impl RingHealth {
         })
     }
 
-    /// What a change of the ring is doing.
+    /// Describes the state of the current change to the ring.
     pub(super) fn progress(&self) -> String {
         let mut down = self.layout.nodes();
         down.retain(|it| !self.stores.contains_key(it) && !self.layout.leaving.contains(it));

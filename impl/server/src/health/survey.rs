@@ -1,4 +1,5 @@
-//! One look at the whole cluster: the probes of all nodes, the census of the groups, and the ring.
+//! A survey is a snapshot of the whole cluster's health: the probes of all nodes, the census of the
+//! groups, and the state of the ring.
 
 use super::probe::{self, Probe};
 use super::ring::RingHealth;
@@ -16,10 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a survey waits for the control plane: for an election, and for the reports to the new leader.
+/// How long a survey waits for the control plane. This allows for an election, and for the nodes to
+/// report to the new leader.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The same if most of the control group's known members are silent.
+/// The shorter wait that is used if most of the control group's known members are silent.
 const UNLIKELY_CONTROL_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
@@ -42,9 +44,10 @@ pub(crate) struct Survey {
     pub(super) ring: RingHealth,
     pub(super) is_rebuilding: bool,
     pub(super) findings: Vec<Finding>,
-    /// What a router has found itself. No probe reaches one.
+    /// The notices of this process, if it is a router. They are kept here because routers are not
+    /// probed.
     pub(super) own_notices: Vec<(Condition, String)>,
-    /// The nodes that a router reaches only through others.
+    /// The nodes that this process reaches only through a relay, if it is a router.
     pub(super) own_broken_links: Vec<NodeId>,
 }
 
@@ -53,19 +56,19 @@ impl Monitor {
         self.registry.nodes().into_iter().map(|it| (it.id, it)).collect()
     }
 
-    /// This node and all that it can dial.
+    /// Returns this node and all nodes that it can dial.
     pub(super) fn known_nodes(&self) -> BTreeSet<NodeId> {
         let own = (!self.node.is_client()).then(|| self.node.id());
         self.node.peers().into_iter().chain(own).collect()
     }
 
-    /// The members of a home group or of the control group, as the registry has cached them.
+    /// Returns the members of a home group or of the control group, from the registry's cache.
     pub(super) fn members(&self, group: GroupId) -> Vec<NodeId> {
         let members = self.registry.group(group).into_iter().flat_map(|it| it.roster.members);
         members.map(|it| it.node).collect()
     }
 
-    /// The census of all groups, if the control plane answers.
+    /// Returns the census of all groups, or `None` if the control plane does not answer.
     async fn full_census(&self, evidence: &Evidence, confirm: bool) -> Option<Census> {
         let members = self.members(GroupId::CONTROL);
         let is_likely = members.is_empty()
@@ -87,14 +90,15 @@ impl Monitor {
     }
 }
 
-/// Whether this quorum of a group's voters passes a test.
+/// Returns whether the voters that pass `test` form the given kind of quorum.
 pub(super) fn is_quorum(quorum: Quorum, voters: &[NodeId], test: impl Fn(NodeId) -> bool) -> bool {
     quorum.is_met_by_count(voters.iter().filter(|&&it| test(it)).count(), voters.len())
 }
 
 impl Survey {
-    /// With `confirm`, the control leader first proves that it still leads, and brings the registry up to date.
-    /// That wakes the control group, so the surveys in the background do without.
+    /// Takes a survey. If `confirm` is set, the control leader first confirms that it still leads,
+    /// and the registry is brought up to date. That wakes the control group, so background surveys
+    /// skip it.
     pub(super) async fn take(monitor: &Monitor, confirm: bool) -> Self {
         let (node, began, mut silent) = (&monitor.node, Instant::now(), monitor.known_nodes());
         let probes = probe::all(node, &silent, confirm).await;
@@ -147,16 +151,17 @@ impl Survey {
         }
     }
 
-    /// How many further nodes the cluster can lose, whichever they are, and still serve every request. `None` if the control
-    /// leader runs an earlier release.
+    /// Returns how many more nodes the cluster can lose, in the worst case, and still serve every
+    /// request. Returns `None` if the control leader runs an earlier release.
     pub(super) fn survives(&self) -> Option<usize> {
         let groups = self.census.outlook.as_ref()?.survives.min(self.ring.tolerated_losses());
-        // Two nodes that do not reach each other are no majority without a third.
+        // Report 0 if a link is broken, because two nodes that cannot reach each other form no
+        // majority without a third.
         let is_known = self.control_plane != ControlPlane::Down && self.broken_links().is_empty();
         Some(if is_known { groups } else { 0 })
     }
 
-    /// The pairs of nodes that reach each other only through a third.
+    /// Returns the pairs of nodes that reach each other only through a relay.
     pub(super) fn broken_links(&self) -> BTreeSet<(NodeId, NodeId)> {
         let ends = self.probes.iter().flat_map(|(&node, it)| {
             it.broken_links.iter().map(move |&peer| (node.min(peer), node.max(peer)))
@@ -164,7 +169,8 @@ impl Survey {
         ends.collect()
     }
 
-    /// Why a node must not be stopped now. `None` if the cluster has no such node.
+    /// Returns the reasons why a node must not be stopped now, or `None` if the cluster has no such
+    /// node.
     pub(crate) fn reasons_to_keep(&self, node: NodeId) -> Option<Vec<String>> {
         let (mut reasons, counted) = (Vec::new(), self.census.nodes.get(&node));
         if self.control_plane == ControlPlane::Down {
@@ -178,20 +184,21 @@ impl Survey {
             "too few up-to-date replicas would be left of"
         };
         reasons.extend(counted.and_then(|it| it.needed_by.after(too_few)));
-        // The census counts both ends as copies, but they are no majority without a node that reaches both.
+        // The census counts both ends of a broken link as copies, but they form no majority without
+        // a node that reaches both.
         let broken = self.broken_links().into_iter().find(|&(a, b)| a != node && b != node);
         reasons.extend(broken.map(|(a, b)| {
             format!("nodes {a} and {b} do not reach each other, so their groups may need this one")
         }));
         let hint_bytes = self.probes.get(&node).map_or(0, |it| it.hint_bytes);
         reasons.extend(self.ring.reason_to_keep(node, hint_bytes));
-        // Nothing waits for a node that holds nothing.
+        // It does not matter whether a node would restart if it holds no data.
         let holds = counted.is_none_or(|it| it.replicas > 0) || self.ring.nodes.contains(&node);
         reasons.extend(self.reason_not_to_return(node).filter(|_| holds));
         Some(reasons)
     }
 
-    /// What the drain of a node waits for.
+    /// Describes what the drain of a node is waiting for.
     pub(super) fn drain_obstacles(&self, node: NodeId) -> Vec<String> {
         if self.records.get(&node).is_none_or(|it| it.state != NodeState::Draining) {
             return Vec::new();

@@ -1,17 +1,18 @@
-//! Logs the problems that last, and their end.
+//! Logs the problems that persist, and logs when they end.
 
 use super::report::{Problem, Severity};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// An election or a split causes problems that end sooner than this.
+/// How long a problem must last before it is logged. The problems that an election or a split
+/// causes end sooner.
 const DELAY: Duration = Duration::from_secs(3);
 
 /// How often a problem is logged again while it lasts.
 const REPEAT_INTERVAL: Duration = Duration::from_mins(1);
 
-/// For each kind of problem that exists: when to log it next, and whether it was logged.
+/// For each kind of current problem: when to log it next, and whether it has been logged yet.
 #[derive(Default)]
 pub(super) struct Warnings(BTreeMap<&'static str, (Instant, bool)>);
 

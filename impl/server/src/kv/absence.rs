@@ -1,4 +1,5 @@
-//! Decides which silent nodes the ring does without, and when it gives them up with their data.
+//! Decides which silent nodes are taken out of the ring, and when they are given up together with
+//! their data.
 
 use crate::config::Config;
 use ringleader_core::control::Health;
@@ -8,18 +9,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A drained node whose keys all have another copy is given up after this silence.
+/// How long a drained node must be silent before it is given up, provided that all its keys have
+/// another copy.
 const DRAINED_SILENCE: Duration = Duration::from_secs(10);
 
-/// A node that is not drained holds up tombstone collection for so many grace periods: a day by default.
+/// The number of tombstone grace periods for which a dead node that is not drained can hold up
+/// tombstone collection. By default this amounts to a day.
 const GRACE_PERIODS: u64 = 24;
 
-/// What this node has seen of the others since it started.
+/// This node's observations of the other nodes' absences since it started.
 pub(super) struct Absences {
     abandon_after: Duration,
     forget_after: Duration,
     suspected_since: BTreeMap<NodeId, Instant>,
-    /// Nodes that ran during their drain. The operator has not declared them lost.
+    /// The nodes that were seen running during their drain. For these nodes, the drain does not
+    /// mean that the operator has declared them lost.
     drained_alive: BTreeSet<NodeId>,
 }
 
@@ -46,7 +50,8 @@ impl Absences {
         self.drained_alive.extend(draining.iter().copied().filter(answers));
     }
 
-    /// The nodes to give up. `down` has those that do not report to the control plane.
+    /// Returns the nodes to give up. `down` holds the nodes that do not report to the control
+    /// plane.
     pub(super) fn overdue(
         &self,
         layout: &Layout,
@@ -69,8 +74,9 @@ impl Absences {
     }
 }
 
-/// The nodes that should own nothing because they are down. A new control leader calls a dead node silent at first,
-/// so a silent node that has left the ring stays out.
+/// Returns the nodes that should own no keys because they are down. A new control leader at first
+/// reports a dead node as only silent, so a silent node that has already left the ring is kept out
+/// too.
 pub(super) fn absent(layout: &Layout, down: &BTreeMap<NodeId, Health>) -> Vec<NodeId> {
     let ring = layout.next.as_ref().unwrap_or(&layout.ring);
     let is_absent = |node: &NodeId| down[node] == Health::Dead || ring.member(*node).is_none();

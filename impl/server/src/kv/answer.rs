@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Reply {
     pub(crate) status: u16,
-    /// JSON.
+    /// The JSON body.
     pub(crate) body: String,
-    /// The fields of the body that are repeated in headers.
+    /// The body's `context` field. This field and `guarantee` are repeated in headers.
     pub(crate) context: Option<String>,
     pub(crate) guarantee: Option<String>,
 }
 
-/// The code of a call that has had no effect, because its coordinator has found no quorum.
+/// The error code of a call that had no effect because its coordinator found no quorum.
 pub(super) const TOO_FEW_REPLICAS: &str = "too-few-replicas";
 
 impl Reply {
@@ -38,7 +38,7 @@ impl Reply {
         }
     }
 
-    /// An error with a code for programs and a message for people.
+    /// Returns an error reply with a machine-readable code and a human-readable message.
     pub(crate) fn error(status: u16, code: &'static str, message: impl Into<String>) -> Self {
         Problem::new(status, code, message).into()
     }
@@ -49,7 +49,7 @@ pub(crate) struct Problem {
     pub(crate) status: u16,
     pub(super) code: &'static str,
     pub(crate) message: String,
-    /// The guarantee of the settings with which the request failed.
+    /// The consistency guarantee of the quorum settings that the failed request used.
     pub(super) guarantee: Option<&'static str>,
 }
 
@@ -62,7 +62,8 @@ impl Problem {
         Self::new(400, "invalid-request", message)
     }
 
-    /// In place of a refusal that rests on a definition which may be out of date.
+    /// Returns the error that replaces this refusal when the refusal is based on a table definition
+    /// that may be out of date.
     pub(super) fn unconfirmed(&self) -> Self {
         let message = format!(
             "the control plane does not answer, and by this node's copy of the table's definition the request is invalid: {}",
@@ -142,7 +143,7 @@ impl From<Problem> for Reply {
     }
 }
 
-/// The names of the ways to resolve conflicts.
+/// The names of the conflict resolution modes.
 pub(super) const CONFLICTS: [(&str, Conflicts); 4] = [
     ("siblings", Conflicts::Siblings),
     ("last-write-wins", Conflicts::LastWriteWins),
@@ -157,7 +158,8 @@ pub(super) fn describe(table: &Table) -> Value {
     json!({"table": name, "id": id, "n": n, "r": r, "w": w, "conflicts": conflicts, "hints": hints, "guarantee": guarantee})
 }
 
-/// An object's values in Base64. Attributes are put together as one JSON object.
+/// Returns an object's values in Base64. In a table that resolves conflicts per attribute, the
+/// attributes are combined into one JSON object.
 pub(super) fn values(table: &Table, object: &Object) -> Vec<String> {
     if table.conflicts != Conflicts::LastWriteWinsPerAttribute || object.values().next().is_none() {
         return object.values().map(|value| STANDARD.encode(&**value)).collect();

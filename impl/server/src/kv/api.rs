@@ -30,7 +30,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// The longest body.
+    /// The maximum length of a request's body.
     pub(crate) const BODY_BYTES_MAX: usize = VALUE_BYTES_MAX;
 }
 
@@ -42,7 +42,7 @@ impl Kv {
         }
     }
 
-    /// Passes a call to a node, preferably one that owns the key.
+    /// Forwards a call to a node, preferably to an owner of the key.
     async fn forward(&self, call: &Call) -> Reply {
         let mut nodes = self.node.peers();
         if let (Ok(Resource::Key(name, key)), (_, Some(layout))) =
@@ -51,7 +51,8 @@ impl Kv {
         {
             nodes.splice(..0, layout.owners(ringleader_dynamo::key(table.id, &key).slot, table.n));
         }
-        // A coordinator stores a write before any other replica does.
+        // Prefer nodes with a healthy disk, because a coordinator stores a write before any other
+        // replica does.
         nodes.sort_by_key(|node| self.node.has_slow_disk(*node));
         // The router may reach a node that is cut off from the other nodes. So if a coordinator finds too few
         // replicas, the router asks one more, and prefers the others for a while.
@@ -85,8 +86,9 @@ impl Kv {
         refusal.map_or_else(|| Reply::error(503, answer::TOO_FEW_REPLICAS, message), |it| it.1)
     }
 
-    /// The table may have been deleted and created again, also several times and with other settings. So a refusal
-    /// stands only if the definition was fetched during the call.
+    /// Executes a call on a key. The table may have been deleted and created again, even several
+    /// times and with other settings. A refusal is therefore returned only if the table's
+    /// definition was fetched during this call.
     async fn use_key(
         &self,
         local: &Local,
@@ -98,7 +100,8 @@ impl Kv {
         loop {
             let table = self.table(local, name).await?;
             match execute(local, &table, key, (call, &options)).await {
-                // A peer has sent a later layout, which is usually the latest.
+                // A peer has sent a newer layout, which is usually the latest, so retry without
+                // asking the control plane.
                 Err(problem) if is_first && problem.code == "no-such-table" => {}
                 Err(problem) if !is_fresh && matches!(problem.status, 400 | 404) => {
                     if !Box::pin(self.refresh(local)).await {
@@ -142,8 +145,8 @@ impl Kv {
     }
 }
 
-/// The context of a call. A read ignores one that is older than `lifetime`, because the tombstones
-/// that would satisfy it may have been collected.
+/// Decodes the context of a call. A read ignores a context that is older than `lifetime`, because
+/// the tombstones that would satisfy it may have been collected.
 fn context(
     call: &Call,
     key: &Key,
@@ -217,7 +220,8 @@ async fn execute(
     }
 
     let quorums = options.quorums(table, &action);
-    // A read is judged against writes with the table's W, and a write against reads with its R.
+    // The guarantee of a read assumes that writes use the table's W, and that of a write assumes
+    // that reads use the table's R.
     let mut pair = quorums;
     if is_read {
         pair.w = table.w;

@@ -1,4 +1,5 @@
-//! The layout in the control plane: finding, creating and deleting tables.
+//! Finds, creates and deletes tables. The tables and the ring make up the *layout*, which is stored
+//! in the control plane.
 
 use super::Kv;
 use super::answer::Problem;
@@ -30,13 +31,15 @@ pub(super) const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a node waits for another's answer, or for the control plane's when it looks for a table.
+/// How long a node waits for another node's answer, or for the control plane's answer when it looks
+/// up a table.
 const LOOKUP: Duration = Duration::from_secs(2);
 
-/// How far the nodes that have answered are.
+/// The progress of each node that has answered.
 pub(super) type Reports = BTreeMap<NodeId, Progress>;
 
-/// While this value exists, the control plane does not finish draining a node.
+/// Returns the name of a control-plane value that keeps the control plane from finishing a node's
+/// drain for as long as the value exists.
 pub(super) fn hold(node: NodeId) -> String {
     format!("hold/{}/ring", node.0)
 }
@@ -51,14 +54,15 @@ pub(super) fn no_such_table(name: &str) -> Problem {
 }
 
 impl Kv {
-    /// The layout in the cache of the control plane's state, and its version there.
+    /// Returns the version and the content of the layout, from this node's cache of the control
+    /// plane's state.
     pub(super) fn stored_layout(&self) -> (u64, Option<Arc<Layout>>) {
         self.registry
             .value(LAYOUT)
             .map_or((0, None), |(version, bytes)| (version, codec::decode(&bytes)))
     }
 
-    /// The nodes that should own data, and those that are being drained.
+    /// Returns the nodes that should own data, and the nodes that are being drained.
     pub(super) fn wanted_nodes(&self, layout: &Layout) -> (Vec<Member>, Vec<NodeId>) {
         let (mut active, mut draining) = (Vec::new(), Vec::new());
         let known = layout.nodes();
@@ -82,7 +86,7 @@ impl Kv {
         (active, draining)
     }
 
-    /// The health of each node, if the control plane answers.
+    /// Returns the health of each node, or `None` if the control plane does not answer.
     pub(super) async fn node_health(&self) -> Option<BTreeMap<NodeId, Health>> {
         let Response::Nodes(nodes) = self.registry.ask(&Request::Nodes, LOOKUP).await? else {
             return None;
@@ -90,7 +94,8 @@ impl Kv {
         Some(nodes.into_iter().map(|it| (it.record.id, it.health)).collect())
     }
 
-    /// Replaces the layout that has `version`, and tells the nodes.
+    /// Stores a new layout if the stored one still has `version`, and sends it to the nodes.
+    /// Returns their progress.
     pub(super) async fn publish(
         &self,
         local: &Local,
@@ -116,8 +121,8 @@ impl Kv {
         Ok(self.poll(&nodes, bytes.into()).await)
     }
 
-    /// Offers an encoded layout, which may be empty, to the nodes that answer in time, and returns their
-    /// progress.
+    /// Sends an encoded layout to the nodes, and returns the progress of those that answer in time.
+    /// An empty `layout` only asks for the progress.
     pub(super) async fn poll(&self, nodes: &[NodeId], layout: Bytes) -> Reports {
         let mut calls = Vec::new();
         for &to in nodes {
@@ -144,8 +149,9 @@ impl Kv {
         is_fresh
     }
 
-    /// A table by its name. Only a table that this node has never heard of needs the control plane. It is
-    /// also asked once after a start, because the table may have been deleted and created again meanwhile.
+    /// Looks up a table by name. The control plane is asked only if this node does not know the
+    /// table, and once after startup, because the table may have been deleted and created again
+    /// while the node was down.
     pub(super) async fn table(&self, local: &Local, name: &str) -> Result<Table, Problem> {
         if let Some(table) = local.layout().table_named(name).filter(|_| local.has_asked.get()) {
             return Ok(table.clone());
@@ -167,7 +173,9 @@ impl Kv {
         self.table(local, name).await
     }
 
-    /// Applies `change` to the current layout until it needs no further change. It concerns a table with `n` replicas.
+    /// Applies `change` to the current layout and publishes the result, retrying on conflicts.
+    /// `change` returns `None` if nothing needs to change. `n` is the affected table's number of
+    /// replicas, which is needed to build the first layout.
     async fn update(
         &self,
         local: &Local,
@@ -240,7 +248,7 @@ impl Kv {
         blocking(Work::Compute, allocate).await
     }
 
-    /// Creates a table. It is no error if the same table exists.
+    /// Creates a table. Succeeds too if an identical table already exists.
     pub(super) async fn create(&self, local: &Local, table: &Table) -> Result<(), Problem> {
         let mut added = self.add(local, table).await;
         if added.as_ref().is_err_and(|it| it.code == UNCONFIRMED) {

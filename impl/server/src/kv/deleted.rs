@@ -1,8 +1,9 @@
 //! Keeps the name of a deleted table from being reused while nodes that have missed the deletion can still serve it.
 //!
-//! Requests need no control plane, so owners that are cut off go on with the table. If the name were reused, they
-//! would acknowledge writes that the new table never gets. So the control plane lists a table from before its
-//! deletion until too few of its owners are unaware of that to form a quorum.
+//! Requests do not need the control plane, so owners that are cut off keep serving a deleted table.
+//! If its name were reused, they would acknowledge writes that the new table never gets. The
+//! control plane therefore keeps a list of reserved names. A table is added before its deletion,
+//! and is removed once the owners that have missed the deletion are too few to form a quorum.
 
 use super::Kv;
 use super::answer::Problem;
@@ -23,16 +24,17 @@ struct Deleted {
     name: String,
     id: u64,
     n: u8,
-    /// So many unaware owners of a key keep the name reserved.
+    /// The name stays reserved while this many owners of any key may have missed the deletion.
     quorum: u8,
-    /// The members of the ring at the deletion.
+    /// The members of the ring at the time of the deletion.
     nodes: Vec<u64>,
 }
 
 impl Deleted {
     fn of(table: &Table, layout: &Layout) -> Self {
         let &Table { id, n, r, w, .. } = table;
-        // As in the healing of the ring, a table without a guarantee does not wait for a minority.
+        // For a table with only the eventual guarantee, a minority of the owners does not keep the
+        // name reserved. Healing the ring follows the same rule.
         let is_eventual = table.guarantee(table.quorums()) == Guarantee::Eventual;
         let quorum = if is_eventual { n / 2 + 1 } else { r.min(w) };
         let nodes = layout.ring.members().iter().map(|it| it.node.0).collect();
@@ -44,7 +46,8 @@ impl Deleted {
             !layout.lost.contains(node)
                 && reports.get(node).is_none_or(|it| it.epoch < layout.epoch)
         };
-        // Without the table the ring may heal. A node that has left it since may have owned any key.
+        // Once the table is deleted, the ring may heal. A node that has left the ring since then
+        // may have owned any key.
         let has_left =
             |it: &NodeId| self.nodes.contains(&it.0) && layout.ring.member(*it).is_none();
         let departed = layout.nodes().into_iter().filter(has_left).filter(is_unaware).count();
@@ -64,7 +67,7 @@ fn unconfirmed(what: &str) -> Problem {
 }
 
 impl Kv {
-    /// The cached list, and its version.
+    /// Returns the version and the content of the cached list of deleted tables.
     fn deleted(&self) -> (u64, Vec<Deleted>) {
         let (version, bytes) = self.registry.value(DELETED).unwrap_or_default();
         (version, serde_json::from_slice(&bytes).unwrap_or_default())
@@ -75,7 +78,7 @@ impl Kv {
         self.registry.put(DELETED, version, Some(bytes)).await.is_ok()
     }
 
-    /// Refuses a name that the cached list has.
+    /// Fails if the name is reserved in the cached list of deleted tables.
     pub(super) fn check_name_is_free(&self, name: &str) -> Result<(), Problem> {
         if self.deleted().1.iter().any(|it| it.name == name) {
             return Err(unconfirmed(&format!("the earlier table {name}")));
@@ -83,7 +86,7 @@ impl Kv {
         Ok(())
     }
 
-    /// Lists a table that is about to be deleted.
+    /// Reserves the name of a table that is about to be deleted.
     pub(super) async fn reserve_name(&self, table: &Table, layout: &Layout) -> Result<(), Problem> {
         if self.deleted().1.len() >= TABLES_MAX {
             self.confirm_deletions().await;
@@ -106,7 +109,8 @@ impl Kv {
         Err(no_control_plane())
     }
 
-    /// Offers the layout to the nodes, and releases the names that their answers allow.
+    /// Sends the layout to the nodes, and releases the names whose deletion enough nodes have
+    /// confirmed.
     pub(super) async fn confirm_deletions(&self) {
         if let (_, Some(layout)) = self.stored_layout() {
             let reports = self.poll(&layout.nodes(), codec::encode(&layout).into()).await;
@@ -114,9 +118,10 @@ impl Kv {
         }
     }
 
-    /// If this fails, the next creation under such a name tries again.
+    /// Releases the names of the deleted tables that cannot be served anymore, according to
+    /// `reports`. If this fails, the next attempt to create a table with such a name tries again.
     pub(super) async fn release_names(&self, reports: &Reports) {
-        // No await lies between these, so both are of one revision.
+        // There is no await between these two reads, so both see the same revision.
         let ((version, mut list), (_, layout)) = (self.deleted(), self.stored_layout());
         let count = list.len();
         list.retain(|it| layout.as_ref().is_none_or(|layout| it.may_be_served(layout, reports)));

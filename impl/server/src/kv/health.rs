@@ -5,18 +5,18 @@ use ringleader_core::dynamo::Layout;
 use std::sync::Arc;
 
 impl Kv {
-    /// The latest layout that this node or router knows.
+    /// Returns the latest layout that this node or router knows.
     pub(crate) fn latest_layout(&self) -> Arc<Layout> {
         let own = self.local.as_ref().map(|it| it.layout());
         own.into_iter().chain(self.stored_layout().1).max_by_key(|it| it.epoch).unwrap_or_default()
     }
 
-    /// The size of the hints that this node holds for others.
+    /// Returns the size of the hints that this node holds for other nodes.
     pub(crate) fn hint_bytes(&self) -> u64 {
         self.local.as_ref().map_or(0, |it| it.driver.borrow().peer().hint_bytes())
     }
 
-    /// Whether Dynamo mode has stopped on this node.
+    /// Returns whether Dynamo mode has stopped on this node because of a failure.
     pub(crate) fn has_failed(&self) -> bool {
         self.local.as_ref().is_some_and(|it| it.driver.borrow().failure().is_some())
     }

@@ -25,13 +25,15 @@ use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-/// The requests that a node coordinates at once, including those that only await late replies.
+/// The maximum number of requests that a node coordinates at once, including those that only await
+/// late replies.
 const REQUESTS_MAX: usize = 8_192;
 
-/// The journal records on their way to the disk. Further changes gather in the next record.
+/// The maximum number of journal records in flight to the disk. Further changes accumulate in the
+/// next record.
 const APPENDS_MAX: usize = 32;
 
-/// A disk hangs once it has not answered for this long.
+/// A disk counts as hung once it has not responded for this long.
 const DISK_HUNG: std::time::Duration = std::time::Duration::from_secs(2);
 
 pub(super) struct Local {
@@ -42,9 +44,10 @@ pub(super) struct Local {
     requests: Cell<u64>,
     /// Whether the node has asked the control plane for the layout since it started.
     pub(super) has_asked: Cell<bool>,
-    /// Whether the node was given up, and deletes its keys to enter the ring again.
+    /// Whether the ring has given this node up, and the node is deleting its keys in order to
+    /// rejoin.
     pub(super) is_discarding: Cell<bool>,
-    /// The driver may have outputs.
+    /// Notified when the driver may have outputs.
     wake: Notify,
 }
 
@@ -125,18 +128,18 @@ impl Local {
         }
     }
 
-    /// Whether a request must be refused because too much is waiting.
+    /// Returns whether a request must be refused because too much work is waiting.
     pub(super) fn is_overloaded(&self, is_write: bool) -> bool {
         let driver = self.driver.borrow();
         driver.peer().open_requests() >= REQUESTS_MAX || (is_write && driver.is_busy())
     }
 
-    /// An owner of a key whose disk is full.
+    /// Returns an owner of the key that has a full disk, if there is one.
     pub(super) fn full_owner(&self, key: &Key, n: u8) -> Option<NodeId> {
         self.node.first_full_node(|| self.layout().owners(key.slot, n))
     }
 
-    /// Coordinates a request. `None` if the driver has stopped.
+    /// Coordinates a request. Returns `None` if the driver has stopped.
     pub(super) async fn request(&self, request: Request) -> Option<Result<Answer, Failure>> {
         let (sender, answer) = oneshot::channel();
         let number = self.requests.replace(self.requests.get() + 1);
@@ -145,7 +148,7 @@ impl Local {
         answer.await.ok()
     }
 
-    /// This node's own replica of a key.
+    /// Reads this node's own replica of a key. Returns `None` if the driver has stopped.
     pub(super) async fn replica(&self, key: Key) -> Option<Object> {
         let place = (Area::Replicas, key);
         while self.driver.borrow().failure().is_none() {
@@ -158,7 +161,8 @@ impl Local {
         None
     }
 
-    /// The peer's progress, once what it rests on is durable.
+    /// Returns this node's progress, once the writes behind that progress are durable. Returns
+    /// `None` if that takes too long.
     async fn progress(&self) -> Option<Progress> {
         let (progress, written) =
             (self.driver.borrow().peer().progress(), self.driver.borrow().written());
@@ -181,7 +185,8 @@ impl Local {
             let (is_active, is_waiting) =
                 (self.layout().epoch > 0, self.driver.borrow().awaits_store());
             tokio::select! {
-                // The store's progress comes first, because it is not remembered for the next round.
+                // Poll the store's progress first, because that notification is not remembered for
+                // the next iteration.
                 biased;
                 () = self.node.store_progress(), if is_waiting => self.driver.borrow_mut().resume(unix_us()),
                 () = &mut stopped => break,
@@ -209,8 +214,9 @@ impl Local {
         }
     }
 
-    /// Whether the disk hangs while those of most peers do not. The peers should then suspect this node, because they
-    /// would otherwise go on asking it to store each write first.
+    /// Returns whether this node should stop sending packets, because its disk hangs while those of
+    /// most peers do not. The peers then suspect this node, instead of continuing to ask it to
+    /// store each write first.
     fn falls_silent(&self) -> bool {
         self.node.impairments().disk_wait >= DISK_HUNG && {
             let peers = self.node.peers();
@@ -222,7 +228,8 @@ impl Local {
         }
     }
 
-    /// Passes on the driver's outputs. Returns false if it has failed.
+    /// Passes on the driver's outputs: journal records, answers and packets. Returns false if the
+    /// driver has failed.
     fn carry_out(&self, log: &mut Log) -> bool {
         let mut driver = self.driver.borrow_mut();
         if let Some(error) = driver.failure() {
@@ -252,10 +259,12 @@ struct Log {
     appends: VecDeque<(u64, LocalBoxFuture<Result<Lsn, JournalError>>)>,
     /// Durable records that the store has not flushed.
     logged: VecDeque<(u64, Lsn)>,
-    /// A record that was too long for the log. Until the store has flushed it, no later record may be
-    /// appended, because a replay would skip its changes.
+    /// The index of a record that was too long for the log. Until the store has flushed that
+    /// record's changes, no later record may be appended, because a replay would skip those
+    /// changes.
     bypassed: Option<u64>,
-    /// The store is asked to flush when the journal holds back more of the log than this.
+    /// The store is asked to flush when the journal keeps more than this many bytes of the log from
+    /// being truncated.
     held_max: u64,
 }
 
@@ -268,7 +277,7 @@ impl Log {
             return;
         };
         let mut append: LocalBoxFuture<_> = Box::pin(self.journal.append(bytes.clone()));
-        // A refusal is known at once.
+        // Poll once, because the journal reports a refusal immediately.
         match append.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop())) {
             std::task::Poll::Pending => self.appends.push_back((index, append)),
             std::task::Poll::Ready(Err(JournalError::Busy)) => self.unsent = Some((index, bytes)),
@@ -279,7 +288,8 @@ impl Log {
         }
     }
 
-    /// The index of the next record that becomes durable. `None` if the log has stopped.
+    /// Waits until the next record is durable, and returns its index. Returns `None` if the log has
+    /// stopped.
     async fn next_durable(&mut self) -> Option<u64> {
         let Some((index, append)) = self.appends.front_mut() else { return pending().await };
         let logged = (*index, append.await.ok()?);
@@ -288,7 +298,7 @@ impl Log {
         Some(logged.0)
     }
 
-    /// Lets go of the records that the store has flushed.
+    /// Releases the journal records whose changes the store has flushed.
     fn release(&mut self, driver: &mut Driver, store: &Store) {
         let flushed = driver.flushed();
         if let Some(index) = self.bypassed.take_if(|index| *index <= flushed) {

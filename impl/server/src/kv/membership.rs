@@ -1,7 +1,7 @@
-//! Keeps the ring in step with the node registry.
+//! Keeps the ring's membership in sync with the node registry.
 //!
-//! The reachable node with the lowest id does this. Two nodes may both believe that they are that node, which is
-//! harmless: the layout changes only by compare-and-set.
+//! The reachable node with the lowest id does this work. Two nodes may both consider themselves
+//! that node, which is harmless because the layout changes only by compare-and-set.
 
 use super::Kv;
 use super::absence::{self, Absences};
@@ -23,7 +23,7 @@ struct Membership {
     kv: Kv,
     local: Rc<Local>,
     absences: Absences,
-    /// The epoch in which this node last warned that a transfer waits.
+    /// The epoch in which this node last warned that a transfer is waiting for a node that is down.
     warned: u64,
 }
 
@@ -60,7 +60,8 @@ impl Membership {
         }
     }
 
-    /// A control group that was recovered from a minority may have lost layouts that this node has.
+    /// Publishes this node's layout again if the control plane has lost it. That can happen when
+    /// the control group is recovered from a minority.
     async fn restore_layout(&self) {
         let own = self.local.layout();
         if !self.kv.refresh(&self.local).await {
@@ -75,7 +76,8 @@ impl Membership {
         }
     }
 
-    /// A node that was given up keeps its keys until it is wanted in the ring again.
+    /// Starts deleting this node's keys if the ring has given the node up and now wants it back.
+    /// Until then, the node keeps its keys.
     fn prepare_return(&self, layout: &Layout) {
         let must_discard = self.local.driver.borrow().peer().is_given_up()
             && self.kv.wanted_nodes(layout).0.iter().any(|it| it.node == self.kv.node.id());
@@ -86,7 +88,8 @@ impl Membership {
 
     async fn maintain(&mut self, health: &BTreeMap<NodeId, Health>) {
         let kv = &self.kv;
-        // No await lies between reading the layout and the registry, so both are of one revision.
+        // There is no await between reading the layout and reading the registry, so both have the
+        // same revision.
         let (version, Some(layout)) = kv.stored_layout() else { return };
         let (mut active, mut draining) = kv.wanted_nodes(&layout);
         let nodes = layout.nodes();
@@ -101,7 +104,8 @@ impl Membership {
         down.retain(|node, it| {
             *it == Health::Dead || *it != Health::Live && !reports.contains_key(node)
         });
-        // A machine that has come back as another node has lost its keys, as if an operator had drained it.
+        // If a dead node's machine has come back as another node, the old node's keys are lost.
+        // Treat the old node as if an operator had drained it.
         let records = kv.registry.nodes();
         for old in records.iter().filter(|it| down.get(&it.id) == Some(&Health::Dead)) {
             let mut later =
@@ -135,13 +139,13 @@ impl Membership {
         }
         for name in drained.into_iter().map(hold) {
             if let Some((version, _)) = kv.registry.value(&name) {
-                // The next round tries again.
+                // If this fails, the next round tries again.
                 let _ = kv.registry.put(&name, version, None).await;
             }
         }
     }
 
-    /// The progress of the nodes that the next layout depends on.
+    /// Collects the progress of the nodes on which the next layout depends.
     async fn reports(&self, layout: &Layout, active: &[Member]) -> BTreeMap<NodeId, Progress> {
         let nodes = layout.nodes();
         let mut entering: Vec<_> = active.iter().map(|it| it.node).collect();
@@ -156,12 +160,13 @@ impl Membership {
     }
 }
 
-/// Whether a transfer is under way that cannot end without this node.
+/// Returns whether a transfer is in progress that cannot finish without `node`.
 pub(super) fn waits_for(layout: &Layout, node: NodeId) -> bool {
     layout.next.is_some() && layout.nodes().contains(&node) && !layout.leaving.contains(&node)
 }
 
-/// Whether a node has another store than the ring names. If it is being drained, nobody can copy from it.
+/// Returns whether a node's store differs from the one that the ring expects. If such a node is
+/// being drained, it has no data for the others to copy.
 fn has_lost_data(kv: &Kv, layout: &Layout, node: NodeId) -> bool {
     let named = layout.ring.member(node).map_or(0, |it| it.store);
     let store = kv.registry.nodes().iter().find(|it| it.id == node).map_or(0, |it| it.info.store);

@@ -11,7 +11,8 @@ const NAME_BYTES_MAX: usize = 255;
 const KEY_BYTES_MAX: usize = 1_024;
 pub(super) const VALUE_BYTES_MAX: usize = 400 << 10;
 
-/// Attribute names are part of a context, which must fit in a header.
+/// The maximum length of an attribute's name. Names are part of a context, which must fit in an
+/// HTTP header.
 const ATTRIBUTE_BYTES_MAX: usize = 64;
 
 /// What a path names.
@@ -45,13 +46,13 @@ pub(super) fn resource(path: &str) -> Result<Resource<'_>, Problem> {
     Ok(Resource::Key(table, key))
 }
 
-/// The query of a request for a key. A parameter with an empty value has its default.
+/// The query parameters of a request for a key. A parameter with an empty value has its default.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Options {
     r: Option<u8>,
     w: Option<u8>,
     sloppy: bool,
-    /// Read only the replica of the node that was asked.
+    /// Whether to read only the replica of the node that received the request.
     pub(super) local: bool,
 }
 
@@ -110,7 +111,7 @@ struct Definition {
     hints: Option<bool>,
 }
 
-/// The table that a body defines. N is 3 and the quorums are majorities unless it says otherwise.
+/// Parses a table definition. By default, N is 3 and both quorums are majorities.
 pub(super) fn table(name: &str, body: &[u8]) -> Result<Table, Problem> {
     let definition: Definition = match body.trim_ascii_start().first() {
         None => Definition::default(),
@@ -149,7 +150,7 @@ pub(super) fn table(name: &str, body: &[u8]) -> Result<Table, Problem> {
     Ok(table)
 }
 
-/// The write that the body of a put asks for.
+/// Parses the body of a put into a write action.
 pub(super) fn put(table: &Table, body: &Blob) -> Result<Action, Problem> {
     if table.conflicts != Conflicts::LastWriteWinsPerAttribute {
         return Ok(Action::Put(body.clone()));
@@ -167,9 +168,10 @@ pub(super) fn put(table: &Table, body: &Blob) -> Result<Action, Problem> {
     ))
 }
 
-/// The members of a JSON object. Values keep their text, so that no number is rounded.
+/// Returns the members of a JSON object. Values keep their original text, so that no number is
+/// rounded.
 fn attributes(body: &[u8]) -> Option<BTreeMap<String, &[u8]>> {
-    /// Takes the delimiter and the JSON value that follows it.
+    /// Consumes one delimiter and the JSON value that follows it. Returns the value and its text.
     fn next<'a, T: DeserializeOwned>(rest: &mut &'a [u8]) -> Option<(T, &'a [u8])> {
         let start = rest.trim_ascii_start().get(1..)?;
         let mut values = serde_json::Deserializer::from_slice(start).into_iter();

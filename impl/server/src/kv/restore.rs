@@ -1,4 +1,5 @@
-//! Fills a table from a backup with ordinary writes. The control plane records how far each restore has come.
+//! Fills a table from a backup, using ordinary writes. The control plane records the progress of
+//! each restore.
 
 use super::Kv;
 use super::answer::Problem;
@@ -12,12 +13,14 @@ use ringleader_core::dynamo::{Action, Conflicts, Failure, Request, Table};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The value in the control plane: a JSON object with the [`Progress`] of each restored table, by its id.
+/// The name of the control-plane value that holds a JSON object with the [`Progress`] of each
+/// restored table, keyed by the table's id.
 const RESTORES: &str = "kv/restores";
 
 const KEYS_AT_ONCE: usize = 64;
 
-/// How many overfull keys a restore names, and how much of each.
+/// The maximum number of overfull keys that a restore names. `NAMED_KEY_BYTES_MAX` limits how much
+/// of each is shown.
 const NAMED_KEYS_MAX: usize = 10;
 const NAMED_KEY_BYTES_MAX: usize = 100;
 
@@ -26,14 +29,16 @@ pub(crate) struct Progress {
     pub(crate) backup: String,
     pub(crate) files: u64,
     pub(crate) items: u64,
-    /// The keys whose concurrent values are together more than a write may add.
+    /// The number of keys whose concurrent values together exceed the limits for a write, so that
+    /// they could not be restored whole.
     pub(crate) overfull: u64,
-    /// The beginnings of the first of those keys. They are for the operator's answer, and never logged.
+    /// The prefixes of the first few overfull keys. They are shown to the operator, and never
+    /// logged.
     #[serde(default)]
     pub(crate) named_keys: Vec<String>,
 }
 
-/// Returns whether all values fit.
+/// Restores one key. Returns false if not all of its values fit.
 async fn write(local: &Local, table: &Table, (name, values): &Row) -> Result<bool, Problem> {
     let key = ringleader_dynamo::key(table.id, name);
     if let Some(node) = local.full_owner(&key, table.n) {
@@ -46,7 +51,8 @@ async fn write(local: &Local, table: &Table, (name, values): &Row) -> Result<boo
     let problem = |failure| Problem::of(failure, table, local.driver.borrow().peer().config());
     let ask = |action, context| local.request(Request::new(key.clone(), action, quorums, context));
     let found = ask(Action::Get, None).await.ok_or_else(Problem::stopped)?.map_err(problem)?;
-    // What a client has done stays. What an interrupted attempt has written is replaced.
+    // Leave the key alone if a client has written or deleted it. Values from an interrupted attempt
+    // are replaced.
     if found.object.is_tombstone() || values_of(&found.object).iter().any(|it| !values.contains(it))
     {
         return Ok(true);
@@ -74,8 +80,10 @@ impl Kv {
         (version, serde_json::from_slice(&bytes).unwrap_or_default())
     }
 
-    /// The target of a restore, and its progress. If an earlier restore has made the table, that one's is returned.
-    /// An unused table is accepted, because an attempt may have ended right after creating it.
+    /// Creates or finds the target table of a restore, and returns it with the restore's progress.
+    /// If an earlier restore created the table, returns that restore's progress. An existing table
+    /// that is unused is accepted, because an earlier attempt may have ended right after creating
+    /// it.
     pub(crate) async fn begin_restore(
         &self,
         backup: &str,
@@ -115,7 +123,7 @@ impl Kv {
         Ok(page.keys == 0)
     }
 
-    /// Writes the rows of the next file, and records that.
+    /// Writes the rows of the next file, and records the progress.
     pub(crate) async fn restore_file(
         &self,
         table: &Table,

@@ -23,11 +23,12 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Where an owner's answer ends. Its other work waits while it reads.
+/// The maximum number of keys in one answer of an owner. The answer is limited because the owner's
+/// other work waits while it reads.
 const BATCH_KEYS_MAX: usize = 256;
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
-/// Where a page ends, unless it fills half a data file first.
+/// The maximum number of keys in a page. A page ends earlier if it fills half a data file.
 const PAGE_KEYS_MAX: usize = 4_096;
 const PAGE_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -40,7 +41,7 @@ struct Range {
     last_slot: u16,
 }
 
-/// The first objects of a range, and the key that follows if there are more.
+/// The first objects of a range, and the next key if there are more.
 type Batch = (BTreeMap<Key, Object>, Option<Key>);
 
 #[derive(Default)]
@@ -48,12 +49,12 @@ pub(crate) struct Page {
     pub(crate) rows: Vec<Row>,
     /// Where the next page begins.
     pub(crate) next: Option<Key>,
-    /// The keys and the bytes that were read, with those of tombstones.
+    /// The number of keys that were read, including tombstones. `bytes` is their total size.
     pub(super) keys: usize,
     pub(crate) bytes: usize,
-    /// Whether the owners that have answered do not meet every write quorum.
+    /// Whether the owners that answered were too few to overlap with every write quorum.
     pub(crate) is_degraded: bool,
-    /// The owners that are not asked again.
+    /// The owners that have failed to answer, and are not asked again for this page.
     silent: Vec<NodeId>,
 }
 
@@ -64,7 +65,8 @@ pub(super) fn values_of(object: &Object) -> Vec<(Blob, Blob)> {
     object.values().map(|value| (Blob::default(), value.clone())).collect()
 }
 
-/// `None` unless this node has the reader's layout, and the store that the layout expects of it.
+/// Reads a batch from this node's replicas. Returns `None` unless this node has the same layout as
+/// the reader, and has the store that the layout expects.
 fn read(driver: &Driver, range: &Range) -> Result<Option<Batch>, Pending> {
     let (layout, own) = (driver.peer().layout(), driver.peer().config());
     let is_owner =
@@ -115,14 +117,14 @@ impl Kv {
         self.local.as_deref().ok_or_else(|| Problem::invalid(message))
     }
 
-    /// The current definition of a table.
+    /// Returns the current definition of a table.
     pub(crate) async fn definition(&self, name: &str) -> Result<Table, Problem> {
         let local = self.own_replicas()?;
         self.refresh(local).await;
         self.table(local, name).await
     }
 
-    /// The page of a table that begins at a key, or its first page.
+    /// Reads the page of a table that begins at `from`, or the first page if `from` is `None`.
     pub(crate) async fn scan(&self, table: &Table, from: Option<Key>) -> Result<Page, Problem> {
         let (layout, begun) = (self.own_replicas()?.layout(), Instant::now());
         let table = layout.table(table.id).ok_or_else(|| no_such_table(&table.name))?;
@@ -145,7 +147,8 @@ impl Kv {
         Ok(page)
     }
 
-    /// The joined objects from a key on, as far as every answer reaches.
+    /// Reads a batch from each owner, starting at `from`, and joins their objects. The result ends
+    /// where the shortest batch ends.
     async fn read_owners(
         &self,
         layout: &Layout,
@@ -160,7 +163,8 @@ impl Kv {
         let overlapping = owners.len().saturating_sub(table.w.into()) + 1;
         let mut asked = owners.clone();
         asked.retain(|it| !layout.lost.contains(it) && !page.silent.contains(it));
-        // An owner that hangs would delay every page.
+        // Skip suspected owners if there are enough others, because an owner that hangs would delay
+        // every page.
         let driver = &self.own_replicas()?.driver;
         let is_trusted = |owner: &NodeId| !driver.borrow().peer().suspects(*owner);
         if asked.iter().filter(|it| is_trusted(it)).count() >= overlapping {

@@ -1,11 +1,12 @@
-//! `GET /ringleader/kv`: the ring and this node's part in it. It shows no key and no value.
+//! Serves `GET /ringleader/kv`, which describes the ring and this node's part in it. It shows no
+//! keys or values.
 
 use super::Kv;
 use super::membership::waits_for;
 use serde_json::{Value, json};
 
 impl Kv {
-    /// The status as JSON. A router has none.
+    /// Returns the status as JSON, or `None` on a router.
     pub(crate) fn status(&self) -> Option<Value> {
         let driver = self.local.as_ref()?.driver.borrow();
         let (peer, stats) = (driver.peer(), driver.stats());

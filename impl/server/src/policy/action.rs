@@ -9,13 +9,14 @@ pub(super) enum Kind {
     Item,
     Table,
     Stream,
-    /// Something that has no policy of its own.
+    /// A resource that has no policy of its own.
     Account,
-    /// It is not `DynamoDB`'s, and has the prefix `ringleader:`.
+    /// An action that is specific to Ringleader, and has the prefix `ringleader:`.
     Own,
 }
 
-/// In the order of the names. A few belong to operations that the server refuses, because common policies list them.
+/// All actions, sorted by name. A few belong to operations that the server refuses. They are
+/// included because common policies list them.
 const ALL: &[(&str, Kind)] = &[
     ("BatchGetItem", Kind::Item),
     ("BatchWriteItem", Kind::Item),
@@ -106,7 +107,7 @@ const _: () = assert!(ALL.len() <= u128::BITS as usize);
 pub(crate) struct Action(usize);
 
 impl Action {
-    /// The action with this name, which has no prefix.
+    /// Looks up an action by its name, which is given without a prefix.
     pub(crate) fn named(name: &str) -> Option<Self> {
         ALL.binary_search_by_key(&name, |it| it.0).ok().map(Self)
     }
@@ -127,7 +128,7 @@ impl Action {
         self.kind() == Kind::Own
     }
 
-    /// Whether `CloudTrail` counts it as data access.
+    /// Returns whether `CloudTrail` counts the action as data access.
     pub(crate) fn is_data_access(self) -> bool {
         self.kind() == Kind::Item || matches!(self.name(), "GetRecords" | "GetShardIterator")
     }
@@ -151,7 +152,8 @@ impl Action {
         self.name().ends_with("ResourcePolicy")
     }
 
-    /// Whether it can show, change or open the way to items. Contributor Insights shows hot keys.
+    /// Returns whether the action can reveal items, change them, or give access to them. That
+    /// includes Contributor Insights, which shows hot keys.
     pub(crate) fn reaches_items(self) -> bool {
         match self.name() {
             "DescribeContributorInsights" => true,
@@ -190,8 +192,8 @@ impl Not for Actions {
     }
 }
 
-/// Whether a policy's action is one of another AWS service, or one with which `DynamoDB` serves such a service or
-/// manages itself.
+/// Returns whether an action in a policy belongs to another AWS service, or is one that `DynamoDB`
+/// uses to support such a service or to manage itself.
 pub(super) fn is_foreign(text: &str) -> bool {
     const OF_DYNAMODB: [&str; 5] = [
         "GetAbacStatus",

@@ -20,7 +20,8 @@ pub(super) struct Condition {
     key: Key,
     quantifier: Option<Quantifier>,
     if_exists: bool,
-    /// Whether a value passes if it passes none of the tests, instead of any.
+    /// Whether the operator is negated. If so, a value passes if it matches none of the tests.
+    /// Otherwise it passes if it matches any.
     is_negated: bool,
     tests: Vec<Test>,
 }
@@ -35,19 +36,21 @@ type Comparison = fn(Ordering) -> bool;
 
 #[derive(Debug)]
 enum Test {
-    /// Texts without wildcards or variables. Lists of attributes are long.
+    /// A set of literal texts, without wildcards or variables. A set is used because lists of
+    /// attributes can be long.
     Among(BTreeSet<String>),
     Text(Pattern),
     TextInAnyCase(Pattern),
     Number(Comparison, Number),
-    /// In milliseconds since 1970.
+    /// A comparison with a time, in milliseconds since 1970.
     Time(Comparison, i64),
     /// An address, and the length of its prefix.
     Network(IpAddr, u32),
     IsAbsent(bool),
 }
 
-/// Seconds since 1970, a day, or a time with its zone.
+/// Parses a time into milliseconds since 1970. Accepts seconds since 1970, a date, or a date and
+/// time with its zone.
 fn unix_ms(text: &str) -> Option<i64> {
     if let Ok(seconds) = text.parse::<i64>() {
         return seconds.checked_mul(1_000);
@@ -175,7 +178,7 @@ impl Condition {
         };
         match (&values, self.quantifier) {
             (Values::Undetermined, _) => !denies,
-            // As on AWS, `Null` finds no keys in a scan.
+            // As on AWS, the `Null` operator treats the keys of a scan as absent.
             _ if matches!(self.tests[0], Test::IsAbsent(_)) => {
                 let is_absent = values.listed().is_empty();
                 self.tests

@@ -1,4 +1,5 @@
-//! JSON in which no member occurs twice. An ordinary parser would keep only one of two conditions with one operator.
+//! A JSON parser that refuses duplicate members. An ordinary parser would silently keep only one of
+//! two conditions with the same operator.
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeMap;
@@ -26,7 +27,8 @@ impl Json {
         }
     }
 
-    /// At least one element. A single one needs no brackets.
+    /// Returns the elements of a non-empty list. A single value without brackets counts as a list
+    /// of one.
     pub(super) fn list(self, name: &str) -> Result<Vec<Self>, String> {
         match self {
             Self::List(all) if all.is_empty() => Err(format!("{name} is empty")),

@@ -4,7 +4,8 @@ use super::Effect;
 use std::borrow::Cow;
 use std::cell::Cell;
 
-/// The comparisons that the policies may take for one request: some 20 ms.
+/// The maximum number of comparison steps for evaluating the policies of one request, which take
+/// about 20 ms.
 const STEPS_MAX: usize = 2_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +17,7 @@ pub(crate) enum Key {
     ReturnConsumedCapacity,
     ReturnValues,
     Select,
-    /// That of the principal and of the resource.
+    /// The account of the principal and of the resource, which are always the same.
     Account,
     CurrentTime,
     EpochTime,
@@ -35,7 +36,8 @@ pub(crate) enum Key {
 }
 
 impl Key {
-    /// Names ignore case, so that of a tag is kept in lower case.
+    /// Parses the name of a condition key. Names are case-insensitive, so the name of a tag is
+    /// stored in lower case.
     pub(crate) fn parse(name: &str) -> Result<Self, String> {
         let lower = name.to_lowercase();
         let (start, tag) = lower.split_at(lower.find('/').map_or(lower.len(), |it| it + 1));
@@ -72,22 +74,24 @@ impl Key {
     }
 }
 
-/// What a request has for a key.
+/// The values that a request has for a condition key.
 #[derive(Debug)]
 pub(crate) enum Values<'a> {
     One(Cow<'a, str>),
-    /// Empty if the key is absent.
+    /// A list of values, which is empty if the key is absent.
     Many(Vec<Cow<'a, str>>),
-    /// Any value at all, such as the keys of a scan. A test of it comes out against the caller.
+    /// The request could touch any value, as with the keys of a scan. A condition on it is decided
+    /// against the caller.
     Unbounded,
-    /// A later check will know. A test of it comes out for the caller.
+    /// The values are not known until a later check. A condition on them is decided in the caller's
+    /// favor.
     Undetermined,
 }
 
 impl Values<'_> {
     pub(crate) const ABSENT: Self = Self::Many(Vec::new());
 
-    /// The same values, without copying any text.
+    /// Returns the same values, without copying any text.
     pub(crate) fn borrowed(&self) -> Values<'_> {
         match self {
             Self::One(value) => Values::One(Cow::Borrowed(value)),
@@ -120,16 +124,17 @@ impl<'a, T: Into<Cow<'a, str>>> FromIterator<T> for Values<'a> {
 
 /// A request, as conditions see it.
 pub(crate) trait Context {
-    /// The values of a key, for a statement with this effect.
+    /// Returns the values of a key, as a statement with the given effect should see them.
     fn values(&self, key: &Key, effect: Effect) -> Values<'_>;
 }
 
-/// Bounds the work for one request, which long patterns and many attributes would multiply.
+/// Limits the work of evaluating policies for one request. Without a limit, the work would grow
+/// with the length of the patterns times the number of attributes.
 #[derive(Debug, Default)]
 pub(crate) struct Budget(Cell<usize>);
 
 impl Budget {
-    /// Returns whether the work may go on.
+    /// Spends steps from the budget, and returns whether the work may continue.
     pub(crate) fn spend(&self, steps: usize) -> bool {
         self.0.update(|it| it.saturating_add(steps));
         !self.is_spent()
@@ -140,7 +145,7 @@ impl Budget {
     }
 }
 
-/// What the parts of one statement are evaluated with.
+/// The environment in which the parts of one statement are evaluated.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
     pub(super) context: &'a dyn Context,
@@ -154,7 +159,7 @@ impl<'a> Scope<'a> {
             return Values::Unbounded;
         }
         let values = self.context.values(key, self.effect);
-        // A text that was made for this use has cost more than one that was found.
+        // Charge more for a text that had to be built than for one that is only borrowed.
         let steps = |it: &Cow<'_, str>| if let Cow::Owned(text) = it { 32 + text.len() } else { 4 };
         self.budget.spend(values.listed().iter().map(steps).sum());
         values

@@ -1,5 +1,5 @@
-//! Reads a policy document. Whatever the server would not enforce is an error that names it, unless it only
-//! allows something of another service. That is a warning.
+//! Parses a policy document. Anything that the server would not enforce causes an error that names
+//! it. The exception is an Allow for an action of another service, which only causes a warning.
 
 use super::action::{Action, Actions, Kind, is_foreign};
 use super::condition::Condition;
@@ -20,7 +20,7 @@ pub(crate) enum Owner<'a> {
     User,
     /// The table of this name.
     Table(&'a str),
-    /// A stream of that table.
+    /// A stream of the table of this name.
     Stream(&'a str),
 }
 
@@ -55,7 +55,8 @@ impl Policy {
         Ok(policy)
     }
 
-    /// Refuses a restriction that could never apply in these regions and this account, such as one copied from elsewhere.
+    /// Refuses a restriction that could never apply in these regions and this account, for example
+    /// because it was copied from another account.
     pub(crate) fn check_place(
         &self,
         region: &str,
@@ -104,7 +105,8 @@ fn check_known(members: &Members, known: &[&str]) -> Result<(), String> {
     unknown.map_or(Ok(()), |name| Err(format!("the element {name:?} is not supported")))
 }
 
-/// An element or its `Not` form, and whether it is the latter.
+/// Removes an element or its `Not` form, exactly one of which must be present. Returns its value,
+/// and whether it was the `Not` form.
 fn either(members: &mut Members, name: &str) -> Result<(Json, bool), String> {
     match (members.remove(name), members.remove(&format!("Not{name}"))) {
         (Some(json), None) => Ok((json, false)),
@@ -123,7 +125,7 @@ fn warning(ignored: &[String]) -> Option<String> {
         .then(|| format!("allowing {} has no effect on this server{hint}", ignored.join(", ")))
 }
 
-/// Whether an ARN names something on which no action of this server works.
+/// Returns whether an ARN names a resource to which no action of this server applies.
 fn is_foreign_resource(arn: &str) -> bool {
     match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
         ["arn", _, "s3", _, _, path] => path.contains('/'),
@@ -132,7 +134,8 @@ fn is_foreign_resource(arn: &str) -> bool {
     }
 }
 
-/// Adds to `ignored` the actions of other services that a user's statement allows.
+/// Parses one statement. If it is an Allow in a user's policy, the actions of other services in it
+/// are moved to `ignored`.
 fn statement(
     json: Json,
     number: usize,
@@ -166,7 +169,8 @@ fn statement(
         ignored.extend(named.extract_if(.., |it| is_foreign(it)));
     }
     if named.is_empty() {
-        // The rest of the statement is about other services too.
+        // All actions belong to other services, so ignore the statement's resources and conditions
+        // too.
         arns.clear();
         members.remove("Condition");
     } else if !ignored.is_empty() && !is_negated {
@@ -233,7 +237,8 @@ fn principal(text: &str) -> Option<Principal> {
     Some(Principal::User { account, name: name.to_owned() })
 }
 
-/// Whether such a statement is ever asked about an action. A table's Deny also covers its streams and backups.
+/// Returns whether a statement with this owner and effect is ever evaluated for `action`. A Deny in
+/// a table's policy also covers the table's streams and backups.
 fn governs(owner: Owner<'_>, effect: Effect, action: Action) -> bool {
     const ON_JOBS: [&str; 5] = [
         "DeleteBackup",
@@ -288,7 +293,8 @@ fn actions(
 fn resource(text: &str, owner: Owner<'_>, is_negated: bool) -> Result<Pattern, String> {
     let parts: Vec<_> = text.splitn(6, ':').collect();
     match (owner, &parts[..]) {
-        // The policy stays with its table, whatever the region and the account are called.
+        // Ignore the ARN's region and account, so that the policy keeps applying to its table
+        // whatever they are called.
         (
             Owner::Table(table) | Owner::Stream(table),
             ["arn", "aws" | "*", "dynamodb" | "*", _, _, path],

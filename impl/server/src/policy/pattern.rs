@@ -1,4 +1,5 @@
-//! Texts with wildcards and policy variables. The value of a variable is never a wildcard.
+//! Patterns with wildcards and policy variables. The value of a variable is always matched
+//! literally.
 
 use super::Effect;
 use super::key::{Budget, Context, Key, Scope, Values};
@@ -9,15 +10,15 @@ pub(super) struct Pattern(Vec<Part>);
 #[derive(Debug)]
 enum Part {
     Text(String),
-    /// `?`
+    /// The wildcard `?`, which matches one character.
     AnyCharacter,
-    /// `*`
+    /// The wildcard `*`, which matches any text.
     AnyText,
-    /// With its default.
+    /// A policy variable, with its default value if it has one.
     Variable(Key, Option<String>),
 }
 
-/// What stands between `${` and `}`.
+/// Parses the text between `${` and `}`.
 fn variable(text: &str) -> Result<Part, String> {
     if matches!(text, "*" | "?" | "$") {
         return Ok(Part::Text(text.to_owned()));
@@ -73,7 +74,8 @@ impl Pattern {
         Ok(Self(parts))
     }
 
-    /// Whether a pattern without variables matches.
+    /// Returns whether the pattern matches `text` outside of any request, so that variables have no
+    /// values.
     pub(super) fn matches_alone(&self, text: &str) -> bool {
         self.matches(
             text,
@@ -81,7 +83,8 @@ impl Pattern {
         )
     }
 
-    /// After a mismatch only the latest `*` takes more text, so there is no recursion.
+    /// Returns whether the pattern matches `text`. After a mismatch, only the most recent `*` is
+    /// extended, so no recursion is needed.
     pub(super) fn matches(&self, text: &str, scope: Scope<'_>) -> bool {
         let (mut parts, mut rest) = (self.0.as_slice(), text);
         let mut retry = None;
@@ -109,7 +112,8 @@ impl Pattern {
         false
     }
 
-    /// The text of a pattern without wildcards. `None` if a variable has no value.
+    /// Returns the text of a pattern that has no wildcards, with its variables substituted. Returns
+    /// `None` if a variable has no value.
     pub(super) fn expand(&self, scope: Scope<'_>) -> Option<String> {
         self.0.iter().map(|part| part.with_text(scope, str::to_owned)).collect()
     }

@@ -1,10 +1,11 @@
-//! The policy language, without a server.
+//! Tests of the policy language that need no server.
 
 use super::*;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// Every key has these values, but the user's name. `None` is unbounded.
+/// A context in which every key has the given values, except for the user's name and the
+/// principal's tags. `None` makes the values unbounded.
 struct Given<'a>(Option<&'a [&'a str]>);
 
 impl Context for Given<'_> {

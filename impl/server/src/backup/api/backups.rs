@@ -32,7 +32,7 @@ impl Coordinator {
         let added = self.ledger.update(|documents, changes| {
             documents.add(changes, &job)?;
             let (name, known) = (job.table_name(), documents.tables.get(&id));
-            // A recovery may have given the table another name.
+            // A recovery of the cluster may have given the table another name.
             if known.is_none_or(|it| it.name != *name) {
                 changes
                     .table(known.unwrap_or(&Archived::new(id, name.clone())))

@@ -67,7 +67,7 @@ impl Coordinator {
             let new = enables.then(|| Archived::new(*id, definition.name.clone()));
             let Some(table) = documents.tables.get(id).or(new.as_ref()) else { return };
             let table = changes.table(table);
-            // A recovery may have given the table another name.
+            // A recovery of the cluster may have given the table another name.
             table.name.clone_from(&definition.name);
             table.since_ms = table.retention().horizon_ms(expiry_ms()).unwrap_or_else(unix_ms);
             table.recovery_days =
