@@ -1,13 +1,13 @@
 //! The coordinator's handlers for AWS's operations. `ringleader_api` has already checked the
 //! constraints on the members of each request.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `input` | typed access to the members of a request |
 //! | `backups` | on-demand backups |
 //! | `recovery` | point-in-time recovery, and which times it covers |
 //! | `restore` | both restores, with their overrides |
-//! | `revival` | the restore of `ringleader backup`, which is not AWS's |
+//! | `revival` | the disaster restore of `ringleader backup`, which is not an AWS operation |
 //! | `export`, `import` | exports and imports |
 
 mod backups;

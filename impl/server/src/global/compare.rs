@@ -144,7 +144,8 @@ impl Pair<'_> {
         .await
     }
 
-    /// Compares all items. With `mends`, the later version of each differing item goes to the region that lacks it.
+    /// Compares all items. If `mends` is set, sends the later version of each differing item to the
+    /// region that lacks it.
     pub(crate) async fn compare(&self, pace: &Pace, mends: bool) -> Result<Differences, ApiError> {
         let (mut differences, mut suspects, mut next) =
             (Differences::default(), Vec::new(), Some(Vec::new()));
