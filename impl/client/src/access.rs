@@ -16,7 +16,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
 use crate::trust::{Trusted, without_byte_order_marks};
 
-/// What a node wants of those who ask it. The default is that of `ringleader dev`: nothing.
+/// The TLS settings and credentials with which a client connects to a node. The default has
+/// neither, which suits `ringleader dev`.
 ///
 /// ```no_run
 /// # fn example() -> std::io::Result<()> {
@@ -37,14 +38,14 @@ pub struct Access {
     identity: Option<Identity>,
 }
 
-/// The trusted certificates, and the names of the nodes.
+/// The trusted certificates, and the host name that the nodes' certificates must have.
 #[derive(Clone)]
 pub(crate) struct Tls {
     connector: TlsConnector,
     host: Option<ServerName<'static>>,
 }
 
-/// A key of the node's credentials file.
+/// An access key from the node's credentials file.
 #[derive(Clone)]
 pub(crate) struct Identity {
     access_key: String,
@@ -52,7 +53,7 @@ pub(crate) struct Identity {
     session_token: Option<String>,
 }
 
-/// Tells no secret.
+/// The output omits the secrets.
 impl fmt::Debug for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Access")
@@ -63,11 +64,12 @@ impl fmt::Debug for Access {
 }
 
 impl Access {
-    /// Encrypts, and speaks only to nodes whose certificate one of these authorities signed (PEM), for
-    /// `host` or, without one, for the address at which they are reached.
+    /// Enables TLS, and trusts only nodes whose certificate is signed by one of `authorities`
+    /// (PEM). The certificate must be valid for `host` or, if that is `None`, for the IP address at
+    /// which the node is reached.
     ///
     /// # Errors
-    /// When there is no certificate, or `host` is no name.
+    /// Fails if `authorities` contains no certificate, or `host` is not a valid name.
     pub fn encrypted(mut self, authorities: &[u8], host: Option<&str>) -> io::Result<Self> {
         let authorities = without_byte_order_marks(authorities);
         let trusted: Vec<_> = CertificateDer::pem_slice_iter(&authorities)
@@ -89,7 +91,8 @@ impl Access {
         Ok(self)
     }
 
-    /// Shows nodes that we have a key of their credentials file; the secret is not sent.
+    /// Authenticates to nodes with an access key from their credentials file. The secret key itself
+    /// is never sent.
     #[must_use]
     pub fn signing_in(
         mut self,

@@ -20,25 +20,27 @@ use crate::native::{Native, document, item, json_request};
 use crate::outcome::{Outcome, Reason};
 use crate::session::Session;
 
-/// Wait before the second attempt, on average; doubles with each further one.
+/// The average wait before the second attempt. It doubles with each further attempt.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// Longest wait between attempts: half an election.
+/// The longest wait between attempts, which is about half the time that an election takes.
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 
-/// Wait for the answer to a read, which another node may give sooner: two elections. It doubles with each attempt,
-/// so that a distant cluster can answer too.
+/// How long to wait for the answer to a read before retrying, since another node may answer sooner.
+/// This is about the time of two elections. It doubles with each attempt, so that a distant cluster
+/// can answer too.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Wait for a node when looking for the leader. While no node answers in time, it doubles up to the second of these.
+/// How long to wait for each node when searching for the leader. While no node answers in time,
+/// this doubles up to `LOOK_TIMEOUT_MAX`.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
 const LOOK_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 
-/// A node that led is asked again after so long whether it still does. Until then it passes on what it
-/// is asked, which takes longer.
+/// How often to check that the chosen node is still the leader. A node that has lost its leadership
+/// forwards requests in the meantime, which is slower.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 
-/// Operations that change nothing begin with one of these.
+/// The prefixes of the names of read-only operations.
 const READS: [&str; 7] = ["Get", "Query", "Scan", "BatchGet", "TransactGet", "Describe", "List"];
 
 /// A client of the nodes of one group. All requests go over one connection, which clones share.
@@ -61,28 +63,30 @@ pub struct Cluster {
     session: Option<Session>,
     timeout: Duration,
     current: Arc<Mutex<Current>>,
-    /// Held by who looks for the leader: all others use what that one finds.
+    /// The lock that is held by the task that searches for the leader. All other requests wait, and
+    /// use that task's result.
     looking: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Who is asked.
+/// The node to which requests are currently sent, and the state of the search for it.
 #[derive(Debug, Default)]
 struct Current {
     node: Option<Native>,
-    /// When it said that it leads, or that it knows no other leader.
+    /// The time at which the node was chosen, either because it is the leader or because no leader
+    /// was found.
     since: Option<Instant>,
-    /// Where to look first for another one.
+    /// The index of the node at which the next search starts.
     next: usize,
     /// How long the next search waits for a node, if that is longer than [`LOOK_TIMEOUT`].
     connect_timeout: Duration,
 }
 
 impl Cluster {
-    /// A client of these nodes. Each request ends after `timeout` at the latest, attempts and waits
-    /// included. Nothing is sent before the first request.
+    /// Creates a client of these nodes. Each request ends after `timeout` at the latest, including
+    /// all attempts and waits. Nothing is sent before the first request.
     ///
     /// # Panics
-    /// Without a node.
+    /// Panics if `nodes` is empty.
     #[must_use]
     pub fn new(nodes: impl IntoIterator<Item = SocketAddr>, timeout: Duration) -> Self {
         let nodes: Vec<SocketAddr> = nodes.into_iter().collect();
@@ -91,7 +95,7 @@ impl Cluster {
         Self { nodes, access, session: None, timeout, current, looking }
     }
 
-    /// Speaks to the nodes in this way.
+    /// Uses these TLS settings and credentials to connect to the nodes.
     #[must_use]
     pub fn with_access(self, access: Access) -> Self {
         Self { access, session: self.session, ..Self::new(self.nodes, self.timeout) }
@@ -108,17 +112,18 @@ impl Cluster {
         item(self.ask(true, &NativeRequest::Get(get)).await)
     }
 
-    /// Stores an item; returns what the request wants returned.
+    /// Stores an item, and returns the item that the request asks for, if any.
     pub async fn put(&self, put: Put) -> Outcome<Option<PackedItem>> {
         item(self.ask(false, &NativeRequest::Put(put)).await)
     }
 
-    /// Removes an item; returns what the request wants returned.
+    /// Removes an item, and returns the item that the request asks for, if any.
     pub async fn delete(&self, delete: Delete) -> Outcome<Option<PackedItem>> {
         item(self.ask(false, &NativeRequest::Delete(delete)).await)
     }
 
-    /// Performs any operation of the API, such as `Query`; the body and what comes back are its JSON.
+    /// Performs any operation of the API, such as `Query`. The request body and the result are the
+    /// operation's JSON documents.
     pub async fn call(&self, operation: &str, body: &Value) -> Outcome<Value> {
         document(self.ask(is_read(operation), &json_request(operation, body)).await)
     }
@@ -132,10 +137,11 @@ impl Cluster {
         let (mut pause, mut read_timeout) = (PAUSE_MIN, READ_TIMEOUT);
         loop {
             let outcome = match self.node(deadline).await {
-                // What is not sent is certain.
+                // No time is left, so do not send the request. Its outcome is then a definite
+                // refusal rather than unknown.
                 Ok(_) if left(deadline).is_zero() => Outcome::Refused(too_late()),
                 Ok(node) => {
-                    // Finding the node took a part of the time.
+                    // Recompute the remaining time, because finding the node has used some of it.
                     let left = left(deadline);
                     let time = if is_read { left.min(read_timeout) } else { left };
                     node.with_timeout(time).ask_in(self.session.as_ref(), request).await
@@ -166,7 +172,7 @@ impl Cluster {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The node to ask: the one that leads, or else any that answers.
+    /// Returns the node to send requests to: the leader, or else any node that answers.
     async fn node(&self, deadline: Instant) -> Result<Native, Reason> {
         if let Some(node) = self.fresh() {
             return Ok(node);
@@ -176,7 +182,8 @@ impl Cluster {
             if let Some(node) = self.fresh() {
                 return Ok(node);
             }
-            // It outlives the request: whose turn it is has waited longest, and has the least time left.
+            // Run the search as a task that can outlive this request. The request that gets the
+            // lock has waited longest, so it has the least time left.
             let cluster = self.clone();
             let search = tokio::spawn(async move {
                 let _looking = looking;
@@ -187,7 +194,7 @@ impl Cluster {
         timeout_at(deadline, found).await.map_err(|_| too_late())?
     }
 
-    /// Keeps the node that is asked if it still leads, and looks for another one otherwise.
+    /// Keeps the current node if it is still the leader, and otherwise searches for another.
     async fn choose(&self) -> Result<Native, Reason> {
         let known = self.current().node.take();
         let node = match known {
@@ -199,14 +206,16 @@ impl Cluster {
         Ok(node)
     }
 
-    /// The node that was found lately, if nothing speaks against it.
+    /// Returns the current node if it was chosen recently, is still connected, and no request has
+    /// failed on it since.
     fn fresh(&self) -> Option<Native> {
         let current = self.current();
         let is_fresh = current.since.is_some_and(|since| since.elapsed() < LOOK_AGAIN);
         current.node.clone().filter(|node| is_fresh && node.is_connected())
     }
 
-    /// Asks one node after the other whether it leads.
+    /// Asks each node in turn whether it is the leader. Returns the leader, or else the first node
+    /// that answered.
     async fn look(&self) -> Result<Native, Reason> {
         let (first, connect_timeout) = {
             let current = self.current();
@@ -216,7 +225,8 @@ impl Cluster {
         let mut has_timed_out = false;
         for step in 0..self.nodes.len() {
             let (at, began) = ((first + step) % self.nodes.len(), Instant::now());
-            // Who is found now is the one to leave next time.
+            // Start the next search after this node. If it is chosen now, the next search will be
+            // for its replacement.
             self.current().next = at + 1;
             match Native::connect_with(self.nodes[at], &self.access, connect_timeout).await {
                 Ok(node) => {
@@ -258,9 +268,10 @@ fn left(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now())
 }
 
-/// Half of it to one and a half, so that clients who were refused together do not come back together.
+/// Returns a random duration between 0.5 and 1.5 times `pause`, so that clients that were refused
+/// together do not all retry together.
 fn jittered(pause: Duration) -> Duration {
-    // A new state has new random keys.
+    // Each new `RandomState` has different keys, so this hash serves as a random number.
     let random = RandomState::new().hash_one(0) % 1024;
     pause / 2 + pause * u32::try_from(random).expect("it is below 1024") / 1024
 }

@@ -20,15 +20,16 @@ use crate::outcome::{Outcome, Reason};
 use crate::request::{self, Call, Condition, ErrorBody, GetBody, Item, Status};
 use crate::session::Session;
 
-/// Names the operation, DynamoDB's way.
+/// The header that names the operation in DynamoDB's protocol.
 const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
 const SESSION: HeaderName = HeaderName::from_static(ringleader_api::session::HEADER);
 
-/// The longest answer that is read: a page of a query is 1 MB, its JSON a few times that.
+/// The maximum length of an answer. A page of query results is 1 MB, and its JSON can be a few
+/// times that.
 const ANSWER_LENGTH_MAX: usize = 16 << 20;
 
-/// When a request was signed, for servers that require the header but do not check it.
+/// The header with the signing time, for servers that require it but do not check it.
 const SIGNED_AT: &str = "x-amz-date";
 const SOME_TIME: &str = "20260101T000000Z";
 
@@ -38,7 +39,7 @@ pub struct Client {
     timeout: Duration,
     authorization: Option<HeaderValue>,
     session: Option<Session>,
-    /// Present while the last exchange on it ended well.
+    /// The open connection. It is kept only if its last exchange succeeded.
     connection: Option<Connection>,
     connections: u64,
 }
@@ -52,15 +53,15 @@ pub(crate) struct Answer {
 
 /// Why there is no answer.
 pub(crate) enum NoAnswer {
-    /// The request certainly did not leave.
+    /// The request was definitely not sent.
     NotSent(Reason),
-    /// The request left, wholly or in part.
+    /// The request was sent, in whole or in part.
     Lost(Reason),
 }
 
 impl Client {
-    /// A client of the node at `node` that waits at most `timeout` for each answer, connecting
-    /// included. Nothing is sent before the first request.
+    /// Creates a client of the node at `node`. The client waits at most `timeout` for each answer,
+    /// including the time to connect. Nothing is sent before the first request.
     #[must_use]
     pub fn new(node: SocketAddr, timeout: Duration) -> Self {
         Self { node, timeout, authorization: None, session: None, connection: None, connections: 0 }
@@ -71,14 +72,14 @@ impl Client {
         self.perform(request::create_table(table, partition_key)).await.map(drop)
     }
 
-    /// Reads one item with a strong read; `None` if there is none.
+    /// Reads one item with a strongly consistent read. Returns `None` if there is no such item.
     pub async fn get(&mut self, table: &str, key: &Item) -> Outcome<Option<Item>> {
         self.perform(request::get(table, key))
             .await
             .and_then(|body| read(&body).map(|GetBody { item }| item))
     }
 
-    /// Writes one item, whole, if the condition holds.
+    /// Creates or replaces one item, if the condition holds.
     pub async fn put(
         &mut self,
         table: &str,
@@ -88,7 +89,7 @@ impl Client {
         self.perform(request::put(table, item, condition)).await.map(drop)
     }
 
-    /// Deletes one item if the condition holds. Deleting what is not there succeeds.
+    /// Deletes one item if the condition holds. Deleting an item that does not exist succeeds.
     pub async fn delete(
         &mut self,
         table: &str,
@@ -98,7 +99,7 @@ impl Client {
         self.perform(request::delete(table, key, condition)).await.map(drop)
     }
 
-    /// The node's own view of its replication group.
+    /// Returns the node's own view of its replication group.
     pub async fn status(&mut self) -> Outcome<Status> {
         let request = self.request(Method::GET, "/ringleader/status", Full::default());
         match self.exchange(request).await {
@@ -114,14 +115,14 @@ impl Client {
         }
     }
 
-    /// Asks for any operation of the API, with its body as JSON, and returns the answer as JSON.
+    /// Performs any operation of the API with the given JSON body, and returns the answer as JSON.
     pub async fn call(&mut self, operation: &str, body: &Value) -> Outcome<Value> {
         let operation = operation.to_owned();
         parsed(self.perform(Call { operation, body: body.clone() }).await)
     }
 
-    /// Posts JSON to any path of a server that speaks HTTP, and sorts what comes back by the same
-    /// rules: a status of the 400s promises that nothing was done.
+    /// Posts JSON to any path of any HTTP server, and classifies the answer by the same rules as
+    /// for the API: a 4xx status means that the request had no effect.
     pub async fn post(&mut self, path: &str, body: &Value) -> Outcome<Value> {
         let mut request =
             self.request(Method::POST, path, Full::new(Bytes::from(body.to_string())));
@@ -134,8 +135,8 @@ impl Client {
         }
     }
 
-    /// Sends this with every request, and a time, as servers want it that read who asks out of a
-    /// signature and do not check it.
+    /// Sends this `Authorization` header and a fixed date with every request. This is for servers
+    /// that read the caller's identity from a signature but do not verify it.
     #[must_use]
     pub fn with_authorization(mut self, authorization: &'static str) -> Self {
         self.authorization = Some(HeaderValue::from_static(authorization));
@@ -148,14 +149,16 @@ impl Client {
         Self { session: Some(session), ..self }
     }
 
-    /// How many connections it has opened: one that breaks while it is idle is replaced when the next
-    /// request needs it, and that one may then reach another process.
+    /// Returns how many connections this client has opened. A connection that breaks while it is
+    /// idle is replaced at the next request, so a higher count means that the client may be talking
+    /// to a different process.
     #[must_use]
     pub fn connections(&self) -> u64 {
         self.connections
     }
 
-    /// Whether the connection of the last exchange is still open, as far as is known.
+    /// Returns whether the connection of the last exchange is still open, as far as the client
+    /// knows.
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.connection.as_ref().is_some_and(|connection| !connection.is_closed())
@@ -190,7 +193,8 @@ impl Client {
                     .zip(sent)
                     .is_some_and(|(it, sent)| !it.update(&sent, token));
                 if is_lost && answer.status == StatusCode::OK {
-                    // An earlier release ignores the header.
+                    // A server of an earlier release ignores the session header, and so returns no
+                    // token.
                     return Outcome::Unknown(Reason::new(
                         "unreadable",
                         "the answer has no session token",
@@ -217,8 +221,8 @@ impl Client {
         builder.body(body).expect("every path is well formed, and so is every socket address")
     }
 
-    /// Sends one request and waits for its answer. Whatever goes wrong, the connection is given
-    /// up: a late answer to this request must never be taken for the answer to the next one.
+    /// Sends one request and waits for its answer. After any failure the connection is dropped, so
+    /// that a late answer to this request can never be mistaken for the answer to the next request.
     pub(crate) async fn exchange(
         &mut self,
         request: Request<Full<Bytes>>,
@@ -275,7 +279,7 @@ async fn send(
     }
 }
 
-/// The body of an answer as JSON.
+/// Parses the body of a successful answer as JSON.
 pub(crate) fn parsed(outcome: Outcome<Bytes>) -> Outcome<Value> {
     outcome.and_then(|body| read(&body))
 }
@@ -287,7 +291,7 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Outcome<T> {
     }
 }
 
-/// Sorts a whole answer. Only a status of the 400s promises that nothing was done.
+/// Classifies a complete answer. Only a 4xx status guarantees that the request had no effect.
 pub(crate) fn judge(answer: &Answer) -> Outcome<Bytes> {
     if answer.status == StatusCode::OK {
         return Outcome::Ok(answer.body.clone());

@@ -1,7 +1,7 @@
-//! The HTTP/1.1 client under this crate's clients, the server's commands, its links to other regions, and the fault
-//! harness. Callers open the stream and set the time limits.
+//! The HTTP/1.1 client that is used by this crate's clients, the server's commands, the server's
+//! links to other regions, and the fault harness. Callers open the stream and set the time limits.
 //!
-//! This module is no part of the stable interface.
+//! This module is not part of the stable interface.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -60,7 +60,8 @@ impl Connection {
         let (sender, driver) = handshake(TokioIo::new(stream))
             .await
             .map_err(|error| Failure { may_be_sent: false, cause: error.into() })?;
-        // The request in flight reports whatever breaks the connection.
+        // The driver's error can be dropped, because the request in flight reports whatever breaks
+        // the connection.
         Ok((Self(sender), async { drop(driver.await) }))
     }
 
@@ -108,7 +109,7 @@ pub async fn send_once(
     length_max: usize,
 ) -> Result<Response<Bytes>, Failure> {
     let (mut connection, driver) = Connection::over(stream).await?;
-    // The answer may still be unread when the connection ends.
+    // Keep waiting after the connection has ended, because the answer may not have been read yet.
     let driving = async {
         driver.await;
         std::future::pending().await

@@ -37,7 +37,7 @@ use std::time::{Duration, SystemTime};
 pub struct Settings {
     /// `siblings`, `last-write-wins`, `last-write-wins-per-attribute` or `strong`.
     pub conflicts: String,
-    /// The replicas of each key.
+    /// The number of replicas of each key.
     pub n: u8,
     /// The default read quorum.
     pub r: u8,
@@ -48,7 +48,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// A table with hints.
+    /// Creates the settings for a table, with hints enabled.
     #[must_use]
     pub fn new(conflicts: &str, n: u8, r: u8, w: u8) -> Self {
         Self { conflicts: conflicts.to_owned(), n, r, w, hints: true }
@@ -82,13 +82,13 @@ impl Options {
         Self { sloppy: true, ..self }
     }
 
-    /// Reads only the replica of the node that is asked, and repairs nothing.
+    /// Reads only the contacted node's own replica, without read repair.
     pub fn local(self) -> Self {
         Self { local: true, ..self }
     }
 
-    /// Passes the context of an earlier answer for the same key. A write replaces what it has seen, and
-    /// a read returns nothing older.
+    /// Passes the context from an earlier answer for the same key. A write then replaces the
+    /// versions that the context covers, and a read returns nothing older than those.
     pub fn context(self, context: &str) -> Self {
         Self { context: Some(context.to_owned()), ..self }
     }
@@ -98,11 +98,11 @@ impl Options {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Versions {
-    /// What a get found: nothing, one value, or siblings. Empty for a write.
+    /// The values that a get found: none, one, or several siblings. This is empty for a write.
     pub values: Vec<Vec<u8>>,
-    /// To pass to the next request for this key.
+    /// The causal context to pass to the next request for this key.
     pub context: String,
-    /// `strong`, `causal` or `eventual`.
+    /// The consistency guarantee of this answer: `strong`, `causal` or `eventual`.
     pub guarantee: String,
 }
 
@@ -117,7 +117,8 @@ fn escape(bytes: &[u8]) -> String {
 }
 
 fn table_path(table: &str) -> String {
-    // The server refuses every name that this changes, so it cannot name another resource.
+    // Escape a name with unusual characters, so that it cannot address another resource. The server
+    // refuses every such name anyway.
     let is_plain = table.bytes().all(|it| it.is_ascii_alphanumeric() || b"_.-".contains(&it));
     format!("/kv/{}", if is_plain { table.to_owned() } else { escape(table.as_bytes()) })
 }
@@ -127,7 +128,7 @@ fn unreadable<T>() -> Outcome<T> {
 }
 
 impl KvClient {
-    /// A client that waits at most `timeout` for each answer.
+    /// Creates a client that waits at most `timeout` for each answer.
     #[must_use]
     pub fn new(node: SocketAddr, timeout: Duration) -> Self {
         Self { client: Client::new(node, timeout), credentials: None }
@@ -150,13 +151,13 @@ impl KvClient {
         }
     }
 
-    /// Creates a table. It succeeds if the same table exists.
+    /// Creates a table. Also succeeds if an identical table already exists.
     pub async fn create_table(&mut self, table: &str, settings: &Settings) -> Outcome<()> {
         let body = serde_json::to_vec(settings).unwrap_or_default();
         self.call(Method::PUT, &table_path(table), None, &body).await.map(drop)
     }
 
-    /// The definition of a table.
+    /// Returns the definition of a table.
     pub async fn describe_table(&mut self, table: &str) -> Outcome<Settings> {
         let answer = self.call(Method::GET, &table_path(table), None, &[]).await;
         answer.and_then(|body| {
@@ -169,7 +170,7 @@ impl KvClient {
         self.call(Method::DELETE, &table_path(table), None, &[]).await.map(drop)
     }
 
-    /// Reads a key. A key without a value is a success with no values.
+    /// Reads a key. If the key has no value, the read succeeds with an empty list of values.
     pub async fn get(&mut self, table: &str, key: &[u8], options: &Options) -> Outcome<Versions> {
         self.on_key(Method::GET, table, key, &[], options).await
     }
@@ -185,7 +186,8 @@ impl KvClient {
         self.on_key(Method::PUT, table, key, value, options).await
     }
 
-    /// Deletes what the context has seen or, without one, what a read finds.
+    /// Deletes the versions that the context covers or, if there is no context, the versions that a
+    /// read finds.
     pub async fn delete(
         &mut self,
         table: &str,
@@ -195,7 +197,7 @@ impl KvClient {
         self.on_key(Method::DELETE, table, key, &[], options).await
     }
 
-    /// The node's view of the ring, its hints and its Merkle roots.
+    /// Returns the node's view of the ring, its hints and its Merkle roots.
     pub async fn status(&mut self) -> Outcome<Value> {
         self.call(Method::GET, "/ringleader/kv", None, &[]).await
     }

@@ -14,14 +14,16 @@
 //! # }
 //! ```
 //!
-//! An SDK retries and reports the last error, but a history needs to know whether *each* attempt took
-//! effect. [`Client`] therefore sends each request once, over one keep-alive connection, and returns
-//! one of four outcomes ([`Outcome`]): done, condition failed, certainly without effect, or unknown.
-//! Items and keys are DynamoDB JSON (`{"k": {"S": "k1"}}`), as an SDK sends them.
+//! An SDK retries and reports only the last error, but a history checker needs to know whether
+//! *each* attempt took effect. [`Client`] therefore sends each request once, over one keep-alive
+//! connection, and returns one of four outcomes ([`Outcome`]): done, condition failed, definitely
+//! without effect, or unknown. Items and keys are DynamoDB JSON (`{"k": {"S": "k1"}}`), as an SDK
+//! sends them.
 //!
-//! [`Native`] uses the binary protocol, with pipelining. [`Cluster`] uses it with all nodes of a group,
-//! and retries when that is safe. [`Regions`] fails over between clusters. [`kv`] has the calls of Dynamo mode.
-//! With a [`Session`], eventually consistent reads never go back in time.
+//! [`Native`] uses the binary protocol, with pipelining. [`Cluster`] uses that protocol with all
+//! nodes of a group, and retries when that is safe. [`Regions`] fails over between clusters. [`kv`]
+//! provides the calls of Dynamo mode. With a [`Session`], eventually consistent reads never go back
+//! in time.
 
 mod outcome;
 mod request;

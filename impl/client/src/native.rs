@@ -29,13 +29,15 @@ use crate::connection::{Answer, judge, parsed};
 use crate::outcome::{Outcome, Reason};
 use crate::session::Session;
 
-/// Bytes that are read at once.
+/// The buffer space for one read from the connection.
 const READ_BYTES: usize = 64 << 10;
 
-/// With so many bytes of requests that the node does not take, further ones are refused.
+/// Further requests are refused once this many bytes of requests are waiting to be sent to the
+/// node.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
 
-/// A connection to one node. Clones share it; it is closed with the last one.
+/// A connection to one node. Clones share the connection, which closes when the last clone is
+/// dropped.
 ///
 /// ```no_run
 /// # async fn example() -> std::io::Result<()> {
@@ -76,7 +78,7 @@ impl Drop for Connection {
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
-    /// Something is to be written.
+    /// Notified when there are requests to write.
     asked: Notify,
 }
 
@@ -89,7 +91,7 @@ struct State {
     bytes: Vec<u8>,
     open: BTreeMap<u64, oneshot::Sender<Answered>>,
     last: u64,
-    /// Why nothing can be asked any more.
+    /// The reason that the connection is unusable, once it has broken.
     broken: Option<Reason>,
 }
 
@@ -107,7 +109,7 @@ impl Shared {
 }
 
 impl Native {
-    /// Connects to a node that wants neither encryption nor to know who asks. Each request then waits at
+    /// Connects to a node that requires neither TLS nor authentication. Each request then waits at
     /// most `timeout` for its answer.
     ///
     /// # Errors
@@ -116,11 +118,11 @@ impl Native {
         Self::connect_with(node, &Access::default(), timeout).await
     }
 
-    /// [`Native::connect`] as the node wants it.
+    /// Like [`Native::connect`], but with the TLS settings and credentials in `access`.
     ///
     /// # Errors
-    /// When the node cannot be reached within `timeout`, or is not trusted; of kind
-    /// `PermissionDenied` when it does not accept our key.
+    /// Fails if the node cannot be reached within `timeout`, or its certificate is not trusted. The
+    /// error has the kind `PermissionDenied` if the node does not accept the access key.
     pub async fn connect_with(
         node: SocketAddr,
         access: &Access,
@@ -179,47 +181,49 @@ impl Native {
         item(self.ask_in(self.session.as_ref(), &NativeRequest::Get(get)).await)
     }
 
-    /// Stores an item; returns what the request wants returned.
+    /// Stores an item, and returns the item that the request asks for, if any.
     pub async fn put(&self, put: Put) -> Outcome<Option<PackedItem>> {
         item(self.ask_in(self.session.as_ref(), &NativeRequest::Put(put)).await)
     }
 
-    /// Removes an item; returns what the request wants returned.
+    /// Removes an item, and returns the item that the request asks for, if any.
     pub async fn delete(&self, delete: Delete) -> Outcome<Option<PackedItem>> {
         item(self.ask_in(self.session.as_ref(), &NativeRequest::Delete(delete)).await)
     }
 
-    /// Performs any operation of the API, such as `CreateTable`; the body and what comes back are its
-    /// JSON.
+    /// Performs any operation of the API, such as `CreateTable`. The request body and the result
+    /// are the operation's JSON documents.
     pub async fn call(&self, operation: &str, body: &Value) -> Outcome<Value> {
         document(self.ask_in(self.session.as_ref(), &json_request(operation, body)).await)
     }
 
-    /// The same connection, on which requests wait so long for their answers.
+    /// Returns a handle to the same connection whose requests wait at most `timeout` for their
+    /// answers.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout, ..self.clone() }
     }
 
-    /// The same connection, with all requests in this session.
+    /// Returns a handle to the same connection that makes all its requests in `session`.
     #[must_use]
     pub fn with_session(&self, session: Session) -> Self {
         Self { session: Some(session), ..self.clone() }
     }
 
-    /// Whether the node leads its group, if it says so within the time for an answer.
+    /// Returns whether the node is the leader of its group. Returns `false` if the node does not
+    /// answer within the timeout.
     pub async fn leads(&self) -> bool {
         self.says_it_leads().await == Some(true)
     }
 
-    /// The same; nothing if the node is silent.
+    /// Returns whether the node is the leader of its group, or `None` if it does not answer.
     pub(crate) async fn says_it_leads(&self) -> Option<bool> {
         let answer = self.ask(&NativeRequest::Leads).await;
         let is_silent = matches!(answer, Outcome::Unknown(_));
         (!is_silent).then_some(matches!(answer, Outcome::Ok(NativeAnswer::Leads(true))))
     }
 
-    /// Whether requests can still be asked, as far as is known.
+    /// Returns whether the connection can still take requests, as far as the client knows.
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.connection.shared.state().broken.is_none()
@@ -243,7 +247,8 @@ impl Native {
             Ok(answer) => answer,
             Err(reason) => return Outcome::Refused(reason),
         };
-        // A server that does not know sessions refuses the request, so every success has a token.
+        // The result of `update` can be ignored. A server without session support refuses the
+        // request, so every successful answer has a token.
         let note = |(answer, token): Answered| {
             if let Some((session, sent)) = session.zip(sent) {
                 session.update(&sent, token.as_deref());
@@ -255,7 +260,8 @@ impl Native {
                 let status = StatusCode::from_u16(status);
                 let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
                 let judged = judge(&Answer { status, body: body.into(), token: None });
-                // Nothing stands between us and the node that would say this in its place.
+                // Over HTTP a 503 may come from a proxy, so its outcome is unknown. A native
+                // connection has no proxy, so the node itself has refused the request.
                 if let (StatusCode::SERVICE_UNAVAILABLE, Outcome::Unknown(reason)) =
                     (status, &judged)
                 {
@@ -331,7 +337,7 @@ fn misfit<T>() -> Outcome<T> {
     Outcome::Unknown(Reason::new("unreadable", "the answer to something else"))
 }
 
-/// A node's reply to a client that signs in, unless it refuses the client.
+/// Returns a node's reply to a step of the sign-in, or an error if that step failed.
 fn accepted(outcome: Outcome<NativeAnswer>) -> io::Result<NativeAnswer> {
     match outcome {
         Outcome::Ok(answer) => Ok(answer),

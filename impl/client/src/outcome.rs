@@ -4,33 +4,38 @@ use std::fmt;
 
 use crate::request::Item;
 
-/// What became of one request.
+/// The outcome of one request.
 ///
-/// The line between `Refused` and `Unknown` is what a history checker lives on: a write recorded
-/// as refused must never be seen again, one recorded as unknown may take effect at any later time.
+/// A history checker depends on the distinction between `Refused` and `Unknown`. A write that is
+/// recorded as refused must never be observed, whereas a write that is recorded as unknown may take
+/// effect at any later time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<T> {
     /// The node answered that it did what was asked.
     Ok(T),
     /// The node answered that the condition did not hold; nothing was written.
     ConditionFailed {
-        /// The item found instead, if the node reported it; `None` also when there was none.
+        /// The item that failed the condition. This is `None` if there was no item, or the node did
+        /// not report it.
         old: Option<Item>,
     },
-    /// Certainly without effect: the request never left, or the node rejected it (status 4xx).
+    /// The request definitely had no effect: it was never sent, or the node rejected it with a 4xx
+    /// status or, on a native connection, with a 503.
     Refused(Reason),
-    /// Perhaps done, perhaps not, perhaps later: no answer in time, a connection that broke after
-    /// the request left, a status of 500 or above, or an answer that makes no sense.
+    /// The request may or may not have taken effect, and may still take effect later. The cause is
+    /// a timeout, a connection that broke after the request was sent, an unreadable answer, or a
+    /// status of 500 or above other than a 503 on a native connection.
     Unknown(Reason),
 }
 
 impl<T> Outcome<T> {
-    /// The same outcome with another value in the case of success.
+    /// Applies `change` to the value of a successful outcome, and leaves any other outcome
+    /// unchanged.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
         self.and_then(|value| Outcome::Ok(change(value)))
     }
 
-    /// What `next` makes of the value in the case of success, the same outcome otherwise.
+    /// Calls `next` with the value of a successful outcome, and leaves any other outcome unchanged.
     pub fn and_then<U>(self, next: impl FnOnce(T) -> Outcome<U>) -> Outcome<U> {
         match self {
             Self::Ok(value) => next(value),
@@ -47,12 +52,12 @@ pub struct Reason {
     /// The name of a DynamoDB error (`ValidationException`), or what happened to the connection:
     /// `not connected`, `not sent`, `no answer`, `broken`, `unreadable`.
     pub code: String,
-    /// The node's or the operating system's words.
+    /// The error message from the node or the operating system.
     pub message: String,
 }
 
 impl Reason {
-    /// Whether a refusal is about the moment, not about the request.
+    /// Returns whether a refusal is transient, so that the same request may succeed later.
     pub(crate) fn is_passing(&self) -> bool {
         matches!(self.code.as_str(), "not connected" | "congested" | "ServiceUnavailableException")
     }

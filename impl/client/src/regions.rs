@@ -14,10 +14,11 @@ use crate::outcome::Outcome;
 
 const RETURN_AFTER: Duration = Duration::from_secs(30);
 
-/// The names of the operations on items end with one of these.
+/// The suffixes of the names of operations on items.
 const ON_ITEMS: [&str; 6] = ["Item", "Items", "Query", "Scan", "Statement", "Transaction"];
 
-/// A client of several regions, which uses the first one that works. Clones share what they learn.
+/// A client of several regions, which uses the first region that works. Clones share their
+/// knowledge of which regions have failed.
 ///
 /// A request moves on to the next region when its [`Cluster`] gives up, so it takes at most the sum of their
 /// timeouts. Later requests try a failed region last, until a probe in the background succeeds there.
@@ -48,16 +49,16 @@ struct Region {
 
 #[derive(Debug, Default)]
 struct State {
-    /// When it last failed, unless it has answered since.
+    /// The time at which the region last failed, or `None` if it has answered since.
     failed: Option<Instant>,
     is_probed: bool,
 }
 
 impl Regions {
-    /// A client of these regions, the preferred one first.
+    /// Creates a client of these regions, which are given in order of preference.
     ///
     /// # Panics
-    /// Without a region.
+    /// Panics if `regions` is empty.
     #[must_use]
     pub fn new(regions: impl IntoIterator<Item = Cluster>) -> Self {
         let region = |cluster| Arc::new(Region { cluster, state: Mutex::default() });
@@ -81,7 +82,7 @@ impl Regions {
         Self { repeats_writes: true, ..self }
     }
 
-    /// The position of the region that the next request tries first.
+    /// Returns the index of the region that the next request tries first.
     #[must_use]
     pub fn current(&self) -> usize {
         self.all.iter().position(|it| it.state().failed.is_none()).unwrap_or(0)
@@ -92,18 +93,19 @@ impl Regions {
         item(self.ask(true, &NativeRequest::Get(get)).await)
     }
 
-    /// Stores an item; returns what the request wants returned.
+    /// Stores an item, and returns the item that the request asks for, if any.
     pub async fn put(&self, put: Put) -> Outcome<Option<PackedItem>> {
         item(self.ask(false, &NativeRequest::Put(put)).await)
     }
 
-    /// Removes an item; returns what the request wants returned.
+    /// Removes an item, and returns the item that the request asks for, if any.
     pub async fn delete(&self, delete: Delete) -> Outcome<Option<PackedItem>> {
         item(self.ask(false, &NativeRequest::Delete(delete)).await)
     }
 
-    /// Performs any operation of the API, as [`Cluster::call`] does. Only operations on items fail over. The others,
-    /// such as `DeleteTable`, mean something else in each region, and always go to the preferred one.
+    /// Performs any operation of the API, as [`Cluster::call`] does. Only operations on items fail
+    /// over. Other operations, such as `DeleteTable`, have a different effect in each region, so
+    /// they always go to the preferred region.
     pub async fn call(&self, operation: &str, body: &Value) -> Outcome<Value> {
         if !ON_ITEMS.iter().any(|it| operation.ends_with(it)) {
             return self.all[0].cluster.call(operation, body).await;
@@ -122,7 +124,8 @@ impl Regions {
             let outcome = region.cluster.ask(is_read, request).await;
             if !is_read && matches!(outcome, Outcome::Unknown(_)) {
                 if !self.repeats_writes {
-                    // A change of leader also causes this. The next request shows whether the region is gone.
+                    // Do not mark the region as failed, because a mere change of leader also causes
+                    // an unknown outcome. The next request shows whether the region is down.
                     return outcome;
                 }
                 unknown_write = Some(outcome.clone());

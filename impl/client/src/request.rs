@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 /// An item or a key in DynamoDB's JSON: attribute name to `{"S": ..}`, `{"N": ..}` and so on.
 pub type Item = Map<String, Value>;
 
-/// A condition on the item that is there before a write.
+/// A condition that the existing item must satisfy for a write to take effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Condition {
     /// The expression, for example `attribute_not_exists(k) OR #v = :old`.
@@ -18,19 +18,19 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// A condition that uses neither `#names` nor `:values`.
+    /// Creates a condition that uses neither `#names` nor `:values`.
     pub fn new(expression: impl Into<String>) -> Self {
         Self { expression: expression.into(), ..Self::default() }
     }
 
-    /// The same condition with one more `:value`.
+    /// Adds a `:value` placeholder to the condition.
     #[must_use]
     pub fn value(mut self, placeholder: &str, value: Value) -> Self {
         self.values.insert(placeholder.into(), value);
         self
     }
 
-    /// The same condition with one more `#name`.
+    /// Adds a `#name` placeholder to the condition.
     #[must_use]
     pub fn name(mut self, placeholder: &str, attribute: &str) -> Self {
         self.names.insert(placeholder.into(), attribute.into());
@@ -38,24 +38,24 @@ impl Condition {
     }
 }
 
-/// What `GET /ringleader/status` tells about one node.
+/// The status of one node, as `GET /ringleader/status` reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Status {
     /// The node's replica id.
     pub id: u64,
-    /// Its current term.
+    /// The node's current term.
     pub term: u64,
-    /// `leader`, `candidate` or `follower`.
+    /// The node's role: `leader`, `candidate` or `follower`.
     pub role: String,
-    /// The node that it takes for the leader of its term.
+    /// The leader of the current term, if the node knows it.
     pub leader: Option<u64>,
-    /// The highest log index it knows committed.
+    /// The highest log index that the node knows to be committed.
     pub commit: u64,
-    /// The highest log index it applied.
+    /// The highest log index that the node has applied.
     pub applied: u64,
-    /// The highest log index it holds.
+    /// The index of the last entry in the node's log.
     pub last: u64,
-    /// What injected faults did to it, if it was started to have any.
+    /// The effects of injected faults, if the node was started with fault injection.
     #[serde(default)]
     pub faults: Option<InjectedFaults>,
 }
@@ -64,21 +64,21 @@ pub struct Status {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct InjectedFaults {
-    /// The version of the orders that is in force.
+    /// The version number of the fault settings that are in effect.
     pub number: u64,
-    /// What the replica's clock shows.
+    /// The reading of the replica's clock, in microseconds.
     pub clock_us: u64,
-    /// How far the time of day is off.
+    /// The offset of the wall clock from the true time, in milliseconds.
     pub wall_offset_ms: i64,
-    /// Syncs that were delayed.
+    /// The number of syncs that were delayed.
     pub syncs_slowed: u64,
-    /// Writes that were refused for want of room.
+    /// The number of writes that were refused for lack of disk space.
     pub writes_refused: u64,
-    /// Syncs that failed.
+    /// The number of syncs that failed.
     pub syncs_failed: u64,
-    /// Bytes that a power loss would take now.
+    /// The number of bytes that would be lost if the power failed now.
     pub unsynced_bytes: u64,
-    /// Operations on names of files that a power loss would undo now.
+    /// The number of operations on file names that would be undone if the power failed now.
     pub unsynced_names: u64,
 }
 
@@ -117,8 +117,8 @@ pub(crate) fn delete(table: &str, key: &Item, condition: Option<&Condition>) -> 
     Call { operation: "DeleteItem".into(), body: with_condition(body, condition) }
 }
 
-/// Adds the condition, and asks for the item that made it fail: a history in which a failed
-/// condition says what it saw is far cheaper to judge.
+/// Adds the condition, and asks the node to return the existing item if the condition fails. A
+/// history is far cheaper to check if each failed condition shows the item that it saw.
 fn with_condition(mut body: Value, condition: Option<&Condition>) -> Value {
     let Some(condition) = condition else { return body };
     body["ConditionExpression"] = condition.expression.as_str().into();
@@ -146,7 +146,8 @@ pub(crate) struct ErrorBody {
 }
 
 impl ErrorBody {
-    /// The error's name without its name space: `com.amazonaws.dynamodb.v20120810#X` is `X`.
+    /// Returns the error's name without its namespace. For example,
+    /// `com.amazonaws.dynamodb.v20120810#X` becomes `X`.
     pub(crate) fn name(&self) -> &str {
         self.kind.rsplit('#').next().unwrap_or_default()
     }

@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ringleader_api::session::{self, POSITIONS_MAX};
 
-/// Keeps a session token. A client that has a session sends the token with each request, and takes the next one from
-/// the answer. Its reads then see all that the session has written or read, at any node or router of one cluster.
+/// Holds a session token. A client with a session sends the token with each request, and takes the
+/// next token from the answer. The client's reads then reflect everything that the session has
+/// written or read, at any node or router of the same cluster.
 ///
 /// Clones are the same session, and several clients may share one.
 ///
@@ -30,13 +31,13 @@ impl Default for Session {
 }
 
 impl Session {
-    /// A session that has done nothing yet.
+    /// Creates a new session, which has not read or written anything.
     #[must_use]
     pub fn new() -> Self {
         Self(Arc::new(Mutex::new(session::NEW.to_owned())))
     }
 
-    /// A session that goes on from a token.
+    /// Resumes a session from a token.
     ///
     /// # Errors
     /// When the token is damaged.
@@ -56,11 +57,12 @@ impl Session {
         self.text().clone()
     }
 
-    /// Takes in the answer to a request that had the token `sent`. Returns false if the answer has no valid token.
+    /// Updates the session with the token `answered`, from the answer to a request that carried the
+    /// token `sent`. Returns `false` if the answer has no valid token.
     pub(crate) fn update(&self, sent: &str, answered: Option<&str>) -> bool {
         let Some(Ok((cluster, mut token))) = answered.map(session::decode) else { return false };
         let mut text = self.text();
-        // Another request has ended meanwhile.
+        // If another request has updated the token in the meantime, merge the two tokens.
         if *text != sent
             && let Ok((_, current)) = session::decode(&text)
         {

@@ -1,8 +1,9 @@
-//! Decides which certificates are trusted. The server shares this module, which is no part of the stable interface.
+//! Decides which certificates are trusted. The server uses this module too. It is not part of the
+//! stable interface.
 //!
-//! `openssl req -x509` marks its certificate as an authority, and the TLS library refuses an authority that acts as a
-//! server or a client. curl and the AWS SDKs accept such a certificate if it is itself among the trusted ones, and so does
-//! [`Trusted`].
+//! `openssl req -x509` marks its certificate as a certificate authority (CA), and the TLS library
+//! refuses a CA certificate as a server or client certificate. curl and the AWS SDKs accept such a
+//! certificate if it is itself among the trusted certificates, and so does [`Trusted`].
 
 use std::sync::Arc;
 use tokio_rustls::rustls::client::danger::{
@@ -26,15 +27,17 @@ pub struct Trusted {
     clients: Arc<dyn ClientCertVerifier>,
 }
 
-/// The text of a PEM file without the byte order marks that editors put before it, also where files were joined.
+/// Removes the byte order marks that some editors put at the start of a PEM file. Marks in the
+/// middle, which come from concatenating files, are removed too.
 #[must_use]
 pub fn without_byte_order_marks(pem: &[u8]) -> Vec<u8> {
     String::from_utf8_lossy(pem).replace('\u{feff}', "").into_bytes()
 }
 
-/// Whether a certificate was refused because it is an authority. The library has checked its dates by then.
+/// Returns whether a certificate was refused because it is a CA certificate. The TLS library
+/// reports this only after it has checked the validity dates.
 fn is_authority_in_use(error: &Error) -> bool {
-    // The library passes this cause on in a type that it does not export.
+    // Match on the debug text, because the TLS library does not export the type of this cause.
     matches!(error, Error::InvalidCertificate(CertificateError::Other(cause))
         if format!("{cause:?}").contains("CaUsedAsEndEntity"))
 }
@@ -60,7 +63,8 @@ impl Trusted {
         Ok(Arc::new(Self { certificates, servers, clients }))
     }
 
-    /// Takes back the refusal of an authority whose certificate is a trusted one, byte for byte.
+    /// Overrides the refusal of a CA certificate if it is byte for byte identical to a trusted
+    /// certificate.
     fn excuse(&self, certificate: &CertificateDer<'_>, refusal: Error) -> Result<(), Error> {
         if !is_authority_in_use(&refusal) {
             return Err(refusal);

@@ -1,5 +1,5 @@
-//! Every way in which an exchange can end, against a scripted listener. Confusing *refused* with
-//! *unknown* would make the history checker reject valid histories or accept invalid ones.
+//! Tests every way in which an exchange can end, against a scripted listener. Confusing *refused*
+//! with *unknown* would make the history checker reject valid histories or accept invalid ones.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -15,11 +15,11 @@ use tokio::net::{TcpListener, TcpStream};
 enum Act {
     /// Answers with this status line and body.
     Answer(&'static str, &'static str),
-    /// Reads the request, then closes the connection without a word.
+    /// Reads the request, then closes the connection without answering.
     Close,
     /// Answers with the first half of an answer, then closes.
     Half,
-    /// Answers, then closes although the connection was to be kept.
+    /// Answers, then closes the connection although it is a keep-alive connection.
     AnswerAndClose(&'static str, &'static str),
     /// Reads the request and never answers.
     Silence,
@@ -27,8 +27,8 @@ enum Act {
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A listener that plays the acts in turn, over as many connections as the client opens, and in
-/// the end returns the bodies it received.
+/// Starts a listener that performs the acts in order, over as many connections as the client opens.
+/// Its task finally returns the request bodies that it received.
 async fn scripted(acts: Vec<Act>) -> (SocketAddr, tokio::task::JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -55,7 +55,7 @@ async fn scripted(acts: Vec<Act>) -> (SocketAddr, tokio::task::JoinHandle<Vec<St
                         .unwrap();
                 }
                 Act::Silence => {
-                    // Held open until the client gives up and closes.
+                    // Hold the connection open until the client gives up and closes it.
                     assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
                 }
             }
@@ -163,7 +163,8 @@ async fn no_answer_in_time_is_unknown() {
     assert!(matches!(outcome, Outcome::Unknown(_)), "{outcome:?}");
     assert_eq!(code(&outcome), "no answer");
     assert!(started.elapsed() >= TIMEOUT);
-    // The connection was given up, so a late answer can never be taken for the next one's.
+    // The client has dropped the connection, so a late answer cannot be mistaken for the answer to
+    // the next request.
     assert_eq!(played.await.unwrap().len(), 1, "the write was sent once");
 }
 
@@ -185,14 +186,15 @@ async fn an_idle_connection_that_the_node_closed_is_replaced() {
     let (address, played) = scripted(acts).await;
     let mut client = Client::new(address, TIMEOUT);
     assert_eq!(client.put("t", &key(), None).await, Outcome::Ok(()));
-    // Whether the close is noticed before or while sending, nothing was lost: done or refused,
-    // never unknown, and the attempt after that has a new connection.
+    // If the client notices the close before it sends any bytes, the request either succeeds or is
+    // refused. After a failure, the next attempt uses a new connection.
     loop {
         match client.put("t", &key(), None).await {
             Outcome::Ok(()) => break,
             Outcome::Refused(reason) => assert_eq!(reason.code, "not sent"),
             Outcome::Unknown(reason) if reason.code == "broken" => {
-                // The bytes left before the close arrived: that is honestly unknown.
+                // The bytes were sent before the close was noticed, so the outcome really is
+                // unknown.
             }
             other @ (Outcome::Unknown(_) | Outcome::ConditionFailed { .. }) => panic!("{other:?}"),
         }

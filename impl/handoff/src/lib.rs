@@ -6,16 +6,19 @@
 //!            drain ◀─ [ Mailbox ] ◀─ post, and wake the core when it was empty
 //! ```
 //!
-//! Both are a mutex around a vector that is swapped out whole, so a wake-up moves a batch and the lock
-//! is held for a push or a swap. The lock is taken once per batch on the busy side; a lock-free
-//! queue would save tens of nanoseconds of a write that takes at least 60 microseconds, and is worth
-//! writing when a measurement says so.
+//! Both channels are a vector behind a mutex, which the consumer swaps out whole. One wake-up
+//! therefore moves a whole batch, and the lock is held only for a push or a swap. The busy side
+//! takes the lock once per batch. A lock-free queue would save tens of nanoseconds on a write that
+//! takes at least 60 microseconds, so it is not worth writing unless a measurement shows a need.
 //!
-//! Invariants, shown by `tests/loom.rs` over every interleaving of two or three threads:
+//! `tests/loom.rs` checks these invariants over every interleaving of two or three threads:
 //!
-//! * `HANDOFF-1` every accepted item is taken exactly once, and items of one thread in their order;
-//! * `HANDOFF-2` no lost wake-up: who waits while there is an item, or after the close, goes on;
-//! * `HANDOFF-3` after a close, what was accepted before is still taken, and nothing is accepted.
+//! * `HANDOFF-1`: Every accepted item is taken exactly once, and the items of one thread are taken
+//!   in order.
+//! * `HANDOFF-2`: No wake-up is lost. A waiting thread proceeds if there is an item or the channel
+//!   is closed.
+//! * `HANDOFF-3`: After a close, items that were already accepted are still taken, and no new item
+//!   is accepted.
 //!
 //! ```no_run
 //! use ringleader_handoff::{BatchQueue, mailbox};

@@ -5,16 +5,17 @@ use std::fmt;
 use crate::queue::move_all;
 use crate::sync::{Arc, Mutex, MutexGuard};
 
-/// Makes a mailbox. `wake` is called after an item made it non-empty and after the poster is gone; it
-/// must wake the reader even when that is just about to sleep (an eventfd, or a notify that keeps a
-/// permit), must not block, and must not call back into the mailbox.
+/// Creates a mailbox. `wake` is called when an item makes the mailbox non-empty, and when the
+/// poster is dropped. It must wake the reader even if the reader is just about to sleep, as an
+/// eventfd or a notification that stores a permit does. It must not block, and must not call back
+/// into the mailbox.
 pub fn mailbox<T>(wake: impl Fn() + Send + Sync + 'static) -> (Poster<T>, Mailbox<T>) {
     let state = Mutex::new(State { items: Vec::new(), closed: false });
     let shared = Arc::new(Shared { state, wake: Box::new(wake) });
     (Poster { shared: Arc::clone(&shared) }, Mailbox { shared })
 }
 
-/// The posting end. Dropping it, also by a panic of its thread, closes the mailbox.
+/// The posting end. Dropping it closes the mailbox, even if that happens because its thread panics.
 pub struct Poster<T> {
     shared: Arc<Shared<T>>,
 }
@@ -47,15 +48,16 @@ impl<T> fmt::Debug for Mailbox<T> {
 }
 
 impl<T> Poster<T> {
-    /// Leaves an item. The mailbox holds at most what its poster was asked for: one completion per
-    /// batch, so it needs no limit of its own.
+    /// Adds an item to the mailbox. The mailbox needs no limit of its own, because the poster posts
+    /// only one completion for each batch that it was given.
     pub fn post(&self, item: T) {
         let mut state = self.shared.lock();
         state.items.push(item);
         let first = state.items.len() == 1;
         drop(state);
         if first {
-            // With items in it already, the reader was woken for the first of them.
+            // Wake only for the first item. If there were items already, the reader has been woken
+            // for those.
             (self.shared.wake)();
         }
     }
@@ -69,8 +71,8 @@ impl<T> Drop for Poster<T> {
 }
 
 impl<T> Mailbox<T> {
-    /// Moves whatever is there behind what `items` holds. False when the poster is gone: nothing will
-    /// come after this.
+    /// Moves all items in the mailbox to the end of `items`. Returns `false` if the poster has been
+    /// dropped, in which case no more items will arrive.
     pub fn drain(&self, items: &mut Vec<T>) -> bool {
         let mut state = self.shared.lock();
         move_all(&mut state.items, items);

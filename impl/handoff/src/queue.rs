@@ -4,17 +4,17 @@ use std::fmt;
 
 use crate::sync::{Arc, Condvar, Mutex, MutexGuard};
 
-/// Items on their way to a thread that handles all that is ready as one batch. Clones are the same
-/// queue.
+/// A queue of items for a thread that handles everything available as one batch. Clones refer to
+/// the same queue.
 pub struct BatchQueue<T> {
     shared: Arc<Shared<T>>,
 }
 
 struct Shared<T> {
     state: Mutex<State<T>>,
-    /// Signalled when the queue stops being empty, and when it closes.
+    /// Signaled when the queue becomes non-empty, and when it closes.
     ready: Condvar,
-    /// Most items that may wait.
+    /// The maximum number of items in the queue.
     capacity: usize,
 }
 
@@ -23,10 +23,10 @@ struct State<T> {
     closed: bool,
 }
 
-/// Why an item was not accepted; it comes back.
+/// The reason that an item was not accepted. The error returns the item to the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushError<T> {
-    /// As many items wait as may wait.
+    /// The queue is at its capacity.
     Full(T),
     /// The queue was closed.
     Closed(T),
@@ -58,7 +58,7 @@ impl<T> fmt::Debug for BatchQueue<T> {
 }
 
 impl<T> BatchQueue<T> {
-    /// An empty queue in which at most `capacity` items wait.
+    /// Creates an empty queue that holds at most `capacity` items.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         let state = Mutex::new(State { items: Vec::new(), closed: false });
@@ -81,17 +81,19 @@ impl<T> BatchQueue<T> {
         let first = state.items.len() == 1;
         drop(state);
         if first {
-            // With items in it already, the consumer was signalled for the first of them.
+            // Signal only for the first item. If there were items already, the consumer has been
+            // signaled for those.
             self.shared.ready.notify_one();
         }
         Ok(())
     }
 
-    /// Waits until there is something, and moves all of it behind what `batch` holds. False when
-    /// the queue is closed and empty. One thread takes.
+    /// Waits until the queue has items, and moves all of them to the end of `batch`. Returns
+    /// `false` if the queue is closed and empty. Only one thread may call this.
     ///
     /// # Panics
-    /// When another thread panicked while it held the lock; nothing under it can.
+    /// Panics if the lock is poisoned. That cannot happen in practice, because no code panics while
+    /// holding it.
     pub fn take(&self, batch: &mut Vec<T>) -> bool {
         let mut state = self.lock();
         while state.items.is_empty() {
@@ -104,12 +106,13 @@ impl<T> BatchQueue<T> {
         true
     }
 
-    /// Moves whatever is there behind what `batch` holds, without waiting.
+    /// Moves all queued items to the end of `batch`, without waiting.
     pub fn try_take(&self, batch: &mut Vec<T>) {
         move_all(&mut self.lock().items, batch);
     }
 
-    /// Refuses further items and wakes the taker, which first gets what was accepted.
+    /// Refuses further items and wakes the consumer, which still receives the items that were
+    /// already accepted.
     pub fn close(&self) {
         self.lock().closed = true;
         self.shared.ready.notify_all();
@@ -120,7 +123,8 @@ impl<T> BatchQueue<T> {
     }
 }
 
-/// Swaps where it can, so that both sides keep an allocated vector.
+/// Moves all items from one vector to the end of another. Swaps the vectors if possible, so that
+/// both sides keep an allocation.
 pub(crate) fn move_all<T>(from: &mut Vec<T>, into: &mut Vec<T>) {
     if into.is_empty() {
         std::mem::swap(from, into);

@@ -1,5 +1,5 @@
-//! The only place that names a mutex: the standard one, or loom's under `--cfg loom`, which runs a
-//! test once for every order in which threads can meet at it.
+//! Selects the synchronization primitives for the whole crate: the standard ones, or loom's under
+//! `--cfg loom`. Loom runs a test once for every possible order in which the threads can use them.
 
 #[cfg(loom)]
 pub(crate) use loom::sync::{Arc, Condvar, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! The same promises on real threads, and the limits.
+//! Tests the guarantees of the hand-offs on real threads, and their limits.
 #![cfg(not(loom))]
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! Every interleaving of a few operations on two or three threads.
+//! Checks every interleaving of a few operations on two or three threads.
 //!
-//! `RUSTFLAGS="--cfg loom" cargo test -p ringleader-handoff --test loom`. A lost wake-up shows as a
-//! deadlock, which loom reports.
+//! Run with `RUSTFLAGS="--cfg loom" cargo test -p ringleader-handoff --test loom`. A lost wake-up
+//! shows up as a deadlock, which loom reports.
 #![cfg(loom)]
 
 use loom::sync::Arc;
@@ -57,7 +57,7 @@ fn a_close_wakes_the_taker_and_keeps_what_was_accepted() {
     });
 }
 
-/// A waker that keeps a permit: what an eventfd or tokio's `Notify` does.
+/// A waker that stores a permit, as an eventfd or tokio's `Notify` does.
 struct Permit {
     given: loom::sync::Mutex<bool>,
     changed: loom::sync::Condvar,
@@ -139,7 +139,8 @@ fn a_core_and_its_log_thread_complete_every_write() {
     });
 }
 
-/// A front-end thread and the protocol thread have a mailbox each, and neither takes turns with the other.
+/// A front-end thread and the protocol thread each have a mailbox, and post to each other without
+/// waiting for each other's turn.
 #[test]
 fn two_threads_exchange_batches_and_one_ends_with_the_other() {
     loom::model(|| {

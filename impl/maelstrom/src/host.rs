@@ -1,8 +1,8 @@
 //! The driver of one replica, for a process that Maelstrom partitions but never kills.
 //!
-//! Memory therefore serves as the disk: a write is durable as soon as it is carried out. A driver with a
-//! real disk must report [`Input::Persisted`] when the sync returns, and until then hold back every
-//! effect whose `after` names that I/O or a later one.
+//! Memory therefore serves as the disk, and a write counts as durable as soon as it is carried out.
+//! A driver with a real disk must instead report [`Input::Persisted`] when the sync returns, and
+//! until then hold back every effect whose `after` names that I/O or a later one.
 
 use crate::store::{Answer, Command, Store};
 use ringleader_core::group::{
@@ -16,16 +16,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-/// What the replica needs its node to do.
+/// An action that the replica needs its node to carry out.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Hand this to the network.
+    /// Send this message over the network.
     Send { to: ReplicaId, message: Message<Command> },
     /// The store has applied a write.
     Written { id: RequestId, answer: Answer },
     /// A read may be answered from the store as it is now.
     Readable { id: RequestId },
-    /// A request has ended without the store.
+    /// A request has ended without reaching the store.
     Ended { id: RequestId, answer: group::Answer },
     /// An invariant is broken: the process must end.
     Halt { invariant: &'static str },
@@ -36,10 +36,11 @@ pub(crate) struct Host {
     group: Group<Command>,
     effects: Effects<Group<Command>>,
     pub(crate) store: Store,
-    /// The whole log: the machine keeps only what is not applied yet.
+    /// The whole log. It is kept here because the Raft machine keeps only the entries that are not
+    /// applied yet.
     log: Vec<Entry<Command>>,
     applied: LogIndex,
-    /// Which request is answered by applying which entry.
+    /// For each pending write's log index, the request that is answered when that entry is applied.
     writes: BTreeMap<LogIndex, RequestId>,
     /// Reads that wait for an entry to be applied.
     reads: BTreeMap<LogIndex, Vec<RequestId>>,
@@ -72,7 +73,7 @@ impl Host {
         host
     }
 
-    /// The leader, if this replica knows it.
+    /// Returns the leader, if this replica knows it.
     pub(crate) fn leader(&self) -> Option<ReplicaId> {
         self.group.leader()
     }
@@ -97,7 +98,7 @@ impl Host {
         self.feed(Input::Request { id, request }, actions);
     }
 
-    /// The time until the next timer is due.
+    /// Returns the time until the next timer is due.
     pub(crate) fn until_next_timer(&self) -> Duration {
         let next = self.timers.values().min();
         next.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()))
@@ -134,7 +135,8 @@ impl Host {
                         self.write(write);
                         durable = io;
                     }
-                    // Whatever `after` names was written before, and is durable.
+                    // `after` can be ignored, because the write that it names has already been
+                    // carried out, and so is durable.
                     Effect::Send { to, message, after: _ } => {
                         actions.push(Action::Send { to, message });
                     }
@@ -190,7 +192,8 @@ impl Host {
             Ask::SendRange { to, term, prev, last, commit } => {
                 let entries = self.log.get(place(prev.index)..place(last.index));
                 let entries = entries.map(<[_]>::to_vec).unwrap_or_default();
-                // Otherwise these entries were replaced, and the leader will retry.
+                // If the term differs, the entries have been replaced. Send nothing then, and the
+                // leader will retry.
                 if entries.last().is_some_and(|entry| entry.term == last.term) {
                     let message = Message::Append { term, prev, entries, commit };
                     actions.push(Action::Send { to, message });
@@ -219,12 +222,13 @@ impl Host {
     }
 }
 
-/// Where the entry after this index is in a vector that begins with entry 1.
+/// Returns the position in the log vector of the entry after `index`. The vector begins with
+/// entry 1.
 fn place(index: LogIndex) -> usize {
     usize::try_from(index.0).expect("a log that fits into memory")
 }
 
-/// Timeouts for a network with a latency of about 10 ms.
+/// Returns the replica's configuration, with timeouts for a network latency of about 10 ms.
 fn config(id: ReplicaId, size: u8) -> Config {
     const MS: u64 = 1_000;
     Config {
@@ -237,7 +241,7 @@ fn config(id: ReplicaId, size: u8) -> Config {
         inflight_entries_max: 1_024,
         at_election: AtElection::AppendNoOp,
         announce_commit: AnnounceCommit::WithNextAppend,
-        // Every read takes a read-index round, so none depends on a clock.
+        // Leases are off, so every read takes a read-index round and no read depends on a clock.
         timing: Timing {
             evidence: Some(Tick(250 * MS)),
             quorum_timeout: Some(Tick(1_000 * MS)),

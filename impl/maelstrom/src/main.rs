@@ -1,6 +1,6 @@
-//! The replication group of the core as a node of
-//! [Maelstrom](https://github.com/jepsen-io/maelstrom), a public tool that runs nodes as processes,
-//! partitions their network and checks the history of its `lin-kv` workload:
+//! Runs the core's replication group as a node for
+//! [Maelstrom](https://github.com/jepsen-io/maelstrom). Maelstrom is a public tool that runs nodes
+//! as processes, partitions their network, and checks the history of its `lin-kv` workload:
 //!
 //! ```text
 //! cargo build --release -p ringleader-maelstrom
@@ -8,8 +8,8 @@
 //!     --rate 100 --concurrency 4n --nemesis partition
 //! ```
 //!
-//! It is also the smallest driver of a replica, and uses no other crate of the server. To embed the
-//! core, read `host` first.
+//! This program is also the smallest driver of a replica, and uses no crate of the server other
+//! than the core. To embed the core, read `host` first.
 
 #![forbid(unsafe_code)]
 
@@ -25,7 +25,7 @@ use std::thread;
 
 fn main() -> ExitCode {
     let (lines, inbox) = mpsc::channel();
-    // Ends with its input, and the process with it.
+    // This thread ends when standard input closes, which in turn ends the process.
     thread::spawn(move || {
         for line in io::stdin().lock().lines().map_while(Result::ok) {
             if lines.send(line).is_err() {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What travels.
+/// A message in Maelstrom's protocol.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Envelope {
     pub(crate) src: String,
@@ -20,10 +20,10 @@ pub(crate) struct Envelope {
     pub(crate) body: Value,
 }
 
-/// Errors of Maelstrom's protocol.
+/// The error codes of Maelstrom's protocol.
 mod code {
     pub(super) const NOT_SUPPORTED: u32 = 10;
-    /// Certainly without effect.
+    /// The request definitely had no effect.
     pub(super) const TEMPORARILY_UNAVAILABLE: u32 = 11;
     pub(super) const MALFORMED: u32 = 12;
     /// The outcome is unknown.
@@ -37,9 +37,9 @@ struct Open {
     client: String,
     /// The client's `msg_id`.
     asked: Value,
-    /// The node that forwarded it.
+    /// The node that forwarded the request, if any.
     through: Option<String>,
-    /// What a read reads.
+    /// The key to read, if the request is a read.
     key: String,
     /// The message type of a successful reply.
     done: String,
@@ -48,7 +48,7 @@ struct Open {
 /// A node that has received Maelstrom's `init` message.
 pub(crate) struct Node {
     name: String,
-    /// The names of all nodes, by replica.
+    /// The names of all nodes, indexed by replica id.
     names: Vec<String>,
     host: Host,
     open: BTreeMap<RequestId, Open>,
@@ -76,7 +76,7 @@ impl Node {
         Some(node)
     }
 
-    /// The time until [`Node::fire`] has something to do.
+    /// Returns the time until [`Node::fire`] has something to do.
     pub(crate) fn until_next_timer(&self) -> Duration {
         self.host.until_next_timer()
     }

@@ -16,13 +16,13 @@ pub(crate) enum Command {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Done,
-    /// There is nothing under this key.
+    /// The key has no value.
     Missing,
     /// The key has this value instead of the expected one.
     Differs(String),
 }
 
-/// The keys.
+/// The key-value store.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     values: BTreeMap<String, String>,

@@ -16,11 +16,12 @@ use std::time::{Duration, Instant};
 const NODES: usize = 3;
 const CLIENTS: usize = 6;
 const KEYS: u64 = 2;
-/// Longer than an election with its evidence.
+/// The length of one phase of the test. It is longer than an election, including the pre-vote
+/// window.
 const PHASE: Duration = Duration::from_millis(1_500);
 const TIMEOUT: Duration = Duration::from_millis(700);
 
-/// What a client waits for.
+/// A request for whose answer a client is waiting.
 struct Asked {
     number: u64,
     since: Instant,
@@ -38,12 +39,13 @@ struct World {
     nodes: Vec<(Child, ChildStdin)>,
     said: Receiver<String>,
     started: Instant,
-    /// The node that no other reaches.
+    /// The node that is currently partitioned from the others.
     cut: Option<usize>,
     clients: Vec<Client>,
     processes: usize,
     last: u64,
-    /// What was last read under a key: makes swaps hold now and then.
+    /// The value that was last read for each key. Compare-and-set uses it as the expected value, so
+    /// that some swaps succeed.
     seen: BTreeMap<u64, Value>,
     history: String,
     done: [u64; NODES + 1],
@@ -105,7 +107,7 @@ impl World {
         self.history.extend([line.to_string(), "\n".into()]);
     }
 
-    /// Every client that waits for nothing asks its node for something.
+    /// Sends a new request for every client that is idle or whose last request has timed out.
     fn ask(&mut self) {
         for place in 0..self.clients.len() {
             let (process, node) = (self.clients[place].process, place % NODES);
@@ -141,7 +143,8 @@ impl World {
         }
     }
 
-    /// It may have had its effect: whoever asked goes on as somebody else.
+    /// Records a request's outcome as unknown. The request may still take effect, so the client
+    /// continues under a new process number.
     fn give_up(&mut self, place: usize, process: usize, (f, key): (&str, u64)) {
         self.record(process, "info", f, key, &json!({}));
         self.clients[place] = Client { process: self.processes, asked: None };
@@ -150,7 +153,7 @@ impl World {
 
     fn answered(&mut self, place: usize, body: &Value) {
         let asked = self.clients[place].asked.take_if(|it| body["in_reply_to"] == it.number);
-        // Otherwise it was given up before.
+        // Ignore a late answer to a request that was already given up.
         let Some(Asked { f, key, value, .. }) = asked else { return };
         let process = self.clients[place].process;
         match (body["type"].as_str().unwrap(), body["code"].as_u64()) {
@@ -174,7 +177,7 @@ impl World {
         self.done[self.cut.unwrap_or(NODES)] += 1;
     }
 
-    /// Carries one message, unless it crosses the cut.
+    /// Delivers one message, unless it crosses the partition.
     fn carry(&mut self) {
         let Ok(line) = self.said.recv_timeout(Duration::from_millis(5)) else { return };
         let message: Value = serde_json::from_str(&line).unwrap();

@@ -141,8 +141,8 @@ pub const CLIENT_REQUESTS_MAX: usize = 8192;
 /// before it stops taking input. They take 64 MiB if all are messages of the maximum length.
 pub const WAITING_EFFECTS_MAX: usize = 1024;
 
-/// How often a leader checks whether a repair snapshot is ready, and reports that to the node that
-/// is waiting for it.
+/// How often a leader checks whether a repair snapshot is ready, and tells the waiting node that it
+/// is still being prepared.
 pub const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long either side of a repair tolerates silence from the other before giving up. It allows

@@ -1,4 +1,5 @@
-//! What a recovery from the loss of a majority asks of a node. None of it is part of the stable interface.
+//! The node operations that are needed to recover from the loss of a majority. None of them is part
+//! of the stable interface.
 
 use crate::input::Input;
 use crate::node::Node;
@@ -10,23 +11,26 @@ use std::collections::BTreeSet;
 
 #[doc(hidden)]
 impl<S: ReplicatedState + 'static> Node<S> {
-    /// Ignores these nodes from now on. One that sends anything gets an empty message of `service`.
+    /// Ignores these nodes from now on. If one of them sends anything, it is answered with an empty
+    /// message to `service`.
     pub fn fence_nodes(&self, nodes: &BTreeSet<NodeId>, service: u8) {
         self.0.network.fence_nodes(nodes, service);
     }
 
-    /// Begins a recovery, or with `None` ends it.
+    /// Begins a recovery with the given write filter, or ends the recovery if `filter` is `None`.
     pub fn set_recovering(&self, filter: Option<WriteFilter>) {
         self.0.local.change_host(|host| host.set_recovering(filter));
     }
 
-    /// Has the local replica of a group append a forced configuration. This does not wait for the effect.
+    /// Makes the local replica of a group append a forced configuration. Returns without waiting
+    /// for the effect.
     pub async fn force(&self, group: GroupId, force: Force) {
         // A closed channel means that the node has stopped.
         let _ = self.0.inputs.send(Input::Force { group, force }).await;
     }
 
-    /// Starts a group again, empty and with this node as its only member. This does not wait for the effect.
+    /// Recreates a group with no data and with this node as its only member. Returns without
+    /// waiting for the effect.
     pub async fn recreate(&self, group: GroupId, version: u64) {
         let _ = self.0.inputs.send(Input::Recreate { group, version }).await;
     }

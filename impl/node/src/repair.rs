@@ -1,5 +1,6 @@
-//! A copy of a leader's state for a node whose store is damaged or lost, on a connection of its own to the
-//! peer port. The answer comes on the connection that asked, so it is never that of an earlier question.
+//! Transfers a repair snapshot, which is a copy of a leader's state, to a node whose store is
+//! damaged or lost. Each transfer uses its own connection to the peer port. The snapshot arrives on
+//! the connection that requested it, so it can never be the answer to an earlier request.
 
 use crate::client::Hosted;
 use crate::limits::{REPAIR_POLL_INTERVAL, REPAIR_SILENCE_MAX, REPAIRS_MAX};
@@ -22,29 +23,29 @@ use tokio::task::JoinSet;
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
-/// Why no copy went from one node to another.
+/// The reason that the transfer of a repair snapshot failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RepairError {
     /// The connection failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The other node neither speaks nor listens.
+    /// The other node has stopped sending or reading.
     #[error("silent for {} s", REPAIR_SILENCE_MAX.as_secs())]
     Silent(#[from] Elapsed),
-    /// The node that was asked has no copy to give.
+    /// The node that was asked is not the leader, or has no snapshot to offer.
     #[error("does not lead the group, or has no copy to give")]
     NotLeader,
-    /// The two nodes are not configured alike.
+    /// The two nodes are configured differently.
     #[error(
         "has groups = {} and members = {:?}, unlike this configuration",
         .0.groups, .0.first_members.iter().map(|it| it.0).collect::<Vec<_>>()
     )]
     Differs(Layout),
-    /// What came are no frames.
+    /// The received bytes are not a valid frame.
     #[error("{0}")]
     Frame(#[from] FrameError),
-    /// What came is not the next part of a state.
+    /// The received frame is not the next part of the snapshot.
     #[error("sent something else than part {0} of its state")]
     Part(u32),
     /// This node's own storage failed.
@@ -66,12 +67,15 @@ fn not_connected(error: HandshakeError) -> RepairError {
     }
 }
 
-/// Asks the peer at `address` for a copy of a group's state, and stages all of it in `state`; `progress`
-/// hears how many bytes have come. The replica that `hello` names must not run until it starts from what
-/// [`ringleader_replica::repair::restore`] makes of this. A log replica has no state, and needs only the mark.
+/// Fetches a snapshot of a group's state from the peer at `address`, and stages all of it in
+/// `state`. `progress` is called with the number of bytes received. The replica that `hello` names
+/// must not run again until it starts from the result of passing this snapshot to
+/// [`ringleader_replica::repair::restore`]. A log replica has no state, and needs only the returned
+/// mark.
 ///
 /// # Errors
-/// When that peer gives no whole copy: another one may. After [`RepairError::State`] none will help.
+/// Fails if the peer does not supply a complete snapshot. Another peer may succeed, except after
+/// [`RepairError::State`], which is a local failure.
 pub async fn fetch(
     (address, tls): (&str, Option<&PeerTls>),
     (hello, group, layout): (Hello, GroupNumber, Layout),
@@ -82,7 +86,8 @@ pub async fn fetch(
     receive(&peers, (hello.to, group, layout), state, progress).await
 }
 
-/// As [`fetch`], from a node that knows its cluster. The peer must belong to `cluster`, if its id is known.
+/// Like [`fetch`], but for a node that knows its cluster. If the id of `cluster` is known, the peer
+/// must belong to that cluster.
 ///
 /// # Errors
 /// As for [`fetch`].
@@ -97,7 +102,7 @@ pub async fn fetch_in_cluster(
     receive(&peers, (hello.to, group, layout), state, progress).await
 }
 
-/// Asks a peer which cluster it belongs to, without changing what `cluster` knows.
+/// Asks a peer which cluster it belongs to, without updating `cluster`.
 ///
 /// # Errors
 /// When the peer cannot be reached, or has another secret.
@@ -113,7 +118,7 @@ pub async fn identity_of(
     }
 }
 
-/// The addresses of other nodes that a node has learned and kept in its store.
+/// Returns the addresses of other nodes that a node has learned and saved in its store.
 #[doc(hidden)]
 #[must_use]
 pub fn stored_addresses(store: &ringleader_storage::store::Store) -> Vec<String> {
@@ -173,7 +178,7 @@ async fn receive(
     }
 }
 
-/// Serves those who ask, until the node stops.
+/// Serves repair requests until the node stops.
 pub(crate) async fn serve<S: ReplicatedState + 'static>(
     mut askers: mpsc::Receiver<Asker>,
     first_members: ReplicaSet,
@@ -194,11 +199,12 @@ pub(crate) async fn serve<S: ReplicatedState + 'static>(
                 Some(hosted) => match send_snapshot(&hosted, &mut asker).await {
                     Ok(()) => return tracing::info!(peer, group, "sent a copy for a repair"),
                     Err(RepairError::NotLeader) => Repair::NotLeader,
-                    // After a failed checkpoint the driver fails at its next look, and ends the node.
+                    // Logging is enough. If a checkpoint has failed, the driver runs into the same
+                    // error next, and ends the node.
                     Err(error) => return tracing::error!(peer, group, %error, "a copy failed"),
                 },
             };
-            // The node that asked may be gone.
+            // Ignore a failure to send, because the requesting node may have disconnected.
             let _ = say(&mut asker.stream, &Frame::Repair(refusal)).await;
         });
     }
@@ -225,13 +231,13 @@ async fn send_snapshot<S: ReplicatedState + 'static>(
         if last {
             break;
         }
-        // Requests and heartbeats come between two parts.
+        // Yield, so that requests and heartbeats are handled between two parts.
         tokio::task::yield_now().await;
     }
     Ok(())
 }
 
-/// Waits for a checkpoint with an entry that is newer than the question.
+/// Waits for a checkpoint that includes an entry newer than the repair request.
 async fn prepare<S: ReplicatedState + 'static>(
     hosted: &Hosted<S>,
     to: &mut Asker,

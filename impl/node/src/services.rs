@@ -1,5 +1,6 @@
-//! Calls and one-way messages between nodes, for protocols beside the replication groups. A service is a
-//! number that both ends agree on; its messages are bytes.
+//! Calls and one-way messages between nodes, for protocols other than those of the replication
+//! groups. A *service* is identified by a number that both ends agree on, and its messages are
+//! opaque bytes.
 
 use crate::input::{Arrived, Input};
 use crate::limits::{CALL_BYTES_MAX, CALL_TIMEOUT, CALLS_MAX};
@@ -28,10 +29,12 @@ pub(crate) struct Services {
     pub(crate) spawner: Spawner,
     servers: RefCell<BTreeMap<u8, Server>>,
     listeners: RefCell<BTreeMap<u8, Listener>>,
-    /// Open calls by callee and number. A sender that is dropped leaves its call unknown.
+    /// The open calls, keyed by callee and call number. Dropping a sender ends its call with an
+    /// unknown outcome.
     waiting: RefCell<BTreeMap<(NodeId, u64), Caller>>,
     last_number: Cell<u64>,
-    /// For each service, the calls that this node waits for, and those that it runs.
+    /// For each service, the number of outgoing calls that are open. `running` counts the incoming
+    /// calls that this node is serving.
     made: [Cell<usize>; 256],
     running: [Cell<usize>; 256],
 }
@@ -78,7 +81,7 @@ impl Services {
         Box::pin(mishap.befall(self.call_once(to, service, request, CALL_TIMEOUT), errors)).await
     }
 
-    /// Makes a call that ends as unknown after `time_limit`.
+    /// Makes a call, which ends with an unknown outcome if no answer arrives within `time_limit`.
     pub(crate) async fn call_once(
         self: &Rc<Self>,
         to: NodeId,
@@ -119,7 +122,8 @@ impl Services {
         if to != self.network.id() {
             return self.network.push(to, &frame);
         }
-        // Through the driver, so that the listener never runs inside its own `send`.
+        // Deliver a message to this node through the driver, so that a listener is never called
+        // from within its own `send`.
         let (incarnation, frames) = (self.network.incarnation(), vec![Arrived::Peer(frame)]);
         self.inputs.try_send(Input::Frames { from: to, incarnation, frames }).is_ok()
     }
@@ -166,17 +170,20 @@ impl Services {
         }
     }
 
-    /// The link to a peer broke: calls that it was handed may have arrived.
+    /// Ends the open calls to a peer whose link has broken. Their outcome is unknown, because they
+    /// may have arrived.
     pub(crate) fn link_broke(&self, peer: NodeId) {
         self.waiting.borrow_mut().retain(|&(to, _), _| to != peer);
     }
 
-    /// The node has stopped. Servers and listeners may hold the node, so they are dropped here.
+    /// Drops all handlers and open calls once the node has stopped. This is necessary because
+    /// handlers may hold references to the node.
     pub(crate) fn close(&self) {
         drop((self.servers.take(), self.listeners.take(), self.waiting.take()));
     }
 
-    /// An answer that is dropped leaves the call unknown.
+    /// Sends the answer to a call. If the answer is dropped, the caller treats the outcome as
+    /// unknown.
     fn answer(&self, to: NodeId, request_id: Ticket, answer: Option<Payload>) {
         if to == self.network.id() {
             self.on_return(to, request_id, answer);

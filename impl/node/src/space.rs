@@ -1,7 +1,9 @@
-//! Watches the free space of the node's disks, and knows which nodes of the cluster are short of it.
+//! Monitors the free space on this node's disks, and tracks which nodes of the cluster are short of
+//! space.
 //!
-//! A follower has to apply whatever its leader commits. So a node whose disk is full announces that to its
-//! peers, and a leader refuses the commands that add data unless it has a quorum without the full disks.
+//! A follower must apply whatever its leader commits, so it cannot refuse writes itself. Instead, a
+//! node whose disk is full announces that to its peers, and a leader refuses commands that add data
+//! unless it has a quorum without the full nodes.
 
 use crate::limits::{FULL_ANNOUNCED_FOR, FULL_INTERVAL, SPACE_INTERVAL, SPACE_SERVICE};
 use crate::node::Node;
@@ -27,22 +29,24 @@ use tokio::time::{Instant, sleep};
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct DiskReport {
-    /// Its size and its free space.
+    /// The disk's size and free space.
     pub space: DiskSpace,
-    /// The free space below which it counts as full.
+    /// The free space below which the disk counts as full.
     pub reserve_bytes: u64,
-    /// Whether it is full. The room that pending flushes and compactions need counts as taken.
+    /// Whether the disk is full. The space that pending flushes and compactions need counts as
+    /// used.
     pub is_full: bool,
-    /// How much it can take before it is full. That is 0 exactly if it is full.
+    /// How many more bytes the disk can take before it is full. This is 0 if and only if the disk
+    /// is full.
     pub spare_bytes: u64,
 }
 
-/// How short of space a disk is. The numbers are the wire form.
+/// How short of space a disk is. The discriminants are used on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Room {
     Enough = 0,
     Full = 1,
-    /// Half of the reserve is used too.
+    /// The disk is full, and half of its reserve has been used as well.
     Exhausted = 2,
 }
 
@@ -50,7 +54,8 @@ pub(crate) enum Room {
 pub(crate) enum Notice {
     /// The state of the sender's disk.
     Room(Room),
-    /// The sender refuses this request because the disk of that node is full. A plain refusal follows.
+    /// The sender refuses the given request because the disk of the given node is full. An ordinary
+    /// refusal follows this notice.
     Refused(Ticket, NodeId),
 }
 
@@ -91,7 +96,7 @@ pub(crate) struct Space {
     pub(crate) found_full: Rc<Notify>,
 }
 
-/// What a node has announced.
+/// A node's announcement that its disk is full.
 #[derive(Clone, Copy, Debug)]
 struct FullDisk {
     room: Room,
@@ -109,11 +114,13 @@ impl Space {
         }
     }
 
-    /// One of the copies of some data whose disk stops writes, by being at least so short of space. The copies are not looked
-    /// at while no disk is full.
+    /// Returns a node among `copies`, the holders of some data, whose lack of space blocks writes
+    /// to that data. A disk counts as full if it is at least as short of space as `least`. `copies`
+    /// is not called while no disk is full.
     ///
-    /// Full disks stop nothing while the other copies that can be reached are a commit quorum, because the data would do without
-    /// those nodes if they were down. But the `own` node must store each write that it takes, so it stops once half of its reserve
+    /// Full disks block nothing while the other reachable copies form a commit quorum, because
+    /// writes would also continue if the full nodes were down. The exception is the `own` node,
+    /// which must store every write that it accepts, and so blocks writes once half of its reserve
     /// is used.
     pub(crate) fn first<I: IntoIterator<Item = NodeId>>(
         &self,
@@ -140,7 +147,9 @@ impl Space {
     }
 }
 
-/// Skips a disk that cannot be measured. If it has failed, the next write says so.
+/// Measures the disks, and returns the space and the reserve of the one that is closest to its
+/// reserve. A disk that cannot be measured is skipped: if it has failed, the next write reports
+/// that.
 fn measure(volumes: &[(Volume, u64)]) -> Option<(DiskSpace, u64)> {
     let spaces =
         volumes.iter().filter_map(|(volume, reserve)| Some((volume.space().ok()?, *reserve)));
@@ -148,9 +157,10 @@ fn measure(volumes: &[(Volume, u64)]) -> Option<(DiskSpace, u64)> {
 }
 
 impl<S: ReplicatedState + 'static> Node<S> {
-    /// Watches the node's disks, each with its reserve in bytes. While one has less free space than that,
-    /// the groups that have no quorum without this node refuse the commands that
-    /// [add data](ReplicatedState::adds_data). The first measurement is made at once.
+    /// Starts monitoring the node's disks, each of which is given with its reserve in bytes. While
+    /// any disk has less free space than its reserve, the groups that have no quorum without this
+    /// node refuse commands that [add data](ReplicatedState::adds_data). The first measurement is
+    /// made immediately.
     pub fn watch_disks(&self, volumes: Vec<(Volume, u64)>) {
         let mut pause = self.take_measurement(measure(&volumes));
         let node = self.clone();
@@ -164,14 +174,14 @@ impl<S: ReplicatedState + 'static> Node<S> {
         });
     }
 
-    /// What [`Node::watch_disks`] has measured last.
+    /// Returns the latest measurement made by [`Node::watch_disks`].
     #[must_use]
     pub fn disk_report(&self) -> Option<DiskReport> {
         self.0.local.space.report.get()
     }
 
-    /// The first of some nodes whose disk is known to be full, unless the others are a majority that can be reached. `nodes`
-    /// is not called while no disk is full.
+    /// Returns the first of `nodes` whose disk is known to be full, unless the remaining reachable
+    /// nodes form a majority. `nodes` is not called while no disk is full.
     pub fn first_full_node<I: IntoIterator<Item = NodeId>>(
         &self,
         nodes: impl FnOnce() -> I,
@@ -179,8 +189,9 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.local.space.first(self.id(), Room::Full, nodes, |it| self.is_reachable(it))
     }
 
-    /// Whether the disk of this node is full, or that of a node with which it shares a group. Work that can wait should then
-    /// take no space. The disk of a node that holds nothing does not matter.
+    /// Returns whether this node's disk is full, or the disk of any node with which it shares a
+    /// group. If so, work that can be postponed should not use any space. The disk of a node that
+    /// holds no replica is irrelevant.
     #[doc(hidden)]
     #[must_use]
     pub fn shares_a_full_disk(&self) -> bool {
@@ -198,17 +209,20 @@ impl<S: ReplicatedState + 'static> Node<S> {
             && (full.contains_key(&self.id()) || self.with_host(has_full_voter) == Some(true))
     }
 
-    /// Returns the time until the next one, which is shorter the less space is left.
+    /// Acts on a measurement of the free space, and returns the time until the next measurement.
+    /// That time shrinks as space runs out.
     fn take_measurement(&self, measured: Option<(DiskSpace, u64)>) -> Duration {
         let Some((space, reserve_bytes)) = measured else { return *SPACE_INTERVAL.end() };
         let (known, stats) =
             (&self.0.local.space, self.store().map(Store::stats).unwrap_or_default());
         let was_full = known.report.get().is_some_and(|it| it.is_full);
         let promised = stats.delta_bytes as u64 + stats.level_0_bytes;
-        // Some more is needed to leave the state, so that it does not change with every write.
+        // Require a margin before a full disk counts as having room again, so that the state does
+        // not flip with every write.
         let margin = if was_full { reserve_bytes / 32 } else { 0 };
         let needed = reserve_bytes.saturating_add(promised + margin);
-        // The log cannot use what is free inside the store, so half of the reserve must be outside.
+        // Count the free space inside the store only while at least half of the reserve is free
+        // outside it, because the log cannot use space inside the store.
         let reusable = if space.free_bytes >= reserve_bytes / 2 { stats.reusable_bytes } else { 0 };
         let usable = space.free_bytes.saturating_add(reusable);
         let is_full = reserve_bytes > 0 && (usable < needed || stats.lacks_room);
@@ -239,7 +253,8 @@ impl<S: ReplicatedState + 'static> Node<S> {
         } else if was_full && !is_full {
             tracing::info!(free_bytes, reserve_bytes, "the disk has room again");
         }
-        // No disk fills faster than by one byte a nanosecond.
+        // This is a lower bound, on the assumption that a disk fills by at most one byte per
+        // nanosecond.
         let until_full = Duration::from_nanos(usable.saturating_sub(needed));
         if is_full {
             known.found_full.notify_one();

@@ -33,18 +33,20 @@ use tokio::time::Instant;
 /// The settings of a node.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The replica and its group.
+    /// The Raft configuration of the local replica and its group.
     pub group: Config,
-    /// Where this node reaches the nodes of its peers, present and future: it accepts no other
-    /// configured node.
+    /// The addresses of this node's present and future peers. The node accepts no configured node
+    /// that is not listed here.
     pub peers: BTreeMap<ReplicaId, String>,
-    /// Encrypts what nodes say to each other. All nodes of a group have it, or none.
+    /// The TLS settings that encrypt traffic between nodes. Either all nodes of a group use TLS, or
+    /// none does.
     pub tls: Option<PeerTls>,
-    /// When checkpoints are made, and the like.
+    /// Tuning parameters, such as when checkpoints are taken.
     pub tuning: Tuning,
-    /// Names this process among those of this node, and seeds the jitter of its timers: random.
+    /// A random number that distinguishes this process from other runs of the same node, and seeds
+    /// the jitter of its timers.
     pub incarnation: u64,
-    /// Makes its clock wrong on purpose, for fault injection only.
+    /// Distorts the node's clock. This is only for fault injection.
     pub skew: Option<Skew>,
     /// The crash dump directory: a replica that halts on a broken invariant writes its flight recording
     /// to a new file there.
@@ -55,30 +57,33 @@ pub struct Options {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NodeOptions {
-    /// The node's settings. Its group configuration is that of the home groups, and gives all other groups
-    /// their timing.
+    /// The node's settings. The group configuration in them applies to the home groups, and also
+    /// sets the timing of all other groups.
     pub options: Options,
     /// What the node knows about its cluster.
     pub cluster: Cluster,
-    /// The id of a node that has joined, and the address at which others reach it.
+    /// For a node that has joined the cluster, its id and the address at which other nodes reach
+    /// it.
     pub joined: Option<(NodeId, String)>,
     /// An existing directory, in which the node writes a
     /// [full flight recording](ringleader_wire::full_recording).
     pub flight_dir: Option<PathBuf>,
-    /// Encrypts crash dumps.
+    /// The key that encrypts crash dumps.
     #[doc(hidden)]
     pub crash_dump_key: Option<Key>,
 }
 
 impl NodeOptions {
-    /// The options of a node that the configuration lists. Its id is that of its home replicas.
+    /// Creates the options for a node that is listed in the configuration. The node's id is that of
+    /// its home replicas.
     #[must_use]
     pub fn new(options: Options, cluster: Cluster) -> Self {
         Self { options, cluster, joined: None, flight_dir: None, crash_dump_key: None }
     }
 
-    /// Makes these the options of a node that has joined. It starts without home replicas, and tells its
-    /// peers its address. They accept it if its cluster has their id.
+    /// Turns these into the options for a node that has joined the cluster. Such a node starts
+    /// without home replicas, and announces its address to its peers. The peers accept the node if
+    /// it has the same cluster id as they do.
     ///
     /// # Panics
     /// When `id` is below [`NodeId::FIRST_JOINED`], or is 2^63 or more.
@@ -89,12 +94,13 @@ impl NodeOptions {
     }
 }
 
-/// A running node: ends when it was stopped or its storage failed.
+/// The future of a running node. It completes when the node has been stopped or its storage has
+/// failed.
 pub type Running = std::pin::Pin<Box<dyn Future<Output = Result<(), NodeError>>>>;
 
 impl<S: ReplicatedState + 'static> Node<S> {
-    /// Starts a node from what its disk holds. Its tasks live on the current `LocalSet`, until the second
-    /// result ends or is dropped.
+    /// Starts a node from the contents of its disk. The node's tasks run on the current `LocalSet`
+    /// until the returned `Running` future completes or is dropped.
     ///
     /// # Errors
     /// When the disk does not hold the state of a node, or no thread can be started.
@@ -111,7 +117,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         Self::start_on(options, (wal, recovered), states, listener.into())
     }
 
-    /// [`Node::start`] on a port that may be simulated.
+    /// Like [`Node::start`], but takes a listener that may be simulated.
     #[doc(hidden)]
     pub fn start_on(
         NodeOptions { options, cluster, joined, flight_dir, crash_dump_key }: NodeOptions,
@@ -128,9 +134,9 @@ impl<S: ReplicatedState + 'static> Node<S> {
         )
     }
 
-    /// Starts a client of the cluster that listens at any of `seeds`. It has no store and no listener. It
-    /// learns the other nodes from its seed, and `cluster` learns the identity. It runs on the current
-    /// `LocalSet` until [`Node::stop`].
+    /// Starts a client of a cluster that can be reached at any of `seeds`. A client has no store
+    /// and no listener. It learns the other nodes from a seed, and records the cluster's identity
+    /// in `cluster`. It runs on the current `LocalSet` until [`Node::stop`] is called.
     ///
     /// # Panics
     /// Outside of a `LocalSet` of a tokio runtime with I/O and time.
@@ -142,7 +148,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         let node = Self(Rc::new(parts(peers, Local::new(None, 0), inputs, &tasks, &clocks)));
         tasks.spawner().spawn(discover(Rc::clone(&node.0.network), seeds));
         tasks.spawner().spawn(Rc::clone(&node.0.network).compare());
-        // Without a disk nothing can fail.
+        // The driver's result can be ignored, because a driver without a disk cannot fail.
         tokio::task::spawn_local(run(&node, None, clocks, receiver, tasks));
         node
     }
@@ -177,7 +183,8 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
     let owner = (id, store.as_ref().map(Store::id));
     let flight = flight_dir.map(|it| FlightFile::create(&it, owner, &host.begin_recording()));
     let flight = flight.transpose().map_err(NodeError::Recording)?;
-    // Timers count from the end of the recovery: no election is due because that took long.
+    // Start the timer clock after recovery, so that a slow recovery does not make an election timer
+    // fire at once.
     let clocks = Clocks { started: Instant::now(), ..clocks };
     if let Some(store) = &store {
         addresses.keep_in(store);
@@ -217,7 +224,7 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
     Ok((node, running))
 }
 
-/// What a node and a client have alike.
+/// Creates the parts that a node and a client have in common.
 fn parts<S: ReplicatedState>(
     peers: Peers,
     local: Local<S>,
@@ -240,7 +247,8 @@ fn parts<S: ReplicatedState>(
     }
 }
 
-/// Spawns the driver. The result ends when it has, and when sockets and log are free again.
+/// Spawns the driver. The returned future completes once the driver has ended and the sockets and
+/// the log have been released.
 fn run<S: ReplicatedState + 'static>(
     Node(parts): &Node<S>,
     disk: Option<Disk>,

@@ -1,11 +1,12 @@
-//! Follows each request of a node from one [`Wait`] to the next.
+//! Measures how long each of a node's requests spends in each [`Wait`].
 //!
-//! The driver tells the stopwatch the time twice in a turn, and every event between two such calls gets the same time.
-//! The writes that a replica gets in one turn share one record of the log, so they also share a [`Batch`] that notes
-//! when they became durable and when they were committed. This keeps the cost per request small.
+//! The driver passes the time to the stopwatch twice per turn, and all events between two such
+//! calls get the same timestamp. The writes that a replica receives in one turn share one log
+//! record, so they also share a [`Batch`], which records when they became durable and when they
+//! were committed. This keeps the cost per request small.
 //!
-//! Linux counts how long a thread has been ready without getting a core. That time is taken out of whichever wait it
-//! falls into, and is charged to [`Wait::Scheduler`].
+//! Linux counts how long a thread has been runnable without getting a core. That time is subtracted
+//! from the wait in which it occurred, and is charged to [`Wait::Scheduler`].
 
 use crate::limits::SCHEDULER_SAMPLE_INTERVAL;
 use crate::system::RunQueueDelay;
@@ -22,11 +23,12 @@ use tokio::time::Instant;
 #[derive(Clone, Copy, Debug, Default)]
 struct Moment {
     elapsed: u64,
-    /// How long the protocol thread had waited for a core by then, since an arbitrary start.
+    /// The total time that the protocol thread had spent waiting for a core by this moment, counted
+    /// from an arbitrary start.
     unscheduled: u64,
 }
 
-/// The writes that one replica has got in one turn.
+/// The writes that one replica has received in one turn.
 #[derive(Debug, Default)]
 struct Batch {
     /// The last entry of the log after that turn.
@@ -35,11 +37,12 @@ struct Batch {
     committed: Cell<Option<Moment>>,
 }
 
-/// Where a request is.
+/// The stage that a request is currently in.
 #[derive(Debug)]
 enum Place {
     In(Wait),
-    /// The local replica has the write, which passes the log's sync, the replication and the apply.
+    /// The write is with the local replica, where it goes through the log sync, replication and
+    /// apply stages as part of a batch.
     InBatch(Rc<Batch>),
 }
 
@@ -47,13 +50,14 @@ enum Place {
 #[derive(Debug)]
 pub(crate) struct Timeline {
     place: Place,
-    /// The waits before this moment are in `waited`.
+    /// The moment up to which the request's time has been added to `waited`.
     since: Moment,
     waited: Waited,
 }
 
 impl Timeline {
-    /// Charges the time until a moment to a wait, apart from the scheduler's share.
+    /// Charges the time up to `until` to a wait, except for the part that was spent waiting for the
+    /// scheduler.
     fn charge(&mut self, wait: Wait, until: Moment) {
         let length = until.elapsed.saturating_sub(self.since.elapsed);
         let unscheduled = until.unscheduled.saturating_sub(self.since.unscheduled).min(length);
@@ -74,7 +78,7 @@ impl Timeline {
     }
 }
 
-/// How far a replica's log has come.
+/// The progress of a replica's log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogProgress {
     pub(crate) last: LogIndex,
@@ -87,11 +91,13 @@ pub(crate) struct LogProgress {
 pub(crate) struct Stopwatch {
     started: Instant,
     now: Cell<Moment>,
-    /// The moment before `now`.
+    /// The previous value of `now`.
     previous: Cell<Moment>,
-    /// The kernel's statistics of this thread, if it has any, and when they were last read.
+    /// The kernel's scheduler statistics for this thread, if available, and the time at which they
+    /// were last read.
     scheduler: Option<(RunQueueDelay, Cell<u64>)>,
-    /// The batches of each group that cannot be applied yet, oldest first. Each has an open request, or follows one that has.
+    /// The batches of each group that cannot be applied yet, oldest first. A batch is kept only
+    /// while it or an earlier batch has an open request.
     batches: RefCell<BTreeMap<GroupId, VecDeque<Rc<Batch>>>>,
     waits: RefCell<Waits>,
     slow: RefCell<SlowRequests>,
@@ -148,7 +154,7 @@ impl Stopwatch {
         timeline.move_to(Place::In(wait), self.now.get());
     }
 
-    /// Notes that the local replica of a group gets a write.
+    /// Records that a write is being passed to the group's local replica.
     pub(crate) fn propose(&self, timeline: &mut Timeline, group: GroupId) {
         let mut batches = self.batches.borrow_mut();
         let batches = batches.entry(group).or_default();
@@ -158,8 +164,9 @@ impl Stopwatch {
         timeline.move_to(Place::InBatch(Rc::clone(&batches[batches.len() - 1])), self.now.get());
     }
 
-    /// Closes the batches of this turn, and notes which batches have become durable or committed. `progress` is asked
-    /// only about groups with open writes, and returns `None` for a replica that is gone.
+    /// Closes the batches of this turn, and records which batches have become durable or committed.
+    /// `progress` is called only for groups with open writes, and returns `None` if the replica has
+    /// been removed.
     pub(crate) fn follow_logs(&self, progress: impl Fn(GroupId) -> Option<LogProgress>) {
         let now = Some(self.now.get());
         self.batches.borrow_mut().retain(|&group, batches| {
@@ -197,7 +204,7 @@ impl Stopwatch {
         self.waits.borrow_mut().log_syncs.record(micros(took));
     }
 
-    /// Logs the slowest of the recent requests, if a line is due.
+    /// Logs the slowest of the recent requests, unless the last such log line is too recent.
     pub(crate) fn log_slow_requests(&self, now: Instant) {
         self.slow.borrow_mut().log(now);
     }
@@ -226,7 +233,7 @@ mod tests {
         stopwatch.follow_logs(|_| Some(LogProgress { last, durable, committed }));
     }
 
-    /// Returns a write that was sent at time 0, and that its replica got 10 microseconds later.
+    /// Returns a write that was sent at time 0 and reached its replica 10 microseconds later.
     fn proposed() -> (Stopwatch, Timeline) {
         let stopwatch = Stopwatch::default();
         stopwatch.set(Moment::default());

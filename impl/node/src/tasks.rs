@@ -1,4 +1,4 @@
-//! The background tasks of a node. They end together with it, which frees its sockets.
+//! The background tasks of a node. They end when the node does, which frees its sockets.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -11,7 +11,7 @@ pub type LocalBoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T>>>;
 #[derive(Debug, Default)]
 pub(crate) struct Tasks(Rc<RefCell<JoinSet<()>>>);
 
-/// Adds tasks for as long as their owner lives.
+/// A handle that spawns tasks into a `Tasks` set for as long as that set exists.
 #[derive(Clone, Debug)]
 pub(crate) struct Spawner(Weak<RefCell<JoinSet<()>>>);
 
@@ -29,7 +29,8 @@ impl Tasks {
 }
 
 impl Spawner {
-    /// Spawns a task on the current `LocalSet`. After the node has stopped, drops it and returns `None`.
+    /// Spawns a task on the current `LocalSet`. If the node has stopped, drops the task and returns
+    /// `None`.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) -> Option<AbortHandle> {
         let all = self.0.upgrade()?;
         let mut all = all.borrow_mut();

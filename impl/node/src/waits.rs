@@ -1,11 +1,13 @@
-//! Histograms of where the requests of a node have waited, and the log line about slow requests.
+//! Histograms of where a node's requests spend their time, and the log line that reports slow
+//! requests.
 
 use crate::limits::{SLOW_REQUEST, SLOW_REQUEST_LOG_INTERVAL};
 use ringleader_core::host::GroupId;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A place where a request waits. At any moment a request is in exactly one, so the waits add up to its latency.
+/// A stage in which a request waits. At any moment a request is in exactly one stage, so the waits
+/// add up to its latency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Wait {
@@ -13,11 +15,11 @@ pub enum Wait {
     Queue,
     /// The group has no leader that this node can reach.
     NoLeader,
-    /// Another node has the request, and records its own waits for it.
+    /// The request was forwarded to another node, which records its own waits for it.
     Forwarded,
     /// The leader's own disk has not stored the entry yet.
     LogSync,
-    /// Too few followers have stored the entry, or have confirmed the leader for a read.
+    /// Too few followers have stored the entry or, for a read, have confirmed the leader.
     Replication,
     /// The request waits for its turn to be applied or answered, or for rows from the store's disk.
     Apply,
@@ -26,7 +28,7 @@ pub enum Wait {
 }
 
 impl Wait {
-    /// All places, in the order of their discriminants.
+    /// All stages, in the order of their discriminants.
     pub const ALL: [Self; 7] = [
         Self::Queue,
         Self::NoLeader,
@@ -37,7 +39,7 @@ impl Wait {
         Self::Scheduler,
     ];
 
-    /// The name in metrics and in the log.
+    /// Returns the name that is used in metrics and in the log.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -59,7 +61,8 @@ pub(crate) type Waited = [u64; Wait::ALL.len()];
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Histogram {
-    /// How many durations fell into each bucket. The last bucket has those beyond all of [`Histogram::BOUNDS_MICROS`].
+    /// The number of durations in each bucket. The last bucket counts the durations that exceed all
+    /// of [`Histogram::BOUNDS_MICROS`].
     pub counts: [u64; Self::BOUNDS_MICROS.len() + 1],
     /// The sum of all durations, in microseconds.
     pub sum_micros: u64,
@@ -79,17 +82,19 @@ impl Histogram {
     }
 }
 
-/// Where the requests that have ended on a node have waited.
+/// Statistics on where a node's completed requests spent their time.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Waits {
     /// The waits of writes, in the order of [`Wait::ALL`]. Every write counts in every histogram.
     pub writes: [Histogram; Wait::ALL.len()],
-    /// The same for the reads that memory could not answer at once.
+    /// The waits of reads, in the same order. Reads that were answered at once from memory are not
+    /// included.
     pub reads: [Histogram; Wait::ALL.len()],
-    /// How long the commits of this node's log have taken, whichever node leads.
+    /// The durations of this node's log commits, whether it was the leader or a follower.
     pub log_syncs: Histogram,
-    /// For how long the protocol thread has run, if the kernel tells. Calls queue for a thread that runs all the time.
+    /// The CPU time of the protocol thread, if the kernel reports it. If that thread is busy all
+    /// the time, requests queue up behind it.
     pub thread_cpu_time: Option<Duration>,
 }
 
@@ -120,10 +125,11 @@ impl Waits {
     }
 }
 
-/// Collects slow requests for the log. A stall makes thousands of requests slow, so one line stands for all of them.
+/// Collects slow requests for the log. A stall makes thousands of requests slow, so a single log
+/// line summarizes all of them.
 #[derive(Debug, Default)]
 pub(crate) struct SlowRequests {
-    /// The slowest request since the last line, and how many were slow.
+    /// The slowest request since the last log line, and the number of slow requests in that time.
     slowest: Option<(Finished, u64)>,
     logged_at: Option<Instant>,
 }
@@ -148,7 +154,8 @@ impl SlowRequests {
         Some(due)
     }
 
-    /// Logs the slowest request, if a line is due. The line has only numbers and fixed words, and so no data of users.
+    /// Logs the slowest request, unless the last such log line is too recent. The line contains
+    /// only numbers and fixed words, and never any user data.
     pub(crate) fn log(&mut self, now: Instant) {
         let Some((request, slow_requests)) = self.take_due(now) else { return };
         let ms = |wait: Wait| request.waited[wait as usize] / 1_000;

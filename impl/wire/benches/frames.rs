@@ -1,4 +1,5 @@
-//! What an append of 64 small puts costs on its way to a peer and into the log.
+//! Measures the cost of encoding an append of 64 small puts as a frame and as a log record, and of
+//! decoding the frame.
 //!
 //! ```text
 //! cargo bench -p ringleader-wire --bench frames
@@ -32,7 +33,7 @@ fn main() {
     measure("to a record", || record::encode(black_box(&write)));
 }
 
-/// Prints the least and the median time that the work takes for one entry.
+/// Prints the minimum and the median time that the work takes per entry.
 fn measure<T>(name: &str, mut work: impl FnMut() -> T) {
     let mut samples = [(); SAMPLES].map(|()| {
         let start = Instant::now();

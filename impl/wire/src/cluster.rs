@@ -8,9 +8,10 @@
 //!                                      ◀──  Verdict    refusal, identity, incarnation, HMAC
 //! ```
 //!
-//! The four messages travel in frames of their own type. After an accepting verdict the connection
-//! carries the frames of [`crate::frame`] and [`crate::peer`]. A node of feature level 1 does not know this handshake: it opens a
-//! connection with [`Hello`] alone, and closes one that opens with a greeting.
+//! The four messages use a frame type of their own. Once the verdict has accepted the dialer, the
+//! connection carries the frames of [`crate::frame`] and [`crate::peer`]. A node of feature level 1
+//! does not support this handshake: it opens a connection with only a [`Hello`], and closes any
+//! connection that opens with a greeting.
 
 use crate::codec;
 use crate::frame::{self, FrameError, Hello, Incarnation, kind};
@@ -21,15 +22,16 @@ use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
-/// Longest frame of a handshake, header included. A stranger cannot make a node buffer more.
+/// The maximum length of a handshake frame, including its header. An unauthenticated dialer cannot
+/// make a node buffer more than this.
 pub const HANDSHAKE_FRAME_LENGTH_MAX: usize = 1024;
 
-/// Names a cluster. It is random, and a log entry fixes it once.
+/// The id of a cluster. It is chosen at random, and is fixed permanently by a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterId(u128);
 
 impl ClusterId {
-    /// The id made of these random bytes.
+    /// Creates an id from random bytes.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(u128::from_be_bytes(bytes))
@@ -42,7 +44,7 @@ impl ClusterId {
         self.0.to_be_bytes()
     }
 
-    /// Its two halves, combined by exclusive or.
+    /// Returns the exclusive or of the id's two 64-bit halves.
     #[doc(hidden)]
     #[must_use]
     #[expect(clippy::cast_possible_truncation, reason = "both halves count")]
@@ -65,7 +67,8 @@ impl FromStr for ClusterId {
     }
 }
 
-/// Says which commands may be proposed: those that every release of this level can apply.
+/// A feature level, which determines the commands that may be proposed: those that every release
+/// that supports the level can apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(u32);
@@ -75,22 +78,25 @@ impl FeatureLevel {
     pub const FIRST: Self = Self(1);
     /// Adds the cluster id, this handshake, and version 2 of the table commands.
     pub const SECOND: Self = Self(2);
-    /// Adds groups and nodes that come and go at run time, and version 3 of the table commands.
+    /// Adds groups and nodes that are created and removed at run time, and version 3 of the table
+    /// commands.
     pub const THIRD: Self = Self(3);
     /// Adds the commands of backups and restores.
     pub const FOURTH: Self = Self(4);
     /// Adds resource policies, the encryption setting of tables, and global tables.
     pub const FIFTH: Self = Self(5);
-    /// Adds the commands that compare and mend data, and those that undo a wrong time.
+    /// Adds the commands that compare and repair data, and those that undo the effects of a wrong
+    /// clock.
     pub const SIXTH: Self = Self(6);
     /// Adds the commands that bound the work of replication and of loads, and that never restart a resend.
     pub const SEVENTH: Self = Self(7);
-    /// Adds the generations of tables, and the steps of a recovery that set a table aside or rescue outdated items.
+    /// Adds table generations, and the recovery steps that set a table aside or rescue outdated
+    /// items.
     pub const EIGHTH: Self = Self(8);
     /// The highest level that this release supports.
     pub const SUPPORTED: Self = Self::EIGHTH;
 
-    /// The level with this number, supported or not.
+    /// Returns the level with this number, whether or not this release supports it.
     #[must_use]
     pub const fn new(number: u32) -> Self {
         Self(number)
@@ -109,38 +115,39 @@ impl fmt::Display for FeatureLevel {
 pub struct Identity {
     /// The cluster's id, once this node has learned it.
     pub cluster: Option<ClusterId>,
-    /// The feature level in effect. It never falls.
+    /// The feature level in effect. It never decreases.
     pub level: FeatureLevel,
 }
 
 impl Identity {
-    /// The identity with this id and level.
+    /// Creates an identity from an id and a level.
     #[must_use]
     pub const fn new(cluster: Option<ClusterId>, level: FeatureLevel) -> Self {
         Self { cluster, level }
     }
 
-    /// Combines two identities: the first id stays, and the higher level wins.
+    /// Combines two identities. The result has this identity's id if there is one, and the higher
+    /// of the two levels.
     #[must_use]
     pub fn merged(self, later: Self) -> Self {
         Self { cluster: self.cluster.or(later.cluster), level: self.level.max(later.level) }
     }
 }
 
-/// What one end of a handshake says about itself.
+/// The description that one end of a handshake gives of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
-    /// What it knows about its cluster.
+    /// The sender's cluster id and feature level.
     pub identity: Identity,
-    /// The highest feature level that its release supports.
+    /// The highest feature level that the sender's release supports.
     pub supported: FeatureLevel,
-    /// Its process.
+    /// The incarnation of the sender's process.
     pub incarnation: Incarnation,
 }
 
 impl Report {
-    /// The report of a process of this release.
+    /// Creates the report for a process of this release.
     #[must_use]
     pub const fn new(identity: Identity, incarnation: Incarnation) -> Self {
         Self { identity, supported: FeatureLevel::SUPPORTED, incarnation }
@@ -159,9 +166,11 @@ pub enum Purpose {
     Compare,
     /// To learn which process listens at this address. The acceptor checks the secret only.
     Probe,
-    /// To send parts of snapshots, which would delay heartbeats on the link. From feature level 3.
+    /// To send snapshot parts, which would delay heartbeats on the main link. Requires feature
+    /// level 3.
     Snapshots,
-    /// To send requests and calls, and to get their answers on the same connection. From feature level 3.
+    /// To send requests and calls, and to receive their answers on the same connection. Requires
+    /// feature level 3.
     Client,
 }
 
@@ -169,21 +178,23 @@ pub enum Purpose {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejection {
-    /// The two do not have the same secret.
+    /// The two nodes do not have the same secret.
     #[error("the two nodes do not have the same peer secret")]
     Secret,
-    /// The greeting is meant for another replica, or comes from one that the acceptor does not list.
+    /// The greeting is addressed to another replica, or comes from a replica that the acceptor does
+    /// not list.
     #[error(
         "the two nodes disagree about each other's ids: one has replaced an earlier node, or their `replicas` differ"
     )]
     Misdirected,
-    /// The two belong to different clusters.
+    /// The two nodes belong to different clusters.
     #[error("the two nodes belong to different clusters: check the addresses in `replicas`")]
     Foreign,
-    /// One of the two has no cluster id yet, and the acceptor could not reach the dialer's address.
+    /// One of the two nodes has no cluster id yet, and the acceptor could not reach the dialer's
+    /// address.
     #[error("the dialing node cannot be reached at its address in `replicas`")]
     Unverified,
-    /// The two cannot run at the same feature level.
+    /// The two nodes cannot run at the same feature level.
     #[error("the two nodes are at different feature levels: upgrade all nodes")]
     Level,
     /// The dialer is a client, and the acceptor's cluster has no id yet, or is below feature level 3.
@@ -209,18 +220,20 @@ pub enum Handshake {
     Challenge(Nonce),
     /// The dialer proves that it has the secret, if it has one.
     Proof(Option<Proof>),
-    /// The acceptor decides. A dialer without the secret learns nothing else.
+    /// The acceptor's decision. A dialer without the secret receives only the rejection, and no
+    /// report.
     Verdict(Option<Rejection>, Option<Report>, Option<Proof>),
-    /// The greeting of a client, and of a connection to or from a node that has joined. It names the
-    /// dialer and the acceptor; a client that knows only an address names no acceptor. From feature level 3.
+    /// The greeting used by a client, and on a connection to or from a node that has joined. It
+    /// holds the ids of the dialer and the acceptor. A client that knows only an address omits the
+    /// acceptor's id. Requires feature level 3.
     NodeGreeting(NodeId, Option<NodeId>, Purpose, Report, Nonce),
 }
 
 impl Handshake {
-    /// The message as a frame.
+    /// Encodes the message as a frame.
     ///
     /// # Panics
-    /// Never: every message is shorter than the limit.
+    /// Does not panic in practice, because every message is shorter than the limit.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -230,16 +243,18 @@ impl Handshake {
         bytes
     }
 
-    /// Whether the bytes begin with a frame of this type. `None` until its header has arrived.
+    /// Returns whether the bytes begin with a handshake frame, or `None` if the frame's type has
+    /// not arrived yet.
     #[must_use]
     pub fn is_next(bytes: &[u8]) -> Option<bool> {
         bytes.get(3).map(|&found| found == kind::HANDSHAKE)
     }
 
-    /// Takes the first message out of what has arrived, if it has arrived whole.
+    /// Removes the first message from the buffer and returns it, or returns `None` if it is
+    /// incomplete.
     ///
     /// # Errors
-    /// When the bytes cannot be the start of such a frame.
+    /// Fails if the bytes cannot be the start of a handshake frame.
     pub fn take(bytes: &mut BytesMut) -> Result<Option<Self>, FrameError> {
         let Some((_, payload)) = frame::take_payload(bytes, kind::HANDSHAKE..=kind::HANDSHAKE)?
         else {

@@ -1,7 +1,7 @@
-//! Values to bytes and back: `bincode` with fixed-width little-endian integers, 8-byte lengths and
-//! 4-byte variants.
+//! Encodes and decodes values, using `bincode` with fixed-width little-endian integers, 8-byte
+//! lengths and 4-byte variant indexes.
 //!
-//! The order of fields and variants is the format. A test pins it by golden vectors.
+//! The order of fields and variants is part of the format. A test pins it with golden vectors.
 
 mod wary;
 
@@ -11,16 +11,18 @@ use bincode::config::{Config, Configuration, Fixint, Limit, LittleEndian};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Integers of fixed width: a length is known before its value is, and no value has two forms.
-/// The limit counts what decoding takes from the input *and* what it claims to allocate.
+/// The `bincode` configuration. Fixed-width integers make an encoded length independent of the
+/// values, and give each value only one encoding. The limit counts both the input that decoding
+/// consumes *and* the memory that the input claims to need.
 const CONFIG: Configuration<LittleEndian, Fixint, Limit<FRAME_PAYLOAD_LENGTH_MAX>> =
     bincode::config::legacy().with_limit::<FRAME_PAYLOAD_LENGTH_MAX>();
 
-/// Most values grow no buffer of so many bytes; growing one from nothing takes eight steps. Pieces of
-/// more than 1,032 bytes glibc hands out much more slowly.
+/// The initial capacity of an encoding buffer. Most values fit in it, whereas growing from an empty
+/// buffer would take eight reallocations. It is not larger because glibc is much slower to allocate
+/// blocks of more than 1,032 bytes.
 const LENGTH_USUAL: usize = 1_000;
 
-/// A value that has no encoded form within its limit.
+/// The error for a value that cannot be encoded within its length limit.
 #[derive(Debug, thiserror::Error)]
 #[error("{kind}")]
 pub struct EncodeError {
@@ -35,7 +37,7 @@ enum EncodeErrorKind {
     Unsupported(bincode::error::EncodeError),
 }
 
-/// Bytes that are not the encoded form of the value that was expected.
+/// The error for bytes that are not a valid encoding of the expected value.
 #[derive(Debug, thiserror::Error)]
 #[error("{kind}")]
 pub struct DecodeError {
@@ -69,7 +71,8 @@ impl DecodeError {
 /// Encodes a value in at most `limit` bytes.
 ///
 /// # Errors
-/// When it would be longer, or its type has no encoding (a sequence of unknown length, say).
+/// Fails if the encoding would be longer than `limit`, or if the type cannot be encoded, such as a
+/// sequence of unknown length.
 pub fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, EncodeError> {
     let mut bytes = Vec::with_capacity(LENGTH_USUAL);
     encode_into(value, limit, &mut bytes)?;
@@ -79,7 +82,7 @@ pub fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, EncodeEr
 /// Appends the encoded form of a value, at most `limit` bytes, to `bytes`.
 ///
 /// # Errors
-/// As for [`encode`]; `bytes` is then as before.
+/// The same as for [`encode`]. On an error, `bytes` is unchanged.
 pub(crate) fn encode_into<T: Serialize>(
     value: &T,
     limit: usize,
@@ -97,23 +100,26 @@ pub(crate) fn encode_into<T: Serialize>(
     })
 }
 
-/// Decodes a value from exactly these bytes.
+/// Decodes a value that must take up all of `bytes`.
 ///
-/// The type's own `Deserialize` must not recurse without a bound of its own.
+/// This function does not limit nesting, so a recursive type must bound the depth in its own
+/// `Deserialize`.
 ///
 /// # Errors
-/// When the bytes are more than `limit`, are not a value of this type, or go on after it.
+/// Fails if the bytes are longer than `limit`, are not a value of this type, or continue after the
+/// value.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, DecodeError> {
     decode_with(bytes, limit, CONFIG)
 }
 
-/// Which variant an encoded enum is, counted from 0, without decoding what it holds.
+/// Returns the zero-based variant index of an encoded enum, without decoding the variant's
+/// contents.
 #[must_use]
 pub fn variant(bytes: &[u8]) -> Option<u32> {
     bytes.first_chunk().copied().map(u32::from_le_bytes)
 }
 
-/// As [`decode`], of what is longer than any frame.
+/// Like [`decode`], but for values that may be longer than a frame.
 pub(crate) fn decode_long<T: DeserializeOwned, const LIMIT: usize>(
     bytes: &[u8],
 ) -> Result<T, DecodeError> {

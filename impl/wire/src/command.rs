@@ -1,41 +1,42 @@
-//! An encoded command: to the replication group it is bytes.
+//! An encoded command, which the replication group treats as opaque bytes.
 
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::sync::Arc;
 
-/// An encoded command of a state machine. Cheap to clone: log, messages and memory share the bytes.
+/// An encoded command of a state machine. Cloning is cheap, because the log, messages and other
+/// holders all share the same bytes.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Command(Arc<[u8]>);
 
 impl Command {
-    /// Takes encoded bytes for a command.
+    /// Creates a command from its encoded bytes.
     #[must_use]
     pub fn new(bytes: impl Into<Arc<[u8]>>) -> Self {
         Self(bytes.into())
     }
 
-    /// The encoded bytes.
+    /// Returns the encoded bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// How many bytes it has.
+    /// Returns the length in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether it has no bytes.
+    /// Returns whether the command has no bytes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// As text with escapes: most commands hold much text.
+/// Formats the bytes as escaped text, because most commands consist largely of text.
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Command(b\"{}\")", self.0.escape_ascii())
@@ -48,7 +49,8 @@ impl From<Vec<u8>> for Command {
     }
 }
 
-/// One copy, instead of one call per byte as for a sequence.
+/// Serializes the bytes in a single copy. Serializing them as a sequence would take one call per
+/// byte.
 impl Serialize for Command {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.0)

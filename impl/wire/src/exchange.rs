@@ -1,9 +1,9 @@
-//! What a client and a node say to each other on the native protocol: requests and their answers, many
-//! at once, in any order. The frames are those of [`crate::frame`]; a payload is the number of the
-//! request in 8 bytes, little-endian, and what is asked or answered.
+//! The native protocol between a client and a node. A connection carries many requests at once, and
+//! their answers may arrive in any order. The frames are those of [`crate::frame`]. A payload
+//! consists of the request id as 8 little-endian bytes, followed by the encoded request or answer.
 //!
-//! A client speaks first, so the first two bytes of a connection ([`crate::frame::MAGIC`]) tell it
-//! from HTTP, no method of which begins with them.
+//! The client sends first, so the first two bytes of a connection ([`crate::frame::MAGIC`])
+//! distinguish this protocol from HTTP. No HTTP method begins with those bytes.
 
 use crate::codec::{self, EncodeError};
 use crate::frame::{self, FrameError, kind};
@@ -14,16 +14,17 @@ use serde::Serialize;
 /// A request or an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exchange {
-    /// Names the request among those that are open on its connection. The client chooses it.
+    /// The request id, which the client chooses. It must be unique among the open requests on the
+    /// connection.
     pub id: u64,
-    /// What is asked or answered, encoded.
+    /// The encoded request or answer.
     pub content: Bytes,
 }
 
 /// Appends a request.
 ///
 /// # Errors
-/// When it is longer than [`COMMAND_LENGTH_MAX`]; the bytes are then as before.
+/// Fails if the request is longer than [`COMMAND_LENGTH_MAX`]. On an error, `bytes` is unchanged.
 pub fn request_into<T: Serialize>(
     id: u64,
     request: &T,
@@ -35,7 +36,7 @@ pub fn request_into<T: Serialize>(
 /// Appends an answer.
 ///
 /// # Errors
-/// When it is longer than [`ANSWER_LENGTH_MAX`]; the bytes are then as before.
+/// Fails if the answer is longer than [`ANSWER_LENGTH_MAX`]. On an error, `bytes` is unchanged.
 pub fn answer_into<T: Serialize>(
     id: u64,
     answer: &T,
@@ -57,15 +58,15 @@ fn encode_into<T: Serialize>(
     })
 }
 
-/// Takes the first request out of what has arrived, if it has arrived whole.
+/// Removes the first request from the buffer and returns it, or returns `None` if it is incomplete.
 ///
 /// # Errors
-/// When the bytes cannot be the start of one: the connection is of no further use.
+/// Fails if the bytes cannot be the start of a request. The connection is then unusable.
 pub fn take_request(bytes: &mut BytesMut) -> Result<Option<Exchange>, FrameError> {
     take(kind::REQUEST, bytes)
 }
 
-/// Takes the first answer out of what has arrived, if it has arrived whole.
+/// Removes the first answer from the buffer and returns it, or returns `None` if it is incomplete.
 ///
 /// # Errors
 /// As for [`take_request`].
@@ -80,7 +81,8 @@ fn take(kind: u8, bytes: &mut BytesMut) -> Result<Option<Exchange>, FrameError> 
     Ok(Some(Exchange { id, content }))
 }
 
-// An answer, the longer one, fits in a frame with its number.
+// The longest answer must fit in a frame together with its request id. Requests are no longer than
+// answers.
 const _: () = assert!(ANSWER_LENGTH_MAX + 8 <= crate::limits::FRAME_PAYLOAD_LENGTH_MAX);
 
 #[cfg(test)]

@@ -6,12 +6,12 @@
 //! ```
 //!
 //! Integers are little-endian. The checksum covers the first 8 bytes and the payload. The length is
-//! checked before anything is allocated; a stream with one bad frame is given up as a whole, because
-//! where the next one starts is then unknown.
+//! checked before anything is allocated. One bad frame makes the rest of the stream unusable,
+//! because the start of the next frame is then unknown.
 //!
-//! The version of a frame is the first in which its type was known, not that of the program which sends
-//! it: a node of one version understands all frames of the next one, but for those that are about what
-//! it cannot do.
+//! The version in a frame is the version that introduced the frame's type, not the version of the
+//! sender. An older node therefore understands all frames from a newer node, except those for
+//! features that it lacks.
 
 use crate::Command;
 use crate::codec::{self, DecodeError, EncodeError};
@@ -26,25 +26,27 @@ use std::ops::RangeInclusive;
 /// The first bytes of every frame.
 pub const MAGIC: [u8; 2] = *b"RL";
 
-/// The versions of frames that are understood. The second one has [`Frame::Group`], the third
-/// [`Frame::Machine`], the fourth [`Frame::Repair`].
+/// The supported frame versions. Version 2 added [`Frame::Group`], version 3 added
+/// [`Frame::Machine`], and version 4 added [`Frame::Repair`].
 pub const VERSIONS: RangeInclusive<u8> = 1..=4;
 
-/// Magic, version, type, length, checksum.
+/// The length of a frame header, which consists of the magic, version, type, length and checksum.
 pub const HEADER_LENGTH: usize = 12;
 
-/// Room that is made for a frame at once, in bytes; the rest as it arrives.
+/// The maximum number of bytes that are reserved in advance for an incomplete frame. More is
+/// reserved as the frame arrives.
 const ROOM_AHEAD_MAX: usize = 1 << 20;
 
 /// The part of the header that the checksum covers.
 const CHECKED_HEADER_LENGTH: usize = 8;
 
-/// One process of a node, from its start to its end: chosen at random when it starts. An answer to
-/// an earlier incarnation must not be taken for one to this.
+/// Identifies one run of a node's process. It is chosen at random when the process starts, so that
+/// an answer meant for an earlier run is not mistaken for an answer to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Incarnation(pub u64);
 
-/// One of the groups whose replicas share a set of nodes: it has the same number on each of them.
+/// The number of one of several groups whose replicas are on the same set of nodes. A group has the
+/// same number on each node.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -53,148 +55,152 @@ pub struct GroupNumber(pub u32);
 /// The first frame of a connection: the sender, and the node that it means to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Who opened the connection.
+    /// The node that opened the connection.
     pub from: ReplicaId,
-    /// Who is meant to accept it.
+    /// The node that is meant to accept the connection.
     pub to: ReplicaId,
-    /// Which process of the speaker this is.
+    /// The incarnation of the sender's process.
     pub incarnation: Incarnation,
 }
 
-/// A request that a node hands to the leader.
+/// A request that a node forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forward {
-    /// Which process of the sender waits for the answer.
+    /// The incarnation of the process that waits for the answer.
     pub incarnation: Incarnation,
-    /// Names the request among those of that process.
+    /// The request's id, which is unique within that process.
     pub id: u64,
-    /// What is asked.
+    /// The request itself.
     pub request: ForwardRequest,
 }
 
-/// What a forwarded request asks.
+/// The content of a forwarded request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ForwardRequest {
-    /// Append this command and answer with what applying it returns.
+    /// Append this command, and answer with the result of applying it.
     Write(Command),
     /// Answer this query, in the encoding of the state machine.
     Read(Command),
 }
 
-/// How a forwarded request ended.
+/// The response to a forwarded request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answered {
-    /// The process that asked.
+    /// The incarnation of the process that sent the request.
     pub incarnation: Incarnation,
-    /// The request.
+    /// The request's id.
     pub id: u64,
-    /// How it ended.
+    /// The request's outcome.
     pub outcome: ForwardOutcome,
 }
 
-/// How a forwarded request ended, as its sender may conclude.
+/// The outcome of a forwarded request, which tells its sender whether it may have had an effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ForwardOutcome {
     /// The state machine's answer, in its encoding.
     Done(Command),
-    /// It has had and will have no effect: the node that was asked does not lead.
+    /// The receiving node is not the leader. The request has had no effect, and never will.
     NotLeader {
-        /// Who does, as far as that node knows.
+        /// The leader, if the receiving node knows it.
         leader: Option<ReplicaId>,
     },
-    /// It has had and will have no effect: the node has too much to do, or has stopped.
+    /// The receiving node is overloaded or has stopped. The request has had no effect, and never
+    /// will.
     Refused,
-    /// It may have an effect, now or later, or none.
+    /// The request may or may not have taken effect, and may still take effect later.
     Unknown,
 }
 
-/// What all nodes of a cluster were configured with alike at their first start.
+/// The settings that all nodes of a cluster must have in common at their first start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
-    /// How many groups they run.
+    /// The number of groups that the nodes run.
     pub groups: u32,
-    /// The members with which those began.
+    /// The initial members of those groups.
     pub first_members: ReplicaSet,
 }
 
-/// What is said before the copy for a repair, which comes as [`Message::SnapshotPart`]s.
+/// The messages that precede a repair snapshot. The snapshot itself is sent as
+/// [`Message::SnapshotPart`]s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Repair {
-    /// After the greeting: the speaker's replica of this group is silent, and wants a copy.
+    /// The request, sent after the greeting. The sender's replica of this group is not running, and
+    /// needs a snapshot.
     Asks(GroupNumber, Layout),
-    /// The leader is at it.
+    /// The leader is preparing the snapshot.
     Preparing,
-    /// The node that was asked does not lead the group, or no longer.
+    /// The node that was asked is not the group's leader, or has lost its leadership.
     NotLeader,
-    /// It has this layout, which is not that of the question.
+    /// The node that was asked has this layout, which differs from the one in the request.
     Differs(Layout),
 }
 
-/// What travels between nodes.
+/// A frame between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
     /// Opens a connection.
     Hello(Hello),
-    /// One replica to another.
+    /// A Raft message from one replica to another.
     Message(Message<Command>),
-    /// A node to the leader's node.
+    /// A request that a node forwards to the leader's node.
     Forward(Forward),
-    /// The leader's node to the node that asked.
+    /// The response of the leader's node to a forwarded request.
     Answered(Answered),
-    /// What follows on this connection is said in this group. Until the first one that is group 0, the
-    /// only one of most nodes: they say none of these.
+    /// Selects the group to which the following frames on this connection belong. A connection
+    /// starts in group 0, so the many nodes that have only that group never send this frame.
     Group(GroupNumber),
-    /// A message of another machine than the replication group: see [`crate::machine`].
+    /// A message of a machine other than the replication group. See [`crate::machine`].
     Machine(Command),
-    /// A node with a damaged store to a peer, and back on the same connection.
+    /// A repair request from a node with a damaged store, or the peer's reply on the same
+    /// connection.
     Repair(Repair),
 }
 
-/// A stream that does not hold frames of ours.
+/// The reason that a byte stream does not contain a valid frame.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
-    /// The bytes are not in this format.
+    /// The frame does not start with the magic bytes.
     #[error("a frame starts with {found:02x?} instead of {MAGIC:02x?}")]
     Magic {
-        /// What is there instead.
+        /// The bytes that were found instead.
         found: [u8; 2],
     },
-    /// The bytes are of another version of this program.
+    /// The frame has a version that this release does not support.
     #[error(
         "frame version {found} is not one of the supported {} to {}", VERSIONS.start(), VERSIONS.end()
     )]
     Version {
-        /// Their version.
+        /// The frame's version.
         found: u8,
     },
-    /// No frame has this type.
+    /// The frame's type is unknown, or is not expected here.
     #[error("frame type {found} is unknown")]
     Type {
-        /// The type.
+        /// The frame's type byte.
         found: u8,
     },
-    /// The frame says it is longer than any may be.
+    /// The length in the frame's header exceeds the limit.
     #[error("a frame of {length} bytes is longer than the limit of {FRAME_PAYLOAD_LENGTH_MAX}")]
     TooLong {
-        /// Its length.
+        /// The length in the header.
         length: usize,
     },
-    /// The bytes are not those that were sent.
+    /// The checksum does not match, so the frame was corrupted.
     #[error("frame checksum {found:08x} is not {expected:08x}")]
     Checksum {
-        /// What the header says.
+        /// The checksum in the header.
         expected: u32,
-        /// What the bytes give.
+        /// The checksum computed from the received bytes.
         found: u32,
     },
-    /// A request or an answer without a number.
+    /// A request or an answer is too short to hold a request id.
     #[error("{length} bytes do not hold the number of a request")]
     Unnamed {
-        /// Bytes of the payload.
+        /// The length of the payload.
         length: usize,
     },
-    /// The payload does not hold what its type says.
+    /// The payload is not a valid encoding for the frame's type.
     #[error("frame payload: {0}")]
     Payload(#[from] DecodeError),
 }
@@ -217,7 +223,7 @@ pub(crate) mod kind {
     pub(crate) const REQUEST: u8 = 16;
     pub(crate) const ANSWER: u8 = 17;
 
-    /// The first version that knows a type.
+    /// Returns the frame version that introduced a type.
     pub(super) const fn version(kind: u8) -> u8 {
         match kind {
             GROUP => 2,
@@ -228,11 +234,12 @@ pub(crate) mod kind {
     }
 }
 
-/// Appends a frame to a buffer. Whatever is ready for one peer goes into one buffer.
+/// Appends a frame to a buffer, so that all frames that are ready for one peer can share the
+/// buffer.
 ///
 /// # Panics
-/// When the payload is longer than [`FRAME_PAYLOAD_LENGTH_MAX`]: commands, answers and appends are
-/// built within their own limits, and those within this one.
+/// Panics if the payload is longer than [`FRAME_PAYLOAD_LENGTH_MAX`]. Commands, answers and appends
+/// have their own limits, which keep them below this one.
 pub fn encode_into(frame: &Frame, bytes: &mut Vec<u8>) {
     match frame {
         Frame::Hello(hello) => encode_payload(kind::HELLO, hello, bytes),
@@ -251,10 +258,11 @@ pub(crate) fn encode_payload<T: Serialize>(kind: u8, payload: &T, bytes: &mut Ve
     written.expect("frames are built within the limit");
 }
 
-/// Appends a frame whose payload `write` appends, at most [`FRAME_PAYLOAD_LENGTH_MAX`] bytes.
+/// Appends a frame whose payload is produced by `write`, which must append at most
+/// [`FRAME_PAYLOAD_LENGTH_MAX`] bytes.
 ///
 /// # Errors
-/// Those of `write`; the bytes are then as before.
+/// Returns the error of `write`. On an error, `bytes` is unchanged.
 pub(crate) fn append(
     kind: u8,
     bytes: &mut Vec<u8>,
@@ -280,10 +288,10 @@ fn checksum_of(header: &[u8], payload: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(header), payload)
 }
 
-/// Takes the first frame out of what has arrived, if it has arrived whole.
+/// Removes the first frame from the buffer and returns it, or returns `None` if it is incomplete.
 ///
 /// # Errors
-/// When the bytes cannot be the start of a frame: the connection is of no further use.
+/// Fails if the bytes cannot be the start of a frame. The connection is then unusable.
 pub fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     let Some((kind, payload)) = take_payload(bytes, kind::HELLO..=kind::REPAIR)? else {
         return Ok(None);
@@ -301,8 +309,8 @@ pub fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     }))
 }
 
-/// Takes the type and the payload of the first frame, if it has arrived whole; its type is one of
-/// `kinds`.
+/// Removes the first frame from the buffer and returns its type and payload, or returns `None` if
+/// it is incomplete. Fails if the type is not in `kinds`.
 pub(crate) fn take_payload(
     bytes: &mut BytesMut,
     kinds: RangeInclusive<u8>,
@@ -310,7 +318,8 @@ pub(crate) fn take_payload(
     let Some(header) = Header::read(bytes, kinds)? else { return Ok(None) };
     let length = HEADER_LENGTH + header.length;
     if bytes.len() < length {
-        // A length that is only announced must not cause an allocation.
+        // Cap the reservation, so that a length that is merely claimed cannot cause a large
+        // allocation.
         bytes.reserve((length - bytes.len()).min(ROOM_AHEAD_MAX));
         return Ok(None);
     }
@@ -323,7 +332,7 @@ pub(crate) fn take_payload(
     Ok(Some((header.kind, payload)))
 }
 
-/// A header whose magic, version, type and length are good.
+/// A header whose magic, version, type and length have been validated.
 struct Header {
     kind: u8,
     length: usize,
@@ -331,7 +340,9 @@ struct Header {
 }
 
 impl Header {
-    /// Objects to each field as soon as it is there, so that a stranger is not waited for.
+    /// Parses a header, or returns `None` if it is incomplete. The magic is checked as soon as it
+    /// has arrived, so that a sender of another protocol is rejected without waiting for more
+    /// bytes.
     fn read(bytes: &[u8], kinds: RangeInclusive<u8>) -> Result<Option<Self>, FrameError> {
         let Some(&found) = bytes.first_chunk::<2>() else { return Ok(None) };
         if found != MAGIC {

@@ -1,16 +1,19 @@
-//! A full flight recording: what the replicas of one process wrote, synced, sent and received, from its start to its
-//! end. The recordings of all nodes can be joined and held against the rules of the models.
+//! A full flight recording: everything that the replicas of one process wrote, synced, sent and
+//! received during its lifetime. The recordings of all nodes can be combined and checked against
+//! the rules of the models.
 //!
 //! ```text
 //! file    "RLFLFULL"  version u8  a frame with the header, and then one with the events of each turn
 //! frame   length u32  crc32c of the length u32  crc32c of the content u32  the encoded content
 //! ```
 //!
-//! The first turn holds only the replicas that the process has recovered. A killed process may leave half a frame,
-//! which is ignored: nothing in a turn is carried out before its frame is written.
+//! The first turn holds only the replicas that the process has recovered. A killed process may
+//! leave a partial frame, which can safely be ignored, because nothing in a turn is carried out
+//! before its frame is written.
 //!
-//! A [`Digest`] stands for each command, so a recording holds no data of clients. Unlike a
-//! [`recording`](crate::recording) it holds no machine, so any release that knows its version can read it.
+//! Each command is replaced by its [`Digest`], so a recording contains no client data. Unlike a
+//! [`recording`](crate::recording), it contains no machine state, so any release that supports its
+//! format version can read it.
 
 use crate::Command;
 use crate::codec::{self, DecodeError, EncodeError};
@@ -32,79 +35,79 @@ pub const EXTENSION: &str = "recording";
 /// The checksum of a command.
 pub type Digest = u32;
 
-/// The digest of a command.
+/// Returns the digest of a command.
 #[must_use]
 pub fn digest(command: &Command) -> Digest {
     crc32c::crc32c(command.as_bytes())
 }
 
-/// Which process wrote a recording.
+/// Identifies the process that wrote a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Header {
-    /// Its node.
+    /// The node that the process ran.
     pub node: NodeId,
-    /// Counts the node's recorded processes, from 1.
+    /// The sequence number of the process among the node's recorded processes, starting at 1.
     pub process: u64,
     /// The id of the node's store. A repair changes it.
     pub store: Option<u64>,
 }
 
 impl Header {
-    /// The header with these fields.
+    /// Creates a header.
     #[must_use]
     pub const fn new(node: NodeId, process: u64, store: Option<u64>) -> Self {
         Self { node, process, store }
     }
 }
 
-/// What happened to a replica. The order of the variants is the stored form.
+/// An event in the life of a replica. The order of the variants is part of the stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Event {
-    /// It has started with this hard state and this log.
+    /// The replica has started with this hard state and this log.
     Started(PeerId, Box<Durable<Digest>>),
-    /// This write, as decoded from its record, goes to the write-ahead log.
+    /// This write, shown as decoded from its record, was passed to the write-ahead log.
     Logged(IoNumber, Write<Digest>),
     /// The write-ahead log has reported the writes up to this one as durable.
     Synced(IoNumber),
-    /// This message goes to the network, for the replica in that slot.
+    /// This message was passed to the network, addressed to the replica in the given slot.
     Sent(ReplicaId, Message<Digest>),
-    /// This message has come from the replica in that slot.
+    /// This message has arrived from the replica in the given slot.
     Received(ReplicaId, Message<Digest>),
-    /// It is in this state at the end of a turn.
+    /// The replica is in this state at the end of a turn.
     Reached(State),
-    /// It has stopped, because this invariant is broken.
+    /// The replica has halted, because this invariant is broken.
     Halted(String),
-    /// It was removed from its node.
+    /// The replica was removed from its node.
     Removed,
 }
 
 /// The events of one turn of a node, each with the group of its replica.
 pub type Turn = Vec<(GroupId, Event)>;
 
-/// What Raft's invariants need to know of a replica's memory.
+/// The part of a replica's in-memory state that is needed to check Raft's invariants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct State {
-    /// Its term.
+    /// The replica's current term.
     pub term: Term,
-    /// Its vote in that term.
+    /// The replica's vote in its current term.
     pub vote: Option<ReplicaId>,
-    /// Whether it leads that term.
+    /// Whether the replica is the leader of its current term.
     pub is_leader: bool,
-    /// The voters of its latest configuration.
+    /// The voters in the replica's latest configuration.
     pub voters: ReplicaSet,
-    /// The last entry of its log.
+    /// The last entry of the replica's log.
     pub end: LogEnd,
-    /// The last entry that it regards as committed.
+    /// The replica's commit index.
     pub commit: LogIndex,
-    /// The last entry that its state machine has applied.
+    /// The last entry that the replica's state machine has applied.
     pub applied: LogIndex,
 }
 
 impl State {
-    /// The state of a replica that has applied its log up to `applied`.
+    /// Returns the state of a replica that has applied its log up to `applied`.
     #[must_use]
     pub fn of(raft: &Group<Command>, applied: LogIndex) -> Self {
         Self {
@@ -119,7 +122,7 @@ impl State {
     }
 }
 
-/// The bytes with which a recording begins.
+/// Encodes the start of a recording: the magic, the version, the header and the first turn.
 ///
 /// # Errors
 /// As for [`encode_turn`].
@@ -127,10 +130,10 @@ pub fn encode_start(header: &Header, recovered: &Turn) -> Result<Vec<u8>, Encode
     Ok([&MAGIC[..], &[VERSION], &frame(header)?, &frame(recovered)?].concat())
 }
 
-/// The bytes of a further turn.
+/// Encodes a turn after the first.
 ///
 /// # Errors
-/// When they would be more than [`RECORDING_LENGTH_MAX`].
+/// Fails if the encoding would be longer than [`RECORDING_LENGTH_MAX`].
 pub fn encode_turn(turn: &Turn) -> Result<Vec<u8>, EncodeError> {
     frame(turn)
 }
@@ -147,19 +150,19 @@ fn frame(value: &impl Serialize) -> Result<Vec<u8>, EncodeError> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// Its source has failed.
+    /// Reading from the source has failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The bytes are not in this format.
+    /// The bytes do not start with the magic of a full recording.
     #[error("this is not a full flight recording, such as a node writes to its `flight_dir`")]
     Magic,
-    /// A later release wrote them.
+    /// The recording has this format version, which a later release has written.
     #[error("the recording has format version {0}, and this release reads version {VERSION}")]
     Version(u8),
-    /// They are not the bytes that were written.
+    /// A checksum does not match, or the header is incomplete.
     #[error("the recording is damaged: a checksum does not match, or its header is cut off")]
     Damaged,
-    /// A frame holds something else.
+    /// A frame's content cannot be decoded.
     #[error("{0}")]
     Malformed(#[from] DecodeError),
 }
@@ -172,7 +175,7 @@ impl<R: Read> Reader<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// When the source does not begin with one.
+    /// Fails if the source does not begin with a valid header.
     pub fn open(source: R) -> Result<(Header, Self), ReadError> {
         let mut reader = Self(source);
         let start = reader.take(MAGIC.len() as u64 + 1)?.unwrap_or_default();
@@ -183,7 +186,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// The next turn, or `None` after the last whole one.
+    /// Reads the next turn. Returns `None` after the last complete turn.
     ///
     /// # Errors
     /// When the source fails, or the frame is damaged.
@@ -204,7 +207,7 @@ impl<R: Read> Reader<R> {
         Ok(Some(codec::decode_long::<_, RECORDING_LENGTH_MAX>(&content)?))
     }
 
-    /// The next bytes, unless fewer are left.
+    /// Reads the next `count` bytes. Returns `None` if fewer are left.
     fn take(&mut self, count: u64) -> io::Result<Option<Vec<u8>>> {
         let mut bytes = Vec::new();
         self.0.by_ref().take(count).read_to_end(&mut bytes)?;

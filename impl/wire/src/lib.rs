@@ -1,25 +1,25 @@
 //! The wire format between nodes, and the format of log records.
 //!
-//! This is the only crate that serializes messages and writes of the Raft core.
-//! Whatever it decodes is treated as hostile: every length is checked against a
-//! limit before anything is allocated, and no input panics.
+//! This is the only crate that serializes the messages and writes of the Raft core. All input is
+//! treated as hostile: every length is checked against a limit before anything is allocated, and no
+//! input causes a panic.
 //!
 //! Modules in reading order:
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`limits`] | every bound, with the sum that justifies it |
-//! | [`Command`] | an encoded command of a state machine, as the log carries it |
-//! | [`codec`] | values to bytes and back |
-//! | [`record`] | the log record of one write of a replication group |
-//! | [`frame`] | what travels between nodes, and how a stream of bytes is cut into it |
-//! | [`packet`] | what the hosts on two nodes say about their replication groups |
+//! | [`limits`] | every size limit, with the calculation that justifies it |
+//! | [`Command`] | an encoded command of a state machine, as it is stored in the log |
+//! | [`codec`] | encoding and decoding of values |
+//! | [`record`] | the log record for one write of a replication group |
+//! | [`frame`] | the frames between nodes, and how a byte stream is split into them |
+//! | [`packet`] | the messages that the hosts on two nodes exchange about their replication groups |
 //! | [`cluster`] | a cluster's identity, and the handshake between two nodes |
 //! | [`peer`] | the frames of feature level 3: requests for any group, and calls |
-//! | [`machine`] | messages and writes of any other machine |
-//! | [`recording`] | the last inputs of a replica's machine, as a file |
-//! | [`full_recording`] | all that the replicas of a process wrote, sent and received, as a file |
-//! | [`exchange`] | what travels between a client and a node on the native protocol |
+//! | [`machine`] | the messages and writes of machines other than the replication group |
+//! | [`recording`] | the file format for the latest inputs of a replica's machine |
+//! | [`full_recording`] | the file format for everything that a process's replicas wrote, sent and received |
+//! | [`exchange`] | the native protocol between a client and a node |
 
 #![forbid(unsafe_code)]
 

@@ -1,38 +1,42 @@
-//! Every bound on encoded bytes, and the sums that relate them.
+//! The limits on encoded sizes, and the calculations that relate them.
 
-/// Longest payload of a frame between nodes: 7 MiB. Bounds what one peer can make another allocate,
-/// and how long a heartbeat can be stuck behind a frame: 56 ms at 1 Gbit/s, a fifth of the shortest
-/// election timeout. Only large transactions come near it.
+/// The maximum payload of a frame between nodes: 7 MiB. This bounds how much memory one peer can
+/// make another allocate. It also bounds how long a heartbeat can be stuck behind a frame, to 56 ms
+/// at 1 Gbit/s, which is a fifth of the shortest election timeout. Only large transactions come
+/// near the limit.
 pub const FRAME_PAYLOAD_LENGTH_MAX: usize = 7 << 20;
 
-/// Longest encoded command: a transaction of 4 MiB of items, which in their encoding are at most half
-/// as large again (each value of one byte has a tag of one byte), with conditions, names, and the
-/// encoding around them. What is longer is refused before it reaches the log.
+/// The maximum length of an encoded command. It allows for a transaction with 4 MiB of items, along
+/// with its conditions, names and framing. Encoding enlarges items by at most half, since each
+/// one-byte value has a one-byte tag. A longer command is refused before it reaches the log.
 pub const COMMAND_LENGTH_MAX: usize = 6 << 20;
 
-/// Longest encoded query or answer of a state machine: an answer holds at most the 4 MiB of items
-/// that one transaction reads, or a page of a query, which is smaller.
+/// The maximum length of an encoded query or answer of a state machine. The largest answer holds
+/// the 4 MiB of items that one transaction can read. A page of query results is smaller.
 pub const ANSWER_LENGTH_MAX: usize = 6 << 20;
 
-/// What the encoding adds to the command of an entry: term (8), payload variant (4), length (8).
+/// The bytes that the encoding of an entry adds to its command: term (8), payload variant (4) and
+/// length (8).
 pub const ENTRY_OVERHEAD: usize = 20;
 
-/// What the encoding adds to the entries of an append, in a message (variant 4, term 8, previous
-/// entry 16, count 8, commit index 8) or in a log record (version 1, variant 4, index 8, count 8).
+/// The bytes that the encoding of an append adds to its entries. In a message, these are variant
+/// (4), term (8), previous entry (16), count (8) and commit index (8). A log record needs fewer:
+/// version (1), variant (4), index (8) and count (8).
 pub const APPEND_OVERHEAD: usize = 44;
 
-/// What the encoding adds to a forwarded command or to its answer, at most.
+/// An upper bound on the bytes that the encoding adds to a forwarded command or to its answer.
 pub const FORWARD_OVERHEAD: usize = 64;
 
-/// Entries of one append: their commands and [`ENTRY_OVERHEAD`] for each sum up to at most this,
-/// unless it is a single entry with a longer command.
+/// The maximum total length of the entries in one append, where each entry counts as its command
+/// plus [`ENTRY_OVERHEAD`]. An append with a single entry may exceed it.
 pub const ENTRIES_LENGTH_MAX: usize = (1 << 20) - APPEND_OVERHEAD;
 
-/// Longest log record: the longest append, in the form of a record.
+/// The maximum length of a log record, which must be able to hold the longest append.
 pub const RECORD_LENGTH_MAX: usize = FRAME_PAYLOAD_LENGTH_MAX;
 
-/// Longest encoded message or write of another machine than the replication group. The limit is the
-/// same in every driver, and the simulator keeps segments of twice this length in memory.
+/// The maximum length of an encoded message or write of a machine other than the replication group.
+/// The limit is the same in every driver, and the simulator keeps segments of twice this length in
+/// memory.
 pub const MACHINE_VALUE_LENGTH_MAX: usize = 64 << 10;
 
 // The largest command fits in an append of its own, in a record and in a forwarded request.

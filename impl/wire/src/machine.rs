@@ -1,7 +1,7 @@
 //! Messages and writes of any machine other than the replication group, in their serde form.
 //!
-//! A message travels in a [`crate::frame::Frame::Machine`]. A write is a record of the log with a
-//! first byte of its own, so that the log of a group is not taken for that of another machine.
+//! A message is sent in a [`crate::frame::Frame::Machine`]. A write is a log record with a distinct
+//! first byte, so that a group's log cannot be mistaken for the log of another machine.
 
 use crate::Command;
 use crate::codec::{self, DecodeError, EncodeError};
@@ -9,13 +9,13 @@ use crate::limits::MACHINE_VALUE_LENGTH_MAX;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The first byte of a write: the next after those of [`crate::record`].
+/// The first byte of a write. It is the next value after those that [`crate::record`] uses.
 const WRITE: u8 = 3;
 
 /// Encodes a message.
 ///
 /// # Errors
-/// When it has no encoded form within [`MACHINE_VALUE_LENGTH_MAX`].
+/// Fails if the message cannot be encoded within [`MACHINE_VALUE_LENGTH_MAX`].
 pub fn encode_message<T: Serialize>(message: &T) -> Result<Command, EncodeError> {
     codec::encode(message, MACHINE_VALUE_LENGTH_MAX).map(Command::from)
 }
@@ -23,7 +23,7 @@ pub fn encode_message<T: Serialize>(message: &T) -> Result<Command, EncodeError>
 /// Decodes a message.
 ///
 /// # Errors
-/// When the bytes are anything else.
+/// Fails if the bytes are not a message of this type.
 pub fn decode_message<T: DeserializeOwned>(message: &Command) -> Result<T, DecodeError> {
     codec::decode(message.as_bytes(), MACHINE_VALUE_LENGTH_MAX)
 }
@@ -31,7 +31,7 @@ pub fn decode_message<T: DeserializeOwned>(message: &Command) -> Result<T, Decod
 /// Encodes a write for the log.
 ///
 /// # Errors
-/// When it has no encoded form within [`MACHINE_VALUE_LENGTH_MAX`].
+/// Fails if the write cannot be encoded within [`MACHINE_VALUE_LENGTH_MAX`].
 pub fn encode_write<T: Serialize>(write: &T) -> Result<Vec<u8>, EncodeError> {
     let mut bytes = vec![WRITE];
     codec::encode_into(write, MACHINE_VALUE_LENGTH_MAX, &mut bytes)?;
@@ -41,7 +41,7 @@ pub fn encode_write<T: Serialize>(write: &T) -> Result<Vec<u8>, EncodeError> {
 /// Decodes a write.
 ///
 /// # Errors
-/// When the bytes are anything else.
+/// Fails if the bytes are not a write of this type.
 pub fn decode_write<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     match bytes.split_first() {
         Some((&WRITE, write)) => codec::decode(write, MACHINE_VALUE_LENGTH_MAX),

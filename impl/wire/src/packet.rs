@@ -1,4 +1,4 @@
-//! What the hosts on two nodes say to each other about their replication groups.
+//! The messages that the hosts on two nodes exchange about their replication groups.
 
 use crate::Command;
 use ringleader_core::group::Message;
@@ -7,8 +7,8 @@ use ringleader_core::host::{GroupId, PeerId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use serde::{Deserialize, Serialize};
 
-/// One message between hosts. It may be lost, delayed, reordered and duplicated. The order of the variants
-/// is the wire form.
+/// One message between hosts. It may be lost, delayed, reordered or duplicated. The order of the
+/// variants is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Packet {
@@ -16,13 +16,13 @@ pub enum Packet {
     Raft(Envelope, Message<Command>),
     /// The sender's peer list of a group, for a receiver whose peer list differs.
     Roster(GroupId, PeerList),
-    /// The sending node's heartbeat, which stands for those of its sleeping groups.
+    /// The sending node's heartbeat, which replaces the heartbeats of its sleeping groups.
     Beat(Beat),
-    /// A replica falls asleep or has woken.
+    /// A notice that a replica is going to sleep or has woken.
     Sleep(GroupId, Notice),
 }
 
-/// The addresses of a message within a group.
+/// The addressing information of a message within a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Envelope {
@@ -37,7 +37,7 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// The envelope with these fields.
+    /// Creates an envelope.
     #[must_use]
     pub const fn new(group: GroupId, from: PeerId, to: PeerId, roster: u64) -> Self {
         Self { group, from, to, roster }
@@ -45,7 +45,8 @@ impl Envelope {
 }
 
 impl Packet {
-    /// A message of a home group without a peer list, as a [`crate::frame::Frame::Message`] carries it.
+    /// Creates a packet from a [`crate::frame::Frame::Message`], which carries a message of a home
+    /// group that has no peer list.
     #[must_use]
     pub const fn legacy(
         group: GroupId,
@@ -56,8 +57,8 @@ impl Packet {
         Self::Raft(Envelope::new(group, PeerId::new(from, 0), PeerId::new(to, 0), 0), message)
     }
 
-    /// The group and the message, if a [`crate::frame::Frame::Message`] can carry this packet. Nodes below
-    /// feature level 3 know no other frame.
+    /// Returns the group and the message if a [`crate::frame::Frame::Message`] can carry this
+    /// packet. Nodes below feature level 3 accept packets only in that form.
     ///
     /// # Errors
     /// Returns any other packet unchanged.
@@ -71,7 +72,7 @@ impl Packet {
         }
     }
 
-    /// The Raft message in it, if there is one.
+    /// Returns the Raft message in the packet, if there is one.
     #[must_use]
     pub const fn message(&self) -> Option<&Message<Command>> {
         if let Self::Raft(_, message) = self { Some(message) } else { None }

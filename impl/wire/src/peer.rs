@@ -1,7 +1,8 @@
 //! The frames that feature level 3 adds to a connection between nodes. They are sent only to a peer that
 //! has reported that level in its handshake.
 //!
-//! Each names its group or service itself, so a [`Frame::Group`] does not apply to it.
+//! Each of these frames names its own group or service, so a preceding [`Frame::Group`] does not
+//! apply to it.
 
 use crate::Command;
 use crate::codec;
@@ -13,73 +14,78 @@ use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::LogIndex;
 use serde::{Deserialize, Serialize};
 
-/// A request id: it names a request or a call among those of all processes of one node.
+/// A request id, which identifies a request or a call across all runs of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Ticket {
     /// The process that waits for the answer.
     pub incarnation: Incarnation,
-    /// The number that it has chosen.
+    /// The number that this process has chosen for the request.
     pub number: u64,
 }
 
 impl Ticket {
-    /// The request id with these fields.
+    /// Creates a request id.
     #[must_use]
     pub const fn new(incarnation: Incarnation, number: u64) -> Self {
         Self { incarnation, number }
     }
 }
 
-/// What a request wants from a group.
+/// The kind of access that a request makes to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Access {
-    /// Append a command and answer with what applying it returns.
+    /// Append a command, and answer with the result of applying it.
     Write,
-    /// Answer a query with the effect of every acknowledged write.
+    /// Run a linearizable query, which reflects every acknowledged write.
     Read,
-    /// Answer a query from what any storage replica has applied.
+    /// Run an eventually consistent query on any storage replica.
     ReadEventual,
 }
 
-/// How a request ended. Only [`Response::Done`] and [`Response::Unknown`] allow that it had an effect.
+/// The outcome of a request. Except for [`Response::Done`] and [`Response::Unknown`], every
+/// response guarantees that the request had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Response {
     /// The state machine's answer, in its encoding.
     Done(Command),
-    /// The replica does not lead. This node does, as far as the replica knows.
+    /// The replica is not the leader. The value is the leader's node, if the replica knows it.
     NotLeader(Option<NodeId>),
     /// The node has no replica of the group.
     NoReplica,
     /// The leader's node takes no writes until its store has caught up.
     Behind,
-    /// The replica has too much to do, or has stopped.
+    /// The replica is overloaded or has stopped.
     Refused,
-    /// It may have an effect, now or later, or none.
+    /// The request may or may not have taken effect, and may still take effect later.
     Unknown,
 }
 
-/// A frame of feature level 3 that is no [`Packet`]. The order of the variants is the wire form.
+/// A frame of feature level 3 other than a [`Packet`]. The order of the variants is part of the
+/// wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum PeerFrame {
     /// A request for a replica of the receiver.
     Request(Ticket, GroupId, Access, Command),
-    /// The end of a request.
+    /// The response to a request.
     Response(Ticket, Response),
     /// A call of a service of the receiver.
     Call(Ticket, u8, Payload),
-    /// The answer to a call. `None`: the service did not run.
+    /// The answer to a call, or `None` if the service did not run.
     Return(Ticket, Option<Payload>),
     /// A one-way message for a service of the receiver.
     Message(u8, Payload),
-    /// Where the sender listens. The first frame of a link between nodes that may not know each other.
+    /// The address at which the sender listens. This opens a link between nodes that may not know
+    /// each other.
     Address(String),
-    /// The sender's id, and the nodes that it knows. The first frame that a client gets.
+    /// The sender's id, and the addresses of the nodes that it knows. This is the first frame that
+    /// a client receives.
     Welcome(NodeId, Vec<(NodeId, String)>),
-    /// The committed configuration at this index of a group's log does not contain the receiver's replica.
+    /// A notice that the receiver's replica was removed: the committed configuration at this index
+    /// of the group's log does not contain it.
     Removed(GroupId, LogIndex),
 }
 
@@ -111,8 +117,8 @@ impl PeerFrame {
     /// Appends the frame to a buffer.
     ///
     /// # Panics
-    /// When it is longer than [`FRAME_PAYLOAD_LENGTH_MAX`]. Senders keep what it carries within
-    /// [`crate::limits::COMMAND_LENGTH_MAX`].
+    /// Panics if the frame is longer than [`FRAME_PAYLOAD_LENGTH_MAX`]. Senders prevent this by
+    /// keeping its content within [`crate::limits::COMMAND_LENGTH_MAX`].
     pub fn encode_into(&self, bytes: &mut Vec<u8>) {
         frame::encode_payload(kind::PEER, self, bytes);
     }
@@ -121,7 +127,8 @@ impl PeerFrame {
 /// Appends a packet to a buffer, as a frame.
 ///
 /// # Panics
-/// When it is longer than [`FRAME_PAYLOAD_LENGTH_MAX`]. A host makes no such packet.
+/// Panics if the packet is longer than [`FRAME_PAYLOAD_LENGTH_MAX`]. A host never creates such a
+/// packet.
 pub fn encode_packet(packet: &Packet, bytes: &mut Vec<u8>) {
     frame::encode_payload(kind::PACKET, packet, bytes);
 }
@@ -138,10 +145,10 @@ pub enum AnyFrame {
     Peer(PeerFrame),
 }
 
-/// Takes the first frame out of what has arrived, if it has arrived whole.
+/// Removes the first frame from the buffer and returns it, or returns `None` if it is incomplete.
 ///
 /// # Errors
-/// When the bytes cannot be the start of a frame: the connection is of no further use.
+/// Fails if the bytes cannot be the start of a frame. The connection is then unusable.
 pub fn take(bytes: &mut BytesMut) -> Result<Option<AnyFrame>, FrameError> {
     let kinds = kind::PACKET..=kind::PEER;
     if !bytes.get(3).is_some_and(|found| kinds.contains(found)) {

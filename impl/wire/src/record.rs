@@ -1,5 +1,6 @@
-//! The records of a replica's log: its writes, and now and then the sum of all writes so far, from
-//! which a log that was trimmed begins.
+//! The records of a replica's log. Most records are *writes*. From time to time there is also a
+//! *base*, which holds the combined result of all writes so far, and from which recovery starts
+//! once the log has been trimmed.
 //!
 //! ```text
 //! offset  0      1 ..
@@ -17,21 +18,21 @@ pub const WRITE: u8 = 1;
 /// The first byte of a base.
 pub const BASE: u8 = 2;
 
-/// What a record of the log holds.
+/// The content of a log record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Logged {
     /// A write.
     Write(Write<Command>),
-    /// The fold of all writes before it. The commands of its entries are left out: they are in those
-    /// writes, or applied.
+    /// The combined result of all earlier writes. The commands of its entries are omitted, because
+    /// they are either in those writes or already applied.
     Base(Durable<Command>),
 }
 
 /// Encodes a write for the log.
 ///
 /// # Panics
-/// When it is longer than [`RECORD_LENGTH_MAX`]: the caller must keep the entries of an append below
-/// [`crate::limits::ENTRIES_LENGTH_MAX`].
+/// Panics if the record is longer than [`RECORD_LENGTH_MAX`]. The caller must keep the entries of
+/// an append below [`crate::limits::ENTRIES_LENGTH_MAX`].
 #[must_use]
 pub fn encode(write: &Write<Command>) -> Vec<u8> {
     let entries = if let Write::Append { entries, .. } = write { entries.as_slice() } else { &[] };
@@ -42,16 +43,16 @@ pub fn encode(write: &Write<Command>) -> Vec<u8> {
     bytes
 }
 
-/// Encoded length of a configuration, at most.
+/// An upper bound on the encoded length of a configuration.
 const MEMBERS_LENGTH: usize = 16;
 
-/// Encoded length of entries, in a record or in an append, at most.
+/// Returns an upper bound on the encoded length of entries, in a record or in an append.
 #[must_use]
 pub fn length_of(entries: &[Entry<Command>]) -> usize {
     entries.iter().map(entry_length).sum()
 }
 
-/// Encoded length of one entry, at most.
+/// Returns an upper bound on the encoded length of one entry.
 #[must_use]
 pub fn entry_length(entry: &Entry<Command>) -> usize {
     match &entry.payload {
@@ -61,11 +62,11 @@ pub fn entry_length(entry: &Entry<Command>) -> usize {
     }
 }
 
-/// Encodes the fold of all writes so far, without the commands.
+/// Encodes a base: the combined result of all writes so far, without the commands.
 ///
 /// # Panics
-/// When it is longer than [`RECORD_LENGTH_MAX`]: a log has a few runs of terms and a bounded number
-/// of entries that are not applied.
+/// Panics if the record is longer than [`RECORD_LENGTH_MAX`]. That does not happen in practice,
+/// because a log has only a few runs of terms and a bounded number of unapplied entries.
 #[must_use]
 pub fn encode_base(durable: Durable<Command>) -> Vec<u8> {
     let Durable { term, vote, log } = durable;
@@ -79,7 +80,7 @@ pub fn encode_base(durable: Durable<Command>) -> Vec<u8> {
 /// Decodes a record of the log.
 ///
 /// # Errors
-/// When its kind is unknown, or the bytes are not of that kind.
+/// Fails if the record's kind is unknown, or its bytes are not valid for that kind.
 pub fn decode_any(bytes: &[u8]) -> Result<Logged, DecodeError> {
     match bytes.split_first() {
         Some((&WRITE, write)) => codec::decode(write, RECORD_LENGTH_MAX - 1).map(Logged::Write),
@@ -92,7 +93,7 @@ pub fn decode_any(bytes: &[u8]) -> Result<Logged, DecodeError> {
 /// Decodes a write.
 ///
 /// # Errors
-/// When the bytes are anything else.
+/// Fails if the bytes are not a valid write.
 pub fn decode(bytes: &[u8]) -> Result<Write<Command>, DecodeError> {
     match bytes.split_first() {
         Some((&WRITE, write)) => codec::decode(write, RECORD_LENGTH_MAX - 1),

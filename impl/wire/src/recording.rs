@@ -1,13 +1,15 @@
-//! The last inputs of a replica's machine, as a file: any process of the same version can replay them.
+//! The file format of a flight recording: the latest inputs of a replica's machine, which any
+//! process of the same version can replay.
 //!
 //! ```text
 //! offset  0           8 ..                ..           ..
 //! bytes   "RLFLIGHT"  version, line feed  crc32c u32   the encoded recording
 //! ```
 //!
-//! The version is the program's. What a machine holds has no format of its own that outlives it: only the
-//! version that wrote a file reads it, which is also the only one that behaves as that one did. Between two
-//! versions it takes the same build: nothing here tells builds apart.
+//! The version in the file is the program's version. A machine's state has no stable format, so
+//! only the version that wrote a file can read it, and only that version would behave the same way
+//! in a replay. For a development build between two releases, the very same build is needed, but
+//! the file cannot tell such builds apart.
 
 use crate::Command;
 use crate::codec::{self, DecodeError, EncodeError};
@@ -19,57 +21,59 @@ use serde::{Deserialize, Serialize};
 /// The first bytes of a file.
 pub const MAGIC: [u8; 8] = *b"RLFLIGHT";
 
-/// Longest encoded recording: 256 MiB. Two halves hold some 3 MB; what is long is a log with large
-/// transactions that a replica cannot apply yet.
+/// The maximum length of an encoded recording: 256 MiB. The recorder's two halves hold only about 3
+/// MB of inputs. A recording gets long when the machine's log holds large transactions that the
+/// replica cannot apply yet.
 pub const RECORDING_LENGTH_MAX: usize = 256 << 20;
 
-/// The program that writes files, and reads its own.
+/// The version of this program, which is written to each file and must match when a file is read.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The machine of a replica.
 pub type Replicated = Group<Command>;
 
-/// Inputs in their order, and the machine that got them.
+/// A sequence of inputs, and the state of the machine before it received them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stretch {
     /// The machine before the first input.
     pub start: Replicated,
-    /// Each with the time at which it came.
+    /// The inputs in order, each with the time at which it arrived.
     pub inputs: Vec<(Tick, Input<Replicated>)>,
 }
 
 /// The last inputs of a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recording {
-    /// Each begins where the one before it ends. The last one may have no input yet.
+    /// The recorded stretches, each of which begins where the previous one ends. The last stretch
+    /// may have no inputs yet.
     pub stretches: Vec<Stretch>,
-    /// The machine after the last input. None if that input broke an invariant: then nothing was
-    /// recorded any more.
+    /// The machine after the last input, or `None` if that input broke an invariant, which ends the
+    /// recording.
     pub end: Option<Replicated>,
 }
 
-/// Why bytes are no recording.
+/// The reason that bytes cannot be decoded as a recording.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordingError {
-    /// The bytes are not in this format.
+    /// The bytes do not start with the magic of a recording.
     #[error("this is not what a flight recorder wrote")]
     Magic,
-    /// Another version wrote them.
+    /// A different version of the program wrote the recording.
     #[error(
         "version {found} of ringleader wrote this, and only that one can read it: this is {VERSION}"
     )]
     Version {
-        /// That version.
+        /// The version that wrote the recording.
         found: String,
     },
-    /// Not the bytes that were written.
+    /// The checksum does not match, or the file is cut off.
     #[error("the file is damaged: its checksum is another")]
     Checksum,
-    /// The bytes hold something else.
+    /// The content cannot be decoded.
     #[error("{0}")]
     Malformed(#[from] DecodeError),
-    /// A machine that cannot be.
+    /// A recorded machine is in a state that violates an invariant.
     #[error("a recorded machine contradicts itself: {0}")]
     Unsound(&'static str),
 }
@@ -77,7 +81,7 @@ pub enum RecordingError {
 /// Encodes a recording.
 ///
 /// # Errors
-/// When it is longer than [`RECORDING_LENGTH_MAX`].
+/// Fails if the encoding is longer than [`RECORDING_LENGTH_MAX`].
 pub fn encode(recording: &Recording) -> Result<Vec<u8>, EncodeError> {
     let content = codec::encode(recording, RECORDING_LENGTH_MAX)?;
     let checksum = crc32c::crc32c(&content).to_le_bytes();
@@ -87,7 +91,7 @@ pub fn encode(recording: &Recording) -> Result<Vec<u8>, EncodeError> {
 /// Decodes a recording.
 ///
 /// # Errors
-/// When the bytes are anything but what this version wrote.
+/// Fails unless the bytes are an intact recording that this version has written.
 pub fn decode(bytes: &[u8]) -> Result<Recording, RecordingError> {
     let rest = bytes.strip_prefix(&MAGIC).ok_or(RecordingError::Magic)?;
     let end = rest.iter().position(|&byte| byte == b'\n').ok_or(RecordingError::Checksum)?;

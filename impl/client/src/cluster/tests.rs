@@ -9,14 +9,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// What a node does with a request that is not about who leads, by how many came before.
+/// Decides how a mock node reacts to a request, given the number of earlier requests. Queries about
+/// leadership are not scripted.
 type Script = fn(usize) -> Deed;
 
 enum Deed {
     Answer(NativeAnswer),
     /// Ends the connection; the request may have had an effect.
     HangUp,
-    /// Says nothing.
+    /// Never answers.
     Wait,
 }
 
@@ -71,7 +72,7 @@ fn done() -> Deed {
     Deed::Answer(NativeAnswer::Item(None))
 }
 
-/// What a node says that knows no leader.
+/// Returns the answer of a node that knows no leader.
 fn unavailable() -> Deed {
     let body = br#"{"__type":"x#ServiceUnavailableException","message":"no leader"}"#;
     Deed::Answer(NativeAnswer::Failed { status: 503, body: body.to_vec() })
@@ -227,6 +228,7 @@ async fn an_unknown_write_goes_to_another_region_only_on_request() {
     assert_eq!(west.asked(), 0);
     let repeating = || regions([&east, &west]).repeating_unknown_writes();
     assert_eq!(repeating().put(put()).await, Outcome::Ok(None));
-    // The refusal in the west says nothing about the attempt in the east.
+    // The outcome stays unknown: the refusal in the west does not show whether the attempt in the
+    // east took effect.
     assert!(matches!(repeating().put(put()).await, Outcome::Unknown(_)));
 }

@@ -24,7 +24,8 @@ fn hash(bytes: &[u8]) -> String {
     hex(digest::digest(&digest::SHA256, bytes))
 }
 
-/// A time like `20150830T123600Z`, from one like `Sun, 30 Aug 2015 12:36:00 GMT`.
+/// Formats a time like `20150830T123600Z`, by rearranging an HTTP date like
+/// `Sun, 30 Aug 2015 12:36:00 GMT`.
 fn basic_format(time: SystemTime) -> Option<String> {
     let text = httpdate::fmt_http_date(time);
     let [_, day, month, year, clock, _] = *text.split(' ').collect::<Vec<_>>() else { return None };
@@ -33,7 +34,8 @@ fn basic_format(time: SystemTime) -> Option<String> {
 }
 
 impl Credentials {
-    /// Adds the signature's headers. `None` if a credential cannot stand in a header.
+    /// Adds the signature's headers to a request. Returns `None` if a credential is not a valid
+    /// header value.
     pub(super) fn sign<B>(
         &self,
         request: &mut Request<B>,

@@ -1,15 +1,20 @@
-//! The way that requests, calls and messages take to each node: its link, a detour through a third node, or none.
+//! Chooses the path that requests, calls and messages take to each node: the direct link, a relay
+//! through a third node, or none.
 //!
-//! A link is useless if it is down, or if its peer has become *mute*: the connection is open, but the peer's regular
-//! notes have stopped, as when its process is paused. A node then pings that peer through its other peers in turn. An
-//! answered ping opens a detour at both ends, which lasts as long as the pings do. A peer that is really gone answers no
-//! ping, so a request for it is still refused without having left.
+//! A link is *useless* if it is down or its peer is *mute*. A peer is mute if the connection is
+//! open but the peer's regular notes have stopped, for example because its process is paused. A
+//! node pings such a peer through each of its other peers in turn. An answered ping sets up a relay
+//! at both ends, which lasts for as long as the pings continue. A peer that is really down answers
+//! no ping, so a request for it is still refused without being sent.
 //!
-//! A connection can also be *stuck*: TCP reports no error, but nothing arrives, as behind a proxy that has stopped
-//! forwarding. The end that hears nothing says so on its own link, and both ends then try a new connection. A link whose
-//! connections stall again and again, as when it drops large packets, gets a detour although it is up.
+//! A connection can also be *stuck*: TCP reports no error but nothing arrives, for example behind a
+//! proxy that has stopped forwarding. The end that receives nothing reports this on its own
+//! outgoing link, and both ends then try a new connection. If a link's connections stall
+//! repeatedly, for example because it drops large packets, a relay is used even though the link is
+//! up.
 //!
-//! Raft's packets take no detour, because the witness of a link checks each batch of them. The leaders move instead.
+//! Raft's packets are never relayed, because data-loss detection must check each batch of them on
+//! the direct link. Leadership is transferred to other nodes instead.
 
 use super::FIRST_CLIENT;
 use super::network::Network;
@@ -28,37 +33,42 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Paths {
     nodes: RefCell<BTreeMap<NodeId, Path>>,
-    /// Counts pings, so that each search for a detour tries another peer.
+    /// A counter of ping rounds, so that each search for a relay tries a different peer.
     turn: Cell<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Path {
-    /// The ticks since bytes last came from the node directly.
+    /// The number of ticks since bytes last arrived directly from the node.
     quiet: u32,
-    /// What the node has last announced on the present connection. An earlier release announces nothing.
+    /// The health levels that the node last announced on the current connection. A node of an
+    /// earlier release announces none.
     fitness: Option<Fitness>,
-    /// The node that relays, and the ticks for which it still does.
+    /// The node that acts as the relay, and the number of ticks until the relay expires.
     detour: Option<(NodeId, u32)>,
-    /// The ticks for which a detour is still sought to a node whose address is unknown.
+    /// The remaining ticks for which to search for a relay to a node whose address is unknown.
     wanted: u32,
     /// Whether the link was useless at the last tick.
     was_useless: bool,
-    /// Whether there was a way to the node at the last tick.
+    /// Whether there was a path to the node at the last tick.
     had_way: bool,
-    /// The ticks for which the node still counts as saying that it hears nothing from this one.
+    /// The remaining ticks for which the node's report that it receives nothing from this node
+    /// stays in effect.
     complaint: u32,
-    /// For how many ticks in a row a connection to or from the node has seemed stuck.
+    /// The number of consecutive ticks for which a connection to or from the node has appeared to
+    /// be stuck.
     stuck: u32,
-    /// The ticks for which the link's last stall is remembered.
+    /// The remaining ticks for which the link's last stall is remembered.
     stall: u32,
-    /// The ticks for which requests avoid the link, because it has stalled repeatedly.
+    /// The remaining ticks for which requests avoid the link, because it has stalled repeatedly.
     avoided: u32,
-    /// The ticks since the first unacknowledged part of a snapshot went on the second connection.
+    /// The number of ticks since the oldest unacknowledged snapshot part was sent on the second
+    /// connection.
     unstaged: Option<u32>,
-    /// The ticks for which snapshots use the main connection, because the second one seemed stuck.
+    /// The remaining ticks for which snapshots use the main connection, because the second one
+    /// appeared to be stuck.
     shared: u32,
-    /// Whether the node has ever opened its link to this one.
+    /// Whether the node has ever opened its link to this node.
     has_dialed: bool,
 }
 
@@ -87,19 +97,20 @@ impl Paths {
         }
     }
 
-    /// Whether a node's last announcement has arrived, or any later bytes.
+    /// Returns whether bytes have arrived from a node recently enough that none of its regular
+    /// announcements is overdue.
     pub(super) fn is_heard(&self, node: NodeId) -> bool {
         self.get(node).quiet <= ANNOUNCEMENT_TICKS + 1
     }
 
-    /// Notes that a node has opened its link to this one. Returns whether it had done so before.
+    /// Records that a peer has opened its link to this node. Returns whether it had done so before.
     pub(super) fn note_dial(&self, node: NodeId) -> bool {
         let had_dialed = self.get(node).has_dialed;
         self.change(node, |it| it.has_dialed = true);
         had_dialed
     }
 
-    /// Notes that a node hears nothing from this one.
+    /// Records a peer's report that it is receiving nothing from this node.
     pub(crate) fn note_complaint(&self, node: NodeId) {
         if let Some(path) = self.nodes.borrow_mut().get_mut(&node) {
             path.complaint = 2;
@@ -115,7 +126,7 @@ impl Paths {
         });
     }
 
-    /// Notes that a part of a snapshot goes on the second connection to a node.
+    /// Records that a snapshot part is being sent on the second connection to a node.
     pub(super) fn note_part(&self, node: NodeId) {
         self.change(node, |it| it.unstaged = it.unstaged.or(Some(0)));
     }
@@ -125,17 +136,19 @@ impl Paths {
         self.change(node, |it| it.unstaged = None);
     }
 
-    /// Whether snapshots for a node may have a connection of their own.
+    /// Returns whether snapshots for a node may use a separate connection.
     pub(super) fn allows_second_connection(&self, node: NodeId) -> bool {
         self.get(node).shared == 0
     }
 
-    /// Notes what a node has announced. `None` says that its connection has ended.
+    /// Records the health levels that a node has announced. `None` means that its connection has
+    /// ended.
     pub(crate) fn set_fitness(&self, node: NodeId, fitness: Option<Fitness>) {
         self.change(node, |it| it.fitness = fitness);
     }
 
-    /// Notes that a ping or its answer has come from a node through another.
+    /// Opens or renews the relay to `node`, after a ping or pong from it has arrived via the node
+    /// `through`.
     pub(crate) fn open_detour(&self, node: NodeId, through: NodeId) {
         self.change(node, |it| it.detour = Some((through, DETOUR_TICKS)));
     }
@@ -154,17 +167,17 @@ impl Network {
         self.is_up(to) && !self.paths.get(to).is_mute()
     }
 
-    /// Whether a node answers, directly or by a detour.
+    /// Returns whether a node is responding, either directly or through a relay.
     pub(crate) fn has_way(&self, to: NodeId) -> bool {
         self.paths.has_detour(to) || self.has_useful_link(to)
     }
 
-    /// The grades of a node that answers.
+    /// Returns a node's health levels, or `None` if the node is not responding.
     pub(crate) fn fitness(&self, of: NodeId) -> Option<Fitness> {
         self.has_way(of).then(|| self.paths.get(of).fitness.unwrap_or_default())
     }
 
-    /// The peers that run, and that only a detour connects with this node.
+    /// Returns the peers that are running, but that this node reaches only through a relay.
     pub(crate) fn broken_links(&self) -> Vec<NodeId> {
         if !self.paths.has_any_detour() {
             return Vec::new();
@@ -172,18 +185,20 @@ impl Network {
         self.peers().into_iter().filter(|&it| self.paths.has_detour(it)).collect()
     }
 
-    /// Hands a note to the link to a node.
+    /// Queues a note on the direct link to a node.
     pub(crate) fn push_note(&self, to: NodeId, note: &Note) -> bool {
         self.link(to).is_some_and(|link| link.push(&note.frame()))
     }
 
-    /// Sends a frame by the way to a node. After `false` it has certainly not left.
+    /// Sends a frame to a node, through a relay if one is in use. Returns `false` only if the frame
+    /// was definitely not sent.
     pub(crate) fn push(&self, to: NodeId, frame: &PeerFrame) -> bool {
         let path = self.paths.get(to);
         match (path.detour, self.link(to)) {
             _ if self.is_fenced(to) => false,
             (Some((through, _)), _) => self.push_note(through, &Note::relay(to, frame)),
-            // Nobody waits for the answer to a message, so it may as well wait in the socket.
+            // Send only one-way messages to a mute peer. No caller waits for an answer to them, so
+            // it does no harm if they sit in the socket.
             (None, Some(link)) => {
                 (!path.is_mute() || matches!(frame, PeerFrame::Message(..))) && link.push(frame)
             }
@@ -196,7 +211,8 @@ impl Network {
         }
     }
 
-    /// Sends an answer. Without a way to its node, it waits for the next connection.
+    /// Sends an answer. If there is no path to the node, the answer is kept for the next
+    /// connection.
     pub(crate) fn push_answer(&self, to: NodeId, frame: &PeerFrame) {
         if !(self.paths.has_detour(to) && self.push(to, frame))
             && let Some(link) = self.link(to)
@@ -205,7 +221,8 @@ impl Network {
         }
     }
 
-    /// Counts a tick, and pings the peers whose links are useless. Returns the nodes to which the last way has ended.
+    /// Advances all paths by one tick, and pings the peers whose links are useless. Returns the
+    /// nodes to which the last path has just been lost.
     pub(crate) fn tick_paths(&self) -> Vec<NodeId> {
         let peers = self.peers();
         for &peer in &peers {
@@ -227,7 +244,8 @@ impl Network {
             lost.extend(
                 (std::mem::replace(&mut path.had_way, has_way) && !has_way).then_some(node),
             );
-            // Most links are back within one tick.
+            // Search for a relay only if the link was useless at the previous tick too, because
+            // most links recover within one tick.
             if std::mem::replace(&mut path.was_useless, is_useless)
                 && is_useless
                 && is_sought(&node, path)
@@ -240,20 +258,22 @@ impl Network {
         lost
     }
 
-    /// Counts a tick of a link, and asks for a new connection if the present one seems stuck.
+    /// Advances a link's counters by one tick, and asks for a new connection if the current one
+    /// appears to be stuck.
     fn watch_connection(&self, node: NodeId, path: &mut Path) {
         let has_complained = path.complaint > 0;
         for ticks in [&mut path.complaint, &mut path.stall, &mut path.avoided] {
             *ticks = ticks.saturating_sub(1);
         }
-        // A client announces nothing, and watches its one connection itself.
+        // Skip clients. A client sends no announcements, and monitors its single connection itself.
         let Some(link) = self.link(node).filter(|it| it.is_up() && node < FIRST_CLIENT) else {
             return;
         };
         let announces = path.fitness.is_some() || link.supported() >= Some(FeatureLevel::SEVENTH);
         let is_silent = announces && path.quiet >= MUTE_TICKS;
         if is_silent {
-            // This also gives TCP data to deliver, without which it never notices that a peer has lost power.
+            // The ping also gives TCP something to deliver. Without outstanding data, TCP never
+            // notices that a peer has lost power.
             link.push(&Note::Ping.frame());
         }
         path.stuck = if is_silent || has_complained { path.stuck.saturating_add(1) } else { 0 };
@@ -264,8 +284,9 @@ impl Network {
         }
     }
 
-    /// Counts a tick of the connection for snapshots, and closes it if it seems stuck. It carries no announcements, so
-    /// only acknowledgements show that it works. A slow transfer goes on over the main connection.
+    /// Advances the snapshot connection's counters by one tick, and closes the connection if it
+    /// appears to be stuck. It carries no announcements, so only acknowledgments show that it
+    /// works. A transfer that was merely slow continues over the main connection.
     fn watch_second_connection(&self, node: NodeId, path: &mut Path) {
         path.shared = path.shared.saturating_sub(1);
         path.unstaged = path.unstaged.map(|ticks| ticks + 1);
@@ -275,7 +296,7 @@ impl Network {
         }
     }
 
-    /// Pings each node through its detour, or through the next peer.
+    /// Pings each node through its current relay or, if it has none, through the next peer in turn.
     fn ping(&self, peers: &[NodeId], nodes: &[(NodeId, Option<NodeId>)]) {
         let is_relay =
             |&it: &NodeId| self.has_useful_link(it) && self.paths.get(it).fitness.is_some();

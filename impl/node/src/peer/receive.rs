@@ -1,5 +1,5 @@
-//! The receiving side of one connection: it cuts the stream into frames, and hands the driver one input for
-//! each read from the socket.
+//! The receiving side of one connection. It splits the stream into frames, and sends the driver one
+//! input for each read from the socket.
 
 use super::transport::read_some;
 use super::witness::{Greeted, SharedWitness};
@@ -39,14 +39,15 @@ pub(super) enum Closed {
     Stopping,
 }
 
-/// What the other end was accepted as, and so may send.
+/// The role in which the other end was accepted, which determines the frames that it may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sender {
-    /// A node that was verified as a peer: anything.
+    /// A verified peer, which may send any frame.
     Peer,
-    /// Either end of a client's connection: nothing that a replica would take for its peer's.
+    /// Either end of a client's connection, which may not send frames that a replica would treat as
+    /// coming from a peer.
     Client,
-    /// A node under repair: only its request.
+    /// A node under repair, which may send only its repair request.
     Repair,
 }
 
@@ -61,8 +62,8 @@ pub(super) struct Receiver<'a> {
 }
 
 impl Receiver<'_> {
-    /// Hands on what arrives, beginning with `bytes`, until the connection ends. A frame for a group that
-    /// this node does not have is handed on like any other.
+    /// Passes incoming frames to the driver until the connection ends, starting with those already
+    /// in `bytes`. Frames are passed on even if this node does not have their group.
     pub(super) async fn run(
         self,
         mut stream: impl AsyncRead + Unpin,
@@ -86,7 +87,8 @@ impl Receiver<'_> {
             if sender == Sender::Peer {
                 frames.retain(|frame| witness.admits(from, &mut greeted, frame));
             }
-            // A peer that has moved may be waiting for this node's greeting too.
+            // Let an address through before this node is cleared, because a peer that has moved may
+            // itself be waiting for this node's greeting.
             if !frames.iter().all(|it| matches!(it, Arrived::Peer(PeerFrame::Address(_)))) {
                 witness.cleared().await;
             }

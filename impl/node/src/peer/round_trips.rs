@@ -1,7 +1,9 @@
-//! Measures the round trip to each peer, so that election timeouts and other time limits can follow a slow link.
+//! Measures the round-trip time to each peer, so that election timeouts and other time limits can
+//! adapt to a slow link.
 //!
-//! One echo is on its way to a peer at a time, and the round trip is the shortest of the last few. A pause of either
-//! process therefore spoils only one sample, and changes nothing.
+//! At most one echo is outstanding for each peer, and the estimate is the shortest of the last few
+//! samples. A pause of either process therefore distorts only one sample, and does not affect the
+//! estimate.
 
 use crate::limits::{ECHO_LOST_TICKS, ECHO_TICKS, ROUND_TRIP_MAX, ROUND_TRIP_MIN};
 use ringleader_core::host::NodeId;
@@ -18,7 +20,7 @@ pub(crate) struct RoundTrips {
 
 #[derive(Debug, Default)]
 struct Samples {
-    /// The newest is the last.
+    /// The latest round-trip times, oldest first.
     latest: [Duration; 3],
     /// The number of the unanswered echo, and when it was sent.
     awaited: Option<(u32, Instant)>,
@@ -27,7 +29,8 @@ struct Samples {
 }
 
 impl RoundTrips {
-    /// Counts a tick. `connected` is in ascending order. Returns the peers that are to get an echo, each with its number.
+    /// Advances by one tick, and returns the peers that are due for an echo, each with the echo's
+    /// number. `connected` must be in ascending order.
     pub(crate) fn tick(&mut self, connected: &[NodeId], now: Instant) -> Vec<(NodeId, u32)> {
         self.peers.retain(|peer, _| connected.binary_search(peer).is_ok());
         let mut due = Vec::new();
@@ -58,7 +61,7 @@ impl RoundTrips {
         }
     }
 
-    /// The peers whose links are slow, with their round trips.
+    /// Returns the peers whose links are slow, with their round-trip times.
     pub(crate) fn slow(&self) -> impl Iterator<Item = (NodeId, Duration)> {
         self.peers.iter().filter_map(|(&peer, samples)| {
             let shortest = samples.latest.into_iter().fold(ROUND_TRIP_MAX, Duration::min);

@@ -13,12 +13,12 @@ use ringleader_wire::peer::{self, AnyFrame, PeerFrame};
 use std::net::SocketAddr;
 use std::{fmt, io};
 
-/// Where a connection goes.
+/// The destination of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     /// A host and a port. With TLS, the certificate must name this host.
     pub(crate) name: String,
-    /// Which address of the host is meant, if it has several.
+    /// The specific address to use, if the host has several.
     socket: Option<SocketAddr>,
 }
 
@@ -27,12 +27,13 @@ impl Target {
         Self { name: name.to_owned(), socket: None }
     }
 
-    /// One target for each address of a name.
+    /// Resolves a name, and returns one target for each of its addresses.
     pub(crate) async fn resolve(name: &str) -> io::Result<Vec<Self>> {
         let mut sockets = system::resolve(name).await?;
         sockets.sort_unstable();
         sockets.dedup();
-        // `localhost` has two addresses for one machine, and a node listens on only one of them.
+        // Treat one IPv4 and one IPv6 address as a single target. For example, `localhost` has both
+        // for one machine, and a node listens on only one of them.
         let ipv4 = sockets.iter().filter(|it| it.is_ipv4()).count();
         if ipv4 <= 1 && sockets.len() - ipv4 <= 1 {
             return Ok(vec![Self::named(name)]);
@@ -41,7 +42,7 @@ impl Target {
     }
 }
 
-/// The address to connect to.
+/// Formats the address to connect to.
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.socket {
@@ -51,7 +52,7 @@ impl fmt::Display for Target {
     }
 }
 
-/// What a node tells a client that connects.
+/// The information that a node sends to a newly connected client.
 pub(crate) struct Welcome {
     pub(crate) node: NodeId,
     /// The addresses that the node knows, its own included if it announces one.
@@ -65,7 +66,7 @@ pub(crate) fn random() -> u64 {
 }
 
 impl Peers {
-    /// A process with a random client id that knows no addresses.
+    /// Creates the identity of a client, which has a random id and knows no addresses yet.
     pub(crate) fn client(cluster: Cluster, tls: Option<PeerTls>) -> Self {
         let random = random();
         let (id, incarnation) = (NodeId(FIRST_CLIENT.0 | random), Incarnation(random));

@@ -11,9 +11,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 /// Authentication and encryption between nodes: TLS with a certificate on either side.
 #[derive(Clone)]
 pub struct PeerTls {
-    /// To peers, whose certificates must name the host at which they are reached.
+    /// The connector for outgoing connections. A peer's certificate must name the host at which the
+    /// peer is reached.
     pub connector: TlsConnector,
-    /// From peers, who must have a certificate.
+    /// The acceptor for incoming connections. A peer must present a certificate.
     pub acceptor: TlsAcceptor,
 }
 

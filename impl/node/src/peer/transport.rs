@@ -42,7 +42,7 @@ pub(crate) async fn step<T, E: From<io::Error>>(
     Ok(done)
 }
 
-/// Makes a connection of one that was accepted.
+/// Wraps an accepted stream in a connection, and runs the TLS handshake if TLS is configured.
 pub(crate) async fn from_peer(stream: Stream, tls: Option<&PeerTls>) -> io::Result<Connection> {
     match tls {
         None => Ok(Box::new(stream)),
@@ -50,7 +50,7 @@ pub(crate) async fn from_peer(stream: Stream, tls: Option<&PeerTls>) -> io::Resu
     }
 }
 
-/// Reads what has arrived; the end of the stream is an error.
+/// Reads the bytes that have arrived. Treats the end of the stream as an error.
 pub(crate) async fn read_some(
     stream: &mut (impl AsyncRead + Unpin),
     bytes: &mut BytesMut,

@@ -1,6 +1,8 @@
-//! Runs a [`Witness`] on the connections between nodes, and keeps its marks in the store.
+//! Runs the data-loss detector ([`Witness`]) on the connections between nodes, and keeps its marks
+//! in the store. A *mark* records how far a peer's log is known to have reached.
 //!
-//! Greetings and positions travel as one-way messages, which a release without them ignores.
+//! The detector's greetings and log positions are sent as one-way messages, which releases without
+//! the detector ignore.
 
 use crate::input::Arrived;
 use bytes::Bytes;
@@ -16,26 +18,29 @@ use tokio::sync::Notify;
 const GREETING_SERVICE: u8 = 200;
 const POSITION_SERVICE: u8 = 201;
 
-/// The store's record of the marks.
+/// The key of the store record that holds the marks.
 const RECORD: &[u8] = b"nwitness";
 
-/// A node's witness. Until [`Self::start`] it lets everything pass.
+/// A node's data-loss detector. It lets all frames pass until [`Self::start`] is called.
 #[derive(Default)]
 pub(crate) struct SharedWitness {
     witness: RefCell<Option<Witness>>,
     store: RefCell<Option<Store>>,
-    /// Just beyond the start of the last record that this run has made durable.
+    /// The log position that this node reports to its peers: the start of the last record that this
+    /// run has made durable, plus one.
     position: Cell<u64>,
     changed: Notify,
     /// Whether a mark has risen since the marks were last saved.
     is_unsaved: Cell<bool>,
-    /// The nodes that a recovery has given up. What they remember does not count: it may have gone on from an old copy.
+    /// The nodes that a recovery has excluded. Their marks are ignored, because the recovery may
+    /// have continued from an old copy of the data.
     pub(super) fenced: RefCell<std::collections::BTreeSet<NodeId>>,
-    /// The peers whose last connection began without a greeting, so that they run a release without any.
+    /// The peers whose last connection began without a greeting, which means that they run a
+    /// release without data-loss detection.
     pub(crate) ungreeted: RefCell<std::collections::BTreeSet<NodeId>>,
 }
 
-/// What the greeting on a connection has shown.
+/// The result of checking the greeting on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Greeted {
     NotYet,
@@ -54,14 +59,14 @@ impl SharedWitness {
         self.witness.borrow_mut().as_mut().map(work)
     }
 
-    /// Returns when this node may take part, which may be never.
+    /// Waits until this node may take part in the cluster, which may never happen.
     pub(crate) async fn cleared(&self) {
         while self.with(|it| it.may_take_part()) == Some(false) {
             self.changed.notified().await;
         }
     }
 
-    /// Returns the first peer that shows that this node has forgotten data.
+    /// Waits until a peer shows that this node has lost data, and returns that peer.
     pub(crate) async fn contradicted(&self) -> NodeId {
         loop {
             if let Some(Some(peer)) = self.with(|it| it.contradicted_by()) {
@@ -80,7 +85,8 @@ impl SharedWitness {
         self.changed.notify_waiters();
     }
 
-    /// Call it before any message that rests on the record at `lsn` is sent.
+    /// Records that the log record at `lsn` is durable. Must be called before any message that
+    /// depends on that record is sent.
     pub(crate) fn on_durable(&self, lsn: u64) {
         if self.with(|it| it.on_durable(lsn + 1)).is_some() {
             self.position.update(|it| it.max(lsn + 1));
@@ -96,34 +102,36 @@ impl SharedWitness {
         }
     }
 
-    /// Saves the marks if they have risen. Call it before entries are applied, so that no flush holds an entry
-    /// without the marks of the peers that committed it. Those peers could otherwise go back to old disks together,
-    /// and contradict the entry unnoticed.
+    /// Saves the marks if they have risen. Must be called before entries are applied, so that no
+    /// flush contains an entry without the marks of the peers that committed it. Otherwise, those
+    /// peers could all be restored from old disks together, and contradict the entry without being
+    /// detected.
     pub(crate) fn save_risen(&self) {
         if self.is_unsaved.take() {
             self.save();
         }
     }
 
-    /// Waits until the saved marks are durable. Only a node that is stopping calls it.
+    /// Blocks until the saved marks are durable. This is called only while the node is stopping.
     pub(crate) fn flush(&self) {
         if let Some(Err(error)) = self.store.borrow().as_ref().map(Store::flush) {
             tracing::warn!(%error, "cannot store how far the peers' logs reach");
         }
     }
 
-    /// Lets go of the store, so that its files close.
+    /// Drops the reference to the store, so that its files can close.
     pub(super) fn close(&self) {
         self.store.take();
     }
 
-    /// The first frame for a peer.
+    /// Returns the greeting, which is the first frame on a connection to a peer.
     pub(super) fn greeting(&self, to: NodeId) -> Option<PeerFrame> {
         let greeting = codec::encode(&self.with(|it| it.greeting(to))?, COMMAND_LENGTH_MAX).ok()?;
         Some(PeerFrame::Message(GREETING_SERVICE, Payload(greeting.into())))
     }
 
-    /// Puts this node's position in front of a batch of frames, unless it is the one that was `sent` last.
+    /// Prepends this node's log position to a batch of frames, unless it equals `sent`, the
+    /// position that was last sent.
     pub(super) fn prefix(&self, batch: &mut Vec<u8>, sent: &mut u64) {
         let (position, length) = (self.position.get(), batch.len());
         if std::mem::replace(sent, position) != position {
@@ -133,7 +141,8 @@ impl SharedWitness {
         }
     }
 
-    /// Looks at the next frame of a peer's connection. Returns whether the driver gets it.
+    /// Inspects the next frame on a peer's connection, and returns whether to pass it to the
+    /// driver.
     pub(super) fn admits(&self, from: NodeId, greeted: &mut Greeted, frame: &Arrived) -> bool {
         match (frame, *greeted) {
             _ if self.witness.borrow().is_none() => return true,
@@ -154,7 +163,8 @@ impl SharedWitness {
                     self.is_unsaved.set(true);
                 }
             }
-            // This node needs the address to tell the peer what it has forgotten.
+            // Admit only the address of a refused peer. This node needs the address to tell the
+            // peer that it has lost data.
             (_, Greeted::Refused) => return matches!(frame, Arrived::Peer(PeerFrame::Address(_))),
             (_, Greeted::Accepted { .. }) => return true,
             (_, Greeted::NotYet) => {

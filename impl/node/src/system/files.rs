@@ -9,37 +9,39 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The operations on files and directories that a node needs beside those of a [`Disk`].
+/// The operations on files and directories that a node needs in addition to those of a [`Disk`].
 pub trait Files {
-    /// The length of a file, or any number for a directory. `None` if there is neither.
+    /// Returns the length of a file, an arbitrary number for a directory, or `None` if the path
+    /// does not exist.
     fn length(&self, path: &Path) -> Option<u64>;
 
-    /// Whether there is such a file or directory.
+    /// Returns whether a file or directory exists at the path.
     fn exists(&self, path: &Path) -> bool {
         self.length(path).is_some()
     }
 
-    /// The device that holds a file or directory, following symbolic links.
+    /// Returns the device that holds a file or directory, following symbolic links.
     fn device(&self, path: &Path) -> Option<u64>;
 
-    /// Whether the path leads to a directory.
+    /// Returns whether the path leads to a directory.
     fn is_directory(&self, path: &Path) -> bool;
 
-    /// Whether the path is a symbolic link.
+    /// Returns whether the path is a symbolic link.
     fn is_link(&self, path: &Path) -> bool;
 
-    /// The names of the files and directories in a directory, in any order.
+    /// Returns the names of the files and directories in a directory, in no particular order.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
 
-    /// The content of a file.
+    /// Reads a whole file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
-    /// The content of a file in UTF-8.
+    /// Reads a whole file as UTF-8 text.
     fn read_text(&self, path: &Path) -> io::Result<String> {
         io::read_to_string(&self.read(path)?[..])
     }
 
-    /// Creates or overwrites a file, and syncs its content. Its name is durable only with its directory.
+    /// Creates or overwrites a file, and syncs its content. The file's name becomes durable only
+    /// once its directory is synced.
     fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
 
     /// Renames a file or directory.
@@ -51,7 +53,7 @@ pub trait Files {
     /// Creates a directory and its missing parents.
     fn create_directories(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a directory with all that it holds.
+    /// Removes a directory and all of its contents.
     fn remove_directory(&self, path: &Path) -> io::Result<()>;
 
     /// Makes the names in a directory durable.
@@ -60,11 +62,11 @@ pub trait Files {
     /// Opens a directory for a log or a store, creating it if it is missing.
     fn open_disk(&self, path: &Path) -> io::Result<Arc<dyn Disk>>;
 
-    /// The file system that holds a directory.
+    /// Returns the file system that holds a directory.
     fn volume(&self, path: &Path) -> Volume;
 }
 
-/// The file system of this process.
+/// Returns this process's file system, which is either real or simulated.
 #[must_use]
 pub fn files() -> Rc<dyn Files> {
     simulated().map_or_else(|| Rc::new(Real) as Rc<dyn Files>, |system| system.files())

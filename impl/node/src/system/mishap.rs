@@ -1,14 +1,16 @@
-//! Lets a simulator make inner calls fail, stall or return as little as their contracts allow.
+//! Failpoints, which let a simulator make internal calls fail, stall, or return as little as their
+//! contracts allow.
 //!
-//! Faults of machines and networks reach the code that handles such outcomes too seldom. The idea is that of
-//! `BUGGIFY` in `FoundationDB`. Each mishap is something that the call can do in a real cluster too.
+//! Simulated machine and network faults alone exercise the code that handles such outcomes too
+//! rarely. The idea is that of `BUGGIFY` in `FoundationDB`. Every injected failure is something
+//! that the call can also do in a real cluster.
 
 use super::simulated;
 use ringleader_core::host::{GroupId, NodeId};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The places at which a simulator may cause a [`Mishap`].
+/// The failpoints: the calls into which a simulator may inject a [`Mishap`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Call {
@@ -22,25 +24,26 @@ pub enum Call {
     Region,
 }
 
-/// What goes wrong with a [`Call`].
+/// A failure that is injected into a [`Call`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mishap {
-    /// The call has no effect, and its caller hears that another attempt may succeed.
+    /// The call has no effect, and returns an error that says that a retry may succeed.
     Refused,
-    /// The call has no effect, and its caller hears that it should slow down.
+    /// The call has no effect, and returns an error that tells the caller to slow down.
     Overloaded,
-    /// The call has no effect, and its caller cannot know that.
+    /// The call has no effect, but the caller sees an unknown outcome.
     Lost,
-    /// The call has its effect, and its caller cannot know that.
+    /// The call takes effect, but the caller sees an unknown outcome.
     Unanswered,
-    /// The call waits before it has its effect.
+    /// The call is delayed before it takes effect.
     SlowRequest(Duration),
-    /// The call waits after it has had its effect.
+    /// The call is delayed after it has taken effect.
     SlowAnswer(Duration),
 }
 
-/// The shortcuts and hints that a simulator may take away, because nothing may depend on them.
+/// The shortcuts and hints that a simulator may withhold, because correctness must not depend on
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Hint {
@@ -48,39 +51,42 @@ pub enum Hint {
     DirectRead,
     /// A one-way message to a node's service.
     Message,
-    /// The commit index in an append. A follower that does not learn it stays as stale as it may be.
+    /// The commit index in an append. Withholding it keeps a follower as stale as it is allowed to
+    /// be.
     Commit,
     /// A router's cached map of the partitions.
     Map,
-    /// Another attempt after a failure. The caller then gets the failure, as if it had lasted through all attempts.
+    /// A retry after a failure. If the retry is withheld, the caller gets the failure as if every
+    /// attempt had failed.
     Retry,
 }
 
-/// Returns what goes wrong with a call. Nothing does outside a simulator.
+/// Returns the failure to inject into a call, if any. Always returns `None` outside a simulator.
 #[inline]
 #[must_use]
 pub fn mishap(call: Call) -> Option<Mishap> {
     simulated()?.mishap(call)
 }
 
-/// Returns whether a simulator takes a hint away.
+/// Returns whether a simulator withholds a hint.
 #[inline]
 #[must_use]
 pub fn loses(hint: Hint) -> bool {
     simulated().is_some_and(|it| it.loses(hint))
 }
 
-/// Returns the node that a simulator wants to answer an eventual read, for a process that may ask any replica.
+/// Returns the node that a simulator has chosen to answer an eventual read, for a process that is
+/// free to ask any replica.
 pub(crate) fn stalest_replica(group: GroupId) -> Option<NodeId> {
     simulated()?.stalest_replica(group)
 }
 
 impl Mishap {
-    /// Makes a call with this mishap. `refused` and `unknown` are the errors for a call that certainly had no effect,
-    /// and for one that may have had its effect.
+    /// Runs `call` with this failure injected. `refused` is the error for a call that definitely
+    /// had no effect, and `unknown` is the error for a call that may have taken effect.
     ///
     /// # Errors
-    /// One of those two, or the call's own.
+    /// Returns `refused`, `unknown`, or the call's own error.
     pub async fn befall<T, E>(
         self,
         call: impl Future<Output = Result<T, E>>,

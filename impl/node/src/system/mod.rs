@@ -1,10 +1,11 @@
-//! What a node takes from the operating system: clocks, random numbers, sockets, files and other threads.
+//! A node's interface to the operating system: clocks, random numbers, sockets, files and other
+//! threads.
 //!
-//! Nodes and routers reach these only through this module. A simulator implements [`System`] and polls a
-//! process's tasks within [`enter`]; everywhere else the calls go to the real machine. Timers are tokio's, which
-//! a simulator pauses.
+//! Nodes and routers access these facilities only through this module. A simulator implements
+//! [`System`], and polls a process's tasks within [`enter`]. Outside `enter`, the calls go to the
+//! real machine. Timers are tokio's, which a simulator pauses.
 //!
-//! This module is no part of the stable interface.
+//! This module is not part of the stable interface.
 
 mod files;
 mod mishap;
@@ -62,12 +63,12 @@ pub trait System {
     /// When the port is in use, or the address is another machine's.
     fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn SimulatedListener>>;
 
-    /// The addresses of a host and a port. There are none for an unknown name.
+    /// Resolves a `HOST:PORT` string. Returns no addresses for an unknown name.
     fn resolve(&self, _address: &str) -> Vec<SocketAddr> {
         Vec::new()
     }
 
-    /// How long the next name lookup takes.
+    /// Returns how long the next name lookup takes.
     fn lookup_time(&self) -> Duration {
         Duration::ZERO
     }
@@ -79,16 +80,18 @@ pub trait System {
         user_timeout: Option<Duration>,
     ) -> LocalBoxFuture<io::Result<Box<dyn SimulatedStream>>>;
 
-    /// Takes the time that passes before a piece of work has its effect, or between that and its completion.
+    /// Waits for a simulated delay. It is called once before a piece of work takes effect, and once
+    /// more before the work is reported as complete.
     fn delay(&self, work: Work) -> LocalBoxFuture<()>;
 
     /// See [`limit`].
     fn limit(&self, limit: Limit) -> Option<usize>;
 
-    /// This process's value of a type, which `make` creates at the first call.
+    /// Returns this process's variable of the given type. The first call creates it with `make`.
     fn variable(&self, of: TypeId, make: fn() -> Rc<dyn Any>) -> Rc<dyn Any>;
 
-    /// Whether the node is to refuse the next request for a group, as it does when too many are open.
+    /// Returns whether the node should refuse its next request to a group, as if too many requests
+    /// were open.
     fn is_overloaded(&self) -> bool;
 
     /// See [`mishap()`].
@@ -101,16 +104,18 @@ pub trait System {
         false
     }
 
-    /// The node that is to answer an eventual read of a group, if the process has no replica of its own.
+    /// Returns the node that should answer an eventual read of a group, for a process that has no
+    /// replica of its own.
     fn stalest_replica(&self, _group: GroupId) -> Option<NodeId> {
         None
     }
 
-    /// Sees a packet before the node sends it. It may look at the node's host.
+    /// Called with each packet before the node sends it. The implementation may inspect the node's
+    /// host.
     fn observe(&self, to: NodeId, packet: &Packet);
 }
 
-/// The kinds of work that leave a node's thread.
+/// The kinds of work that run outside a node's thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Work {
@@ -128,25 +133,26 @@ pub enum Work {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Limit {
-    /// The bytes of a segment of the log.
+    /// The size of a log segment, in bytes.
     Segment,
     /// The bytes of commands between two checkpoints.
     Checkpoint,
     /// The bytes of commands that the log keeps for a peer that is down.
     HeldBack,
-    /// The bytes of memory of the store.
+    /// The store's memory, in bytes.
     Memory,
-    /// The bytes of one part of a snapshot.
+    /// The size of one part of a snapshot, in bytes.
     SnapshotPart,
-    /// The bytes of one part of a batch.
+    /// The size of one part of a batch, in bytes.
     BatchPart,
-    /// The bytes that the node's thread parses or encodes itself.
+    /// The largest number of bytes that the node's thread parses or encodes itself, rather than on
+    /// another thread.
     Inline,
-    /// The entries of one append.
+    /// The number of entries in one append.
     AppendEntries,
-    /// The bytes of one file of the archive.
+    /// The size of one archive file, in bytes.
     ArchiveFile,
-    /// The entries of one page of a list that nodes exchange.
+    /// The number of entries in one page of a list that nodes exchange.
     Page,
 }
 
@@ -154,7 +160,7 @@ thread_local! {
     static SIMULATED: RefCell<Option<Rc<dyn System>>> = const { RefCell::new(None) };
 }
 
-/// Does `work` as a process of a simulated system.
+/// Runs `work` as a process of a simulated system.
 pub fn enter<T>(system: Rc<dyn System>, work: impl FnOnce() -> T) -> T {
     struct Leave(Option<Rc<dyn System>>);
     impl Drop for Leave {
@@ -166,43 +172,44 @@ pub fn enter<T>(system: Rc<dyn System>, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// The simulated system, if this code runs in one.
+/// Returns the simulated system, or `None` outside a simulation.
 #[inline]
 #[must_use]
 pub fn simulated() -> Option<Rc<dyn System>> {
     SIMULATED.with_borrow(Clone::clone)
 }
 
-/// A clock that is never set, and that goes on while the machine is suspended.
+/// Returns the time since boot, from a clock that is never set and that keeps running while the
+/// machine is suspended.
 #[must_use]
 pub fn since_boot() -> Duration {
     #[cfg(target_os = "linux")]
     let clock = ClockId::Boottime;
-    // On macOS, this is the clock that counts a suspension.
+    // On macOS, the monotonic clock keeps running during a suspend.
     #[cfg(not(target_os = "linux"))]
     let clock = ClockId::Monotonic;
     let real = || clock_gettime(clock).try_into().unwrap_or_default();
     simulated().map_or_else(real, |it| it.since_boot())
 }
 
-/// Names the boot from which [`since_boot`] counts, if the system tells it.
+/// Returns the id of the boot from which [`since_boot`] counts, if the system provides one.
 #[must_use]
 pub fn boot_id() -> Option<String> {
     let real = || std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
     simulated().map_or_else(real, |it| it.boot_id()).map(|it| it.trim().to_owned())
 }
 
-/// The time since 1970. An earlier time counts as 1970.
+/// Returns the time since the Unix epoch, or zero if the clock is set to an earlier time.
 #[must_use]
 pub fn unix_time() -> Duration {
     let real = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     simulated().map_or_else(real, |it| it.unix_time())
 }
 
-/// Fills a buffer with random bytes that are fit for secrets.
+/// Fills a buffer with cryptographically secure random bytes.
 ///
 /// # Errors
-/// When the operating system has none.
+/// Fails if the operating system cannot supply random bytes.
 pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
     if let Some(system) = simulated() {
         system.fill_random(bytes);
@@ -213,14 +220,15 @@ pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
         .map_err(|_| io::Error::other("the system has no random numbers"))
 }
 
-/// A size: `usual`, unless a simulator lowers it.
+/// Returns the value of a size limit, which is `usual` unless a simulator lowers it.
 #[inline]
 #[must_use]
 pub fn limit(limit: Limit, usual: usize) -> usize {
     simulated().and_then(|it| it.limit(limit)).map_or(usual, |lowered| lowered.min(usual))
 }
 
-/// Uses a variable of the node's thread. Simulated processes share one thread, so each has a value of its own.
+/// Calls `work` with a thread-local variable of the node's thread. Simulated processes share one
+/// thread, so in a simulation each process gets its own value instead.
 ///
 /// # Panics
 /// When a simulator returns a value of another type.
@@ -235,7 +243,7 @@ pub fn with_variable<V: Default + 'static, T>(
 
 type AnyResult = Box<dyn Any + Send>;
 
-/// Does work on another thread.
+/// Runs blocking work on another thread, and returns its result.
 ///
 /// # Panics
 /// When the work panics.
@@ -243,7 +251,8 @@ pub async fn blocking<T: Send + 'static>(
     kind: Work,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    // Boxed, because the compiler copies tokio's task machinery for each type that is spawned.
+    // Box the closure and its result, because the compiler generates a copy of tokio's task
+    // machinery for each type that is spawned.
     let result = run_boxed(kind, Box::new(move || Box::new(work()))).await;
     *result.downcast().expect("the work returns this type")
 }
@@ -260,7 +269,8 @@ async fn run_boxed(kind: Work, work: Box<dyn FnOnce() -> AnyResult + Send>) -> A
     }
 }
 
-/// Does work as a simulated thread does: a crash may come before its effect, or before its completion.
+/// Runs work as a simulated thread would, with a delay before and after it. A crash can therefore
+/// occur before the work takes effect, or between that and its completion.
 pub(crate) async fn delayed<T>(system: &dyn System, kind: Work, work: impl FnOnce() -> T) -> T {
     system.delay(kind).await;
     let result = work();

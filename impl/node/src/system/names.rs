@@ -1,7 +1,8 @@
 //! Connections to hosts that are given by name.
 //!
-//! A name server may take seconds, or be away. Only the first lookup of a name is therefore waited for. Afterwards a
-//! caller waits briefly for a fresh answer, and otherwise gets the last good one while the lookup goes on.
+//! A name server may take seconds to answer, or may be down. A caller therefore waits in full only
+//! for the first lookup of a name. For later lookups it waits briefly for a fresh answer, and
+//! otherwise gets the last good answer while the lookup continues.
 
 use super::{Stream, pace, simulated, with_variable};
 use crate::limits::{CONNECT_TIMEOUT, LOOKUP_GRACE, LOOKUP_TIMEOUT, PEERS_MAX};
@@ -17,25 +18,29 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// While a host does not answer, one connection in this many gets the caller's whole time limit.
+/// While a host does not answer, one in this many connection attempts gets the caller's full time
+/// limit.
 const PATIENT_ONE_IN: u32 = 4;
 
-/// The wait before the next address of a host is tried beside one that is silent (RFC 8305, section 5).
+/// How long an attempt may go unanswered before the host's next address is tried in parallel (RFC
+/// 8305, section 5).
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 type Lookup = LocalBoxFuture<io::Result<Vec<SocketAddr>>>;
 
-/// What a process knows about one host and port.
+/// A process's cached information about one host and port.
 #[derive(Default)]
 struct Host {
-    /// The last good addresses, or else why there are none. It is `None` until the first wait for a lookup has ended.
+    /// The last good addresses, or the reason that there are none. This is `None` until the first
+    /// wait for a lookup has ended.
     known: RefCell<Option<Result<Vec<SocketAddr>, String>>>,
     /// The lookup in progress. All callers share it, because a lookup cannot be cancelled and occupies a thread.
     running: Mutex<Option<Lookup>>,
     ended_lookups: Cell<u64>,
-    /// Whether the last lookup that has ended gave no address.
+    /// Whether the last completed lookup returned no address.
     has_failed: Cell<bool>,
-    /// How long the last connection took to open, and how many have timed out since.
+    /// How long the last successful connection took to open. `timeouts` counts the attempts that
+    /// have timed out since then.
     connect_time: Cell<Duration>,
     timeouts: Cell<u32>,
 }
@@ -74,7 +79,8 @@ impl Host {
         known.map_err(|why| io::Error::new(ErrorKind::NotFound, why))
     }
 
-    /// Waits until a lookup has ended, and takes in its result.
+    /// Waits until a lookup has completed, and stores its result. Starts a lookup if none is
+    /// running.
     async fn refresh(&self, name: &str, look_up: impl FnOnce(&str) -> Lookup) {
         let before = self.ended_lookups.get();
         let mut running = self.running.lock().await;
@@ -94,8 +100,9 @@ impl Host {
         }
     }
 
-    /// The time limit of the next connection. It is short for a host that is near, so that a dead one delays little. A
-    /// host that seems dead may only be far away, so some connections get the longest time.
+    /// Returns the time limit for the next connection attempt. The limit is short for a nearby
+    /// host, so that a dead host causes little delay. A host that seems dead may just be far away,
+    /// so some attempts get the full `longest`.
     fn connect_limit(&self, longest: Duration) -> Duration {
         if self.timeouts.get() % PATIENT_ONE_IN == 1 {
             return longest;
@@ -104,7 +111,7 @@ impl Host {
     }
 }
 
-/// Begins a lookup, which goes on also while nobody polls the result.
+/// Starts a lookup, which makes progress even while the returned future is not polled.
 fn look_up(name: &str) -> Lookup {
     let name = name.to_owned();
     if let Some(system) = simulated() {
@@ -120,12 +127,13 @@ fn look_up(name: &str) -> Lookup {
     Box::pin(async move { task.await? })
 }
 
-/// The addresses of a host and a port. If the name server is slow or fails, they are the last ones that it has given.
+/// Resolves a `HOST:PORT` string. If the name server is slow or fails, returns the addresses from
+/// its last good answer.
 pub(crate) async fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
     Host::named(name).addresses(name, look_up).await
 }
 
-/// Looks a name up, and returns whether the last lookup that has ended gave no address.
+/// Looks up a name, and returns whether the last completed lookup returned no address.
 pub(crate) async fn is_unresolved(name: &str) -> bool {
     let host = Host::named(name);
     host.addresses(name, look_up).await.is_err() || host.has_failed.get()
@@ -155,8 +163,9 @@ pub async fn connect(
     Ok(stream)
 }
 
-/// Tries the addresses in turn, and again and again while they are silent: the kernel repeats a lost attempt only after
-/// a second. Earlier attempts stay open. Returns the first connection, and how long its attempt took.
+/// Connects to the first of `addresses` that answers, and returns the connection and how long its
+/// attempt took. The addresses are tried in turn, repeatedly while none answers, because the kernel
+/// repeats a lost attempt only after a second. Earlier attempts stay open in the meantime.
 async fn first_connection(
     addresses: &[SocketAddr],
     user_timeout: Option<Duration>,
@@ -181,7 +190,7 @@ async fn first_connection(
     }
 }
 
-/// Waits until one of some futures has ended, and removes it.
+/// Waits until one of `futures` has completed, removes it, and returns its output.
 async fn first_to_end<T>(futures: &mut Vec<LocalBoxFuture<T>>) -> T {
     poll_fn(|context| {
         for at in 0..futures.len() {
@@ -195,7 +204,7 @@ async fn first_to_end<T>(futures: &mut Vec<LocalBoxFuture<T>>) -> T {
     .await
 }
 
-/// The error for a step of a connection that has timed out, such as "the TLS handshake".
+/// Returns the timeout error for a step of opening a connection, such as "the TLS handshake".
 #[must_use]
 pub fn too_slow(step: &str, limit: Duration) -> io::Error {
     let text = format!("{step} has taken more than {} ms", limit.as_millis());
@@ -206,7 +215,8 @@ pub fn too_slow(step: &str, limit: Duration) -> io::Error {
 mod tests {
     use super::*;
 
-    /// Asks for the addresses of a name whose next lookup takes so long, and finds this port or fails.
+    /// Resolves a name with a mock lookup that takes `seconds`, and then returns `port` or fails if
+    /// that is `None`.
     async fn ask(host: &Host, seconds: u64, port: Option<u16>) -> (Result<u16, String>, Duration) {
         let began = Instant::now();
         let look_up = |_: &str| -> Lookup {

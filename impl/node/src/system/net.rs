@@ -15,7 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 
-/// Two parts of so many bytes are copied into one write.
+/// A vectored write of two slices is copied into a single buffer if their total length is at most
+/// this.
 const JOINED_BYTES_MAX: usize = 1_024;
 
 /// An open port of a simulated system. Dropping it closes the port.
@@ -23,23 +24,23 @@ pub trait SimulatedListener {
     /// Waits for a connection, and returns it with the address of its other end.
     fn accept(&self) -> LocalBoxFuture<(Box<dyn SimulatedStream>, SocketAddr)>;
 
-    /// The address of the port.
+    /// Returns the address of the port.
     fn address(&self) -> SocketAddr;
 }
 
 /// One end of a simulated connection.
 pub trait SimulatedStream: AsyncRead + AsyncWrite + Unpin {
-    /// The address of this end.
+    /// Returns the local address of this end.
     fn address(&self) -> SocketAddr;
 
-    /// The next byte, which stays to be read. `None` at the end of the stream.
+    /// Polls for the next byte without consuming it. Returns `None` at the end of the stream.
     fn poll_peek(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<u8>>>;
 }
 
 /// An open port.
 pub struct Listener(Either<TcpListener, Box<dyn SimulatedListener>>);
 
-/// One end of a connection. It sends small writes at once.
+/// One end of a connection. Small writes are sent immediately (`TCP_NODELAY`).
 pub struct Stream(Either<TcpStream, Box<dyn SimulatedStream>>);
 
 enum Either<R, S> {
@@ -52,7 +53,7 @@ use Either::{Real, Simulated};
 type Detached = Cell<Option<Box<dyn SimulatedStream>>>;
 
 thread_local! {
-    /// The simulated connections that are on their way to another thread.
+    /// The simulated connections that are being moved to another thread.
     static DETACHED: RefCell<BTreeMap<usize, Weak<Detached>>> = RefCell::default();
 }
 
@@ -74,10 +75,10 @@ impl Listener {
         }))
     }
 
-    /// The address of the port.
+    /// Returns the address of the port.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any error that the operating system reports.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             Real(listener) => listener.local_addr(),
@@ -88,12 +89,13 @@ impl Listener {
     /// Waits for a connection, and returns it with the address of its other end.
     ///
     /// # Errors
-    /// What the operating system reports, most likely a lack of descriptors.
+    /// Returns any error that the operating system reports, most likely a lack of file descriptors.
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         match &self.0 {
             Real(listener) => loop {
                 let (stream, from) = listener.accept().await?;
-                // It fails if the connection has ended already.
+                // Setting the option fails if the connection has already ended, in which case it is
+                // skipped.
                 if stream.set_nodelay(true).is_ok() {
                     return Ok((Stream(Real(stream)), from));
                 }
@@ -107,8 +109,8 @@ impl Listener {
 }
 
 impl Stream {
-    /// Connects to a host and a port. The connection breaks when data stays unacknowledged for `user_timeout` and
-    /// four round trips, in which a lost packet is sent again.
+    /// Connects to a host and a port. The connection breaks when data stays unacknowledged for
+    /// `user_timeout` plus four round trips, which leave time to retransmit a lost packet.
     ///
     /// # Errors
     /// When the host is unknown or does not accept the connection.
@@ -120,7 +122,8 @@ impl Stream {
         let began = tokio::time::Instant::now();
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        // Other systems notice a dead connection only by their own, longer timeout.
+        // Only Linux has this option. Other systems detect a dead connection only by their own,
+        // longer timeout.
         #[cfg(target_os = "linux")]
         if let Some(timeout) = user_timeout {
             let timeout = timeout + 4 * began.elapsed();
@@ -130,10 +133,10 @@ impl Stream {
         Ok(Self(Real(stream)))
     }
 
-    /// The address of this end.
+    /// Returns the local address of this end.
     ///
     /// # Errors
-    /// What the operating system reports.
+    /// Returns any error that the operating system reports.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             Real(stream) => stream.local_addr(),
@@ -141,7 +144,8 @@ impl Stream {
         }
     }
 
-    /// Takes the connection from this thread's runtime. The result gives it to that of the thread that calls it.
+    /// Detaches the connection from this thread's runtime. Calling the returned closure attaches it
+    /// to the runtime of the calling thread.
     #[must_use]
     pub fn detach(self) -> Box<dyn FnOnce() -> io::Result<Self> + Send> {
         match self.0 {
@@ -149,7 +153,8 @@ impl Stream {
                 let stream = stream.into_std();
                 Box::new(|| Ok(Self(Real(TcpStream::from_std(stream?)?))))
             }
-            // Simulated threads are tasks. One of them keeps the connection, so that a crash closes it.
+            // Simulated threads are tasks. A task holds the connection while it is in transit, so
+            // that a simulated crash closes it.
             Simulated(stream) => {
                 let (kept, (taken, is_taken)) =
                     (Rc::new(Cell::new(Some(stream))), oneshot::channel::<()>());
@@ -168,7 +173,8 @@ impl Stream {
         }
     }
 
-    /// Waits for the next byte, which stays to be read. `None` at the end of the stream.
+    /// Waits for the next byte and returns it without consuming it. Returns `None` at the end of
+    /// the stream.
     ///
     /// # Errors
     /// When the connection has broken.
@@ -183,7 +189,7 @@ impl Stream {
     }
 }
 
-/// Calls the same method of either kind of stream.
+/// Calls the same method on either kind of stream.
 macro_rules! delegate {
     ($stream:expr, $method:ident($($argument:expr),*)) => {
         match &mut $stream.get_mut().0 {
@@ -220,7 +226,8 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // Such as the head and the body of an answer. `send` takes a shorter way through the kernel than `writev`.
+        // Join two short slices, such as the head and the body of a response, because `send` takes
+        // a shorter path through the kernel than `writev`.
         if let (Real(_), [first, second]) = (&self.0, slices)
             && first.len() + second.len() <= JOINED_BYTES_MAX
         {

@@ -1,7 +1,8 @@
-//! Time limits that follow the network.
+//! Time limits that adapt to the network's latency.
 //!
-//! The constants of nodes and servers are chosen for a round trip of a few milliseconds. A wait for another node adds
-//! what this process has measured of its links, so that it does not end before the answer can have come.
+//! The time constants of nodes and servers assume a round trip of a few milliseconds. A wait for
+//! another node is extended by the round-trip times that this process has measured, so that it does
+//! not time out before the answer could have arrived.
 
 use super::with_variable;
 use crate::limits::{RECONNECT_DELAY_MIN, ROUND_TRIP_MIN};
@@ -10,24 +11,27 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, Timeout, sleep};
 
-/// The round trips of a request: to a leader that a wrong guess has named, and to its majority after an earlier round.
+/// The round trips that a request may need: one to a wrongly guessed node, one to the leader, one
+/// for a replication round that is already under way, and one for the request's own round.
 const REQUEST_ROUND_TRIPS: u32 = 4;
 
-/// The round trips until a process has a link: it asks a seed, checks the announced address, and connects over TLS.
+/// The round trips that a process needs to establish a link: it asks a seed, checks the announced
+/// address, and connects over TLS.
 const CONNECTION_ROUND_TRIPS: u32 = 16;
 
-/// One step of a handshake counts as at most this long, and is remembered for that long. It may have waited for a paused
-/// process instead of the network.
+/// The cap on the measured duration of one handshake step. A measurement is also forgotten after
+/// `STEP_MEMORY`. Both limits exist because a step may have waited for a paused process rather than
+/// for the network.
 const STEP_MAX: Duration = Duration::from_millis(500);
 const STEP_MEMORY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Pace {
-    /// The longest round trip to a connected peer, if that is slow.
+    /// The longest round-trip time to a connected peer, or zero if no link is slow.
     round_trip: Cell<Duration>,
     /// The slowest recent step of a handshake, and when it ended.
     slow_step: Cell<Option<(Duration, Instant)>>,
-    /// Each [`FirstLookup`] has a clone.
+    /// A counter of the first lookups in progress: each [`FirstLookup`] holds a clone.
     first_lookups: Rc<()>,
 }
 
@@ -35,7 +39,7 @@ thread_local! {
     static PACE: Pace = Pace::default();
 }
 
-/// Exists while a task waits for the first lookup of a name.
+/// A guard that exists while a task waits for the first lookup of a name.
 pub(super) struct FirstLookup(#[expect(dead_code, reason = "only its count is read")] Rc<()>);
 
 impl FirstLookup {
@@ -61,19 +65,21 @@ fn slow_step() -> Duration {
     step.filter(|it| it.1.elapsed() < STEP_MEMORY).map_or(Duration::ZERO, |it| it.0)
 }
 
-/// Adds the round trips of a request to a time limit. On a fast network it adds nothing.
+/// Extends a time limit by the round trips that a request may need. On a fast network, the limit is
+/// unchanged.
 #[must_use]
 pub fn paced(limit: Duration) -> Duration {
     limit + REQUEST_ROUND_TRIPS * with_variable(&PACE, |it| it.round_trip.get())
 }
 
-/// Limits a wait for other nodes to [`paced`] time.
+/// Applies a timeout, extended by [`paced`], to a future that waits for other nodes.
 pub fn paced_timeout<F: IntoFuture>(limit: Duration, future: F) -> Timeout<F::IntoFuture> {
     tokio::time::timeout(paced(limit), future)
 }
 
-/// Sleeps for `limit`, and for as long as slow name lookups and handshakes delay new connections meanwhile. It counts in
-/// steps, so that a pause of this process does not use up the time of its peers.
+/// Sleeps for `limit`, plus the time by which slow name lookups and handshakes delay new
+/// connections in the meantime. The time is counted in short steps, so that a pause of this process
+/// does not use up the time that its peers are given.
 pub(crate) async fn connection_time(limit: Duration) {
     let (mut spent, mut step) = (Duration::ZERO, Duration::ZERO);
     while spent < limit.saturating_add(CONNECTION_ROUND_TRIPS * step) {
@@ -85,7 +91,8 @@ pub(crate) async fn connection_time(limit: Duration) {
     }
 }
 
-/// Limits a wait that includes opening connections. Slow name lookups and handshakes do not count against the limit.
+/// Applies a timeout to a future that opens connections, and returns `None` if it expires. Slow
+/// name lookups and handshakes do not count against the limit.
 pub async fn while_connecting<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;

@@ -10,7 +10,8 @@ use std::time::Duration;
 pub(crate) struct RunQueueDelay(File);
 
 impl RunQueueDelay {
-    /// Opens the statistics of the calling thread. Only Linux has them, and a simulation must not depend on them.
+    /// Opens the statistics of the calling thread. Returns `None` on systems other than Linux, and
+    /// in a simulation, which must not depend on them.
     pub(crate) fn of_this_thread() -> Option<Self> {
         if simulated().is_some() {
             return None;
@@ -18,7 +19,7 @@ impl RunQueueDelay {
         File::open("/proc/thread-self/schedstat").ok().map(Self)
     }
 
-    /// Returns the thread's total wait in microseconds.
+    /// Returns the total time that the thread has waited for a core, in microseconds.
     pub(crate) fn micros(&self) -> Option<u64> {
         Some(self.nanos(1)? / 1_000)
     }
@@ -28,7 +29,8 @@ impl RunQueueDelay {
         self.nanos(0).map(Duration::from_nanos)
     }
 
-    /// Reads a number of the file, which has the time on a core first and the wait for a core second.
+    /// Reads one field of the statistics file. Field 0 is the time spent on a core, and field 1 is
+    /// the time spent waiting for a core.
     fn nanos(&self, position: usize) -> Option<u64> {
         let mut text = [0; 64];
         let length = self.0.read_at(&mut text, 0).ok()?;

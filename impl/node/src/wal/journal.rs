@@ -1,5 +1,5 @@
-//! Journals: streams of the write-ahead log that belong to no replica. They share its group commit, and
-//! hold back its trimming until their owners release their records.
+//! Journals: streams of the write-ahead log that belong to no replica. They share the log's group
+//! commit, and keep the log from being trimmed until their owners release their records.
 
 use super::writer::LogQueue;
 use crate::limits::JOURNAL_STREAMS;
@@ -15,7 +15,7 @@ use tokio::sync::{oneshot, watch};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JournalError {
-    /// Too much waits for the disk. The record was not written.
+    /// Too much data is waiting for the disk. The record was not written.
     #[error("too much waits for the disk of this node")]
     Busy,
     /// The record does not fit in a segment of the log. It was not written.
@@ -26,7 +26,7 @@ pub enum JournalError {
     Stopped,
 }
 
-/// One journal. Clones are the same journal; they stay on the node's thread.
+/// A handle to one journal. Clones refer to the same journal, and must stay on the node's thread.
 #[derive(Clone, Debug)]
 pub struct Journal {
     journals: Rc<Journals>,
@@ -39,15 +39,15 @@ impl Journal {
         Self { journals, stream }
     }
 
-    /// Takes the records that the log held at start-up, oldest first. A second call returns none. Records
-    /// that were released may be among them.
+    /// Takes the journal's records that the log held at startup, oldest first. They may include
+    /// records that had already been released. A second call returns nothing.
     #[must_use]
     pub fn recovered(&self) -> Vec<Record> {
         self.with(|stream| std::mem::take(&mut stream.recovered))
     }
 
-    /// Queues a record now, after all earlier ones. The future yields its position once it is durable;
-    /// dropping the future does not cancel the write.
+    /// Queues a record immediately, after all earlier records. The future yields the record's
+    /// position once it is durable. Dropping the future does not cancel the write.
     ///
     /// # Errors
     /// When the record is refused, or the node stops before it is durable.
@@ -59,8 +59,9 @@ impl Journal {
         async { queued?.await.map_err(|_| JournalError::Stopped) }
     }
 
-    /// Says that the durable records below this position are no longer needed. Until then they keep the
-    /// whole log from being trimmed. A position above the last durable record releases all of them.
+    /// Releases the durable records below this position. Until they are released, records keep the
+    /// whole log from being trimmed past them. A position above the last durable record releases
+    /// all records.
     pub fn release(&self, below: Lsn) {
         self.with(|stream| {
             stream.needed = stream.needed.filter(|_| below <= stream.last).map(|it| it.max(below));
@@ -68,7 +69,8 @@ impl Journal {
         self.journals.publish();
     }
 
-    /// How many bytes of the log, of any stream, this journal keeps from being trimmed.
+    /// Returns how many bytes of the log this journal keeps from being trimmed, including the bytes
+    /// of other streams.
     #[must_use]
     pub fn bytes_held(&self) -> u64 {
         let end = self.journals.end.get();
@@ -102,9 +104,9 @@ impl Journal {
 pub(crate) struct Journals {
     queue: LogQueue,
     streams: RefCell<BTreeMap<u64, Stream>>,
-    /// The replicas need no record below this.
+    /// The position below which the replicas need no records.
     replicas_need: Cell<Lsn>,
-    /// The last durable record of any stream.
+    /// The position of the last durable record of any stream.
     end: Cell<Lsn>,
     trim_below: watch::Sender<Lsn>,
     is_closed: Cell<bool>,
@@ -113,11 +115,12 @@ pub(crate) struct Journals {
 #[derive(Debug, Default)]
 struct Stream {
     recovered: Vec<Record>,
-    /// One for each record that is not durable yet, oldest first.
+    /// A reply channel for each record that is not durable yet, oldest first.
     waiting: VecDeque<oneshot::Sender<Lsn>>,
-    /// Durable records from here on are needed. `None` if all are released.
+    /// The position of the first durable record that is still needed, or `None` if all have been
+    /// released.
     needed: Option<Lsn>,
-    /// The last durable record.
+    /// The position of the last durable record.
     last: Lsn,
 }
 
@@ -147,12 +150,14 @@ impl Journals {
         }
     }
 
-    /// Reports the position below which the log may be trimmed, whenever it rises.
+    /// Returns a receiver for the position below which the log may be trimmed. It is notified
+    /// whenever that position rises.
     pub(crate) fn trim_below(&self) -> watch::Receiver<Lsn> {
         self.trim_below.subscribe()
     }
 
-    /// Records are durable: those of the journal with this stream, or else those of a replica.
+    /// Notes that the records at `positions` are durable. `journal` is their journal's stream, or
+    /// `None` if they belong to a replica.
     pub(crate) fn durable(&self, journal: Option<u64>, positions: &[Lsn]) {
         self.end.set(self.end.get().max(positions.last().copied().unwrap_or_default()));
         let Some(stream) = journal else { return };
@@ -160,19 +165,19 @@ impl Journals {
         let stream = streams.entry(stream).or_default();
         for &lsn in positions {
             stream.hold(lsn);
-            // The task that appended it may be gone.
+            // The task that appended the record may have stopped waiting.
             let _ = stream.waiting.pop_front().expect("one for each record").send(lsn);
         }
     }
 
-    /// The replicas need no record below this position. Every journal record below it was reported by
-    /// [`Journals::durable`] before.
+    /// Notes that the replicas need no record below this position. Every journal record below it
+    /// must already have been reported to [`Journals::durable`].
     pub(crate) fn replicas_release(&self, below: Lsn) {
         self.replicas_need.set(below);
         self.publish();
     }
 
-    /// The node has stopped: no record becomes durable any more.
+    /// Fails all pending and future appends, because the node has stopped.
     pub(crate) fn close(&self) {
         self.is_closed.set(true);
         self.streams.borrow_mut().values_mut().for_each(|stream| stream.waiting.clear());

@@ -8,7 +8,7 @@ use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::rc::Rc;
 use tokio::sync::{Notify, mpsc, watch};
 
-/// Trims the log up to what no stream needs any more, whenever that has moved.
+/// Trims the log whenever the position below which no stream needs it has advanced.
 pub(crate) async fn trim_log(
     mut wanted: watch::Receiver<Lsn>,
     trimmer: WalTrimmer,
@@ -33,7 +33,8 @@ pub(crate) async fn trim_log(
     }
 }
 
-/// Gives the room of the log's spare segments back whenever the disk is found full. Deleting data cannot free it.
+/// Deletes the log's spare segments whenever the disk is found to be full. Deleting user data would
+/// not free that space.
 pub(crate) async fn release_spares(
     found_full: Rc<Notify>,
     trimmer: WalTrimmer,

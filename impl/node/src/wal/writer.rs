@@ -1,5 +1,5 @@
-//! The thread that writes the log. What arrives while one write is in flight is the next group: one sync
-//! serves all replicas and journals of the node.
+//! The thread that writes the log, using group commit. All records that arrive while one write is
+//! in flight go into the next commit, so one sync serves all of the node's replicas and journals.
 
 use crate::error::NodeError;
 use crate::limits::{FULL_INTERVAL, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX};
@@ -20,38 +20,41 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// What one commit has made durable, by stream. After an error nothing more is written.
+/// The records that one commit has made durable, by stream. After an error, nothing more is
+/// written.
 type Completion = Result<BTreeMap<u64, Written>, WriteError>;
 
-/// Records with their streams, which go into the same commit.
+/// Records that must go into the same commit, each with its stream.
 type Records = Vec<(u64, LogRecord)>;
 
-/// Owns the thread. Dropping it waits for the write in flight, so that nothing is written after the
-/// process has said that it stopped.
+/// Owns the log thread. Dropping the writer waits for the write in flight, so that nothing is
+/// written after the process has reported that it has stopped.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     queue: LogQueue,
     thread: Option<JoinHandle<()>>,
-    /// A simulation has a task in place of the thread.
+    /// The async task that replaces the thread in a simulation.
     _task: JoinSet<()>,
-    /// Each with the time that its commit has taken.
+    /// The completed commits, each with its duration.
     completions: Mailbox<(Completion, Duration)>,
     woken: Arc<Notify>,
-    /// Until the node stops, a full disk delays a commit and does not fail it.
+    /// While this flag is set, a full disk delays a commit instead of failing it. The flag is
+    /// cleared when the node stops.
     waits_for_room: Arc<AtomicBool>,
 }
 
-/// Takes records for any stream. Clones feed the same thread.
+/// Queues records of any stream for the log thread. Clones feed the same thread.
 ///
-/// The queue itself refuses nothing, because a replica cannot take a record back. Its producers bound it:
-/// while it [`is_long`](LogQueue::is_long), journals refuse appends and the driver takes no input.
+/// The queue itself never refuses a record, because a replica cannot withdraw one. Its producers
+/// keep it bounded: while it [`is_long`](LogQueue::is_long), journals refuse appends and the driver
+/// takes no input.
 #[derive(Clone, Debug)]
 pub(crate) struct LogQueue {
     records: BatchQueue<Records>,
-    /// How many records, and how many bytes, are not known to be durable.
+    /// The number of records, and of their bytes, that are not yet known to be durable.
     backlog: Rc<Cell<(usize, usize)>>,
     record_bytes_max: usize,
-    /// Wakes the task of a simulation.
+    /// Wakes the task that replaces the log thread in a simulation.
     pushed: Option<Rc<Notify>>,
 }
 
@@ -88,12 +91,12 @@ impl LogWriter {
         self.woken.notified().await;
     }
 
-    /// Takes what has become durable: whole commits, oldest first.
+    /// Takes the records that have become durable, as whole commits, oldest first.
     pub(crate) fn take_durable(&self) -> Result<Vec<(u64, Written)>, NodeError> {
         self.take_timed(drop)
     }
 
-    /// Does the same, and tells `note` how long each commit has taken.
+    /// Like `take_durable`, but also calls `note` with the duration of each commit.
     pub(crate) fn take_timed(
         &self,
         mut note: impl FnMut(Duration),
@@ -129,26 +132,27 @@ impl LogQueue {
         self.push_all(vec![(stream, record)]);
     }
 
-    /// Pushed one by one, the first would wake the thread, and the others would wait for its sync.
+    /// Queues several records for the same commit. If they were pushed one by one, the first would
+    /// wake the thread, and the others would have to wait for its sync.
     pub(crate) fn push_all(&self, all: Records) {
         if all.is_empty() {
             return;
         }
         let ((records, bytes), added) = (self.backlog.get(), all.iter().map(|it| it.1.bytes.len()));
         self.backlog.set((records + all.len(), bytes + added.sum::<usize>()));
-        // A closed queue means that the thread is gone; its mailbox says so.
+        // A closed queue means that the thread has ended, which the completion mailbox reports.
         let _ = self.records.push(all);
         if let Some(pushed) = &self.pushed {
             pushed.notify_one();
         }
     }
 
-    /// Whether every record is known to be durable.
+    /// Returns whether every record is known to be durable.
     pub(crate) fn is_empty(&self) -> bool {
         self.backlog.get().0 == 0
     }
 
-    /// Whether too much waits for the disk.
+    /// Returns whether too much data is waiting for the disk.
     pub(crate) fn is_long(&self) -> bool {
         let (records, bytes) = self.backlog.get();
         records >= LOG_BACKLOG_RECORDS_MAX || bytes >= LOG_BACKLOG_BYTES_MAX
@@ -160,8 +164,9 @@ impl LogQueue {
 }
 
 fn write_all(mut wal: Wal, work: &BatchQueue<Records>, poster: &Poster<(Completion, Duration)>) {
-    // Else the commit that fills a segment writes the whole next one first, and that on all nodes
-    // at about the same time.
+    // Prepare the next segment in advance. Otherwise, the commit that fills a segment would first
+    // have to write the whole next segment, and this would happen on all nodes at about the same
+    // time.
     wal.prepare_ahead();
     let mut batch = Vec::new();
     while work.take(&mut batch) {
@@ -172,7 +177,7 @@ fn write_all(mut wal: Wal, work: &BatchQueue<Records>, poster: &Poster<(Completi
     }
 }
 
-/// Does what [`write_all`] does, and waits in virtual time where that blocks.
+/// The simulated counterpart of [`write_all`], which waits in virtual time instead of blocking.
 async fn write_simulated(
     system: Rc<dyn System>,
     mut wal: Wal,

@@ -1,4 +1,5 @@
-//! Nodes of one group on one thread, over real sockets and logs on a simulated disk.
+//! Tests of the nodes of one group, which run on one thread and use real sockets, with their logs
+//! on a simulated disk.
 
 mod counter;
 mod events;
@@ -38,7 +39,8 @@ use tokio::task::{JoinHandle, LocalSet};
 
 const REPLICAS: u8 = 3;
 
-/// Long enough for an election on a busy machine; a test that needs longer has failed.
+/// The time after which a test counts as stuck. It is long enough for an election on a busy
+/// machine.
 const TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Runs a test on one thread, as a server runs its node.
@@ -60,7 +62,7 @@ fn on_one_thread(clock: Clock, test: impl Future<Output = ()>) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Clock {
     Real,
-    /// Whenever nothing else is to be done, the next timer fires.
+    /// A paused clock that jumps to the next timer whenever all tasks are idle.
     Skips,
 }
 
@@ -71,12 +73,12 @@ struct Group {
     election_timeout: Duration,
     tuning: Tuning,
     trim: Trim,
-    /// How many voters there are.
+    /// The number of voters.
     size: u8,
     segment_length: u64,
-    /// Where a replica that stops leaves word.
+    /// The directory in which a halted replica writes its crash dump.
     evidence: Option<PathBuf>,
-    /// What the next node to start knows about its cluster.
+    /// The cluster view to give to the next node that is started.
     cluster: Option<ringleader_node::Cluster>,
 }
 
@@ -129,7 +131,7 @@ impl Group {
         }
     }
 
-    /// Everything that has to do with time, as in production.
+    /// Returns timing settings with the same features enabled as in production.
     fn timing(&self) -> Timing {
         let election = u64::try_from(self.election_timeout.as_micros()).unwrap();
         let (span, drift) = (Tick(election * 2 / 3), Drift { parts: 1, of: 10 });
@@ -141,7 +143,7 @@ impl Group {
         }
     }
 
-    /// Starts a node from what its disk holds.
+    /// Starts a node from the contents of its disk.
     async fn start(&mut self, id: ReplicaId) -> Node {
         let (mut nodes, running) = self.start_several(id, 1).await;
         let (handle, reader) = nodes.remove(0);
@@ -149,7 +151,7 @@ impl Group {
         Node { handle, reader, running }
     }
 
-    /// A node that takes part in so many groups.
+    /// Starts a node that has a replica in each of `groups` groups.
     async fn start_several(
         &mut self,
         id: ReplicaId,
@@ -165,7 +167,8 @@ impl Group {
         };
         let (wal, recovered) = Wal::open_or_create(&self.disks[&id], options).unwrap();
         let peers = self.addresses.clone();
-        // A handshake tells two processes with one id apart by this.
+        // Include the port in the incarnation, because the handshake uses the incarnation to tell
+        // apart two processes with the same id.
         let port = self.cluster.as_ref().map_or(0, |_| listener.local_addr().unwrap().port());
         let incarnation = u64::from(id.0) + 100 + (u64::from(port) << 8);
         let (group, tuning) = (self.config(id), self.tuning);
@@ -191,7 +194,8 @@ impl Node {
         self.running.await.unwrap().unwrap();
     }
 
-    /// Writes until it is done; a write of unknown outcome may be in the list beside it.
+    /// Retries a write until it succeeds. Earlier attempts with an unknown outcome may have added
+    /// the value to the list too.
     async fn write(&self, value: u64) -> u64 {
         loop {
             if let Outcome::Done(answer) = self.handle.write(append(value)).await {
@@ -229,7 +233,8 @@ fn every_node_takes_writes_and_sees_all_of_them() {
             at = node.write(7).await;
         }
         assert!(at >= 2, "the third write is at {at}");
-        // Of what its leader is asked for a follower does not hear at once.
+        // Also write directly to the leader, because followers do not learn at once that such a
+        // write is committed.
         let leads = |node: &&Node| node.handle.status().role == Role::Leader;
         if let Some(leader) = nodes.iter().find(leads) {
             at = leader.write(7).await;
@@ -256,7 +261,7 @@ fn only_the_leader_reads_alone_with_all_that_was_answered() {
                 assert!(alone.len() <= 1, "two nodes lead");
                 match alone.first() {
                     Some(&found) => break found,
-                    // Nobody has a lease just now.
+                    // No node holds a lease at the moment.
                     None => tokio::task::yield_now().await,
                 }
             };
@@ -271,8 +276,8 @@ fn only_the_leader_reads_alone_with_all_that_was_answered() {
     });
 }
 
-/// Nothing promises it, but applications expect it; without the leader's word a follower would only
-/// learn at the next heartbeat what is committed.
+/// Read-your-writes for eventual reads is not guaranteed, but applications expect it. If the leader
+/// did not announce the commit, a follower would learn of it only at the next heartbeat.
 #[test]
 fn whoever_writes_through_a_node_mostly_finds_it_there_next() {
     on_one_thread(Clock::Real, async {
@@ -300,7 +305,7 @@ fn the_others_go_on_without_the_leader_and_it_catches_up() {
         for value in 1..200 {
             nodes[0].write(value).await;
         }
-        // It comes back with an empty state machine and the log it had.
+        // The former leader restarts with an empty state machine and its old log.
         let returned = group.start(ReplicaId(u8::try_from(leader).unwrap())).await;
         assert!(returned.length().await >= 200);
         let last = nodes[0].handle.status().last;
@@ -321,7 +326,7 @@ fn a_follower_catches_up_on_more_entries_than_a_segment_holds() {
         for _ in 0..50 {
             while !matches!(nodes[0].handle.write(large.clone()).await, Outcome::Done(_)) {}
         }
-        // A restart drops the short appends that wait for the third node.
+        // Restart the nodes, to drop the short appends that are queued for the third node.
         for node in nodes {
             node.stop().await;
         }
@@ -336,7 +341,7 @@ fn a_follower_catches_up_on_more_entries_than_a_segment_holds() {
 
 #[test]
 fn a_leader_that_hands_over_leaves_no_request_without_an_answer() {
-    // No election timer fires meanwhile: what follows is the transfer's doing.
+    // No election timer fires during the test, so any change of leader is caused by the transfer.
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(Duration::from_millis(500)).await;
         let nodes = cluster(&mut group).await;
@@ -357,7 +362,7 @@ fn a_leader_that_hands_over_leaves_no_request_without_an_answer() {
         }
         assert!(nodes[leader].length().await >= 50);
         assert_eq!(handle.status().term, Term(term.0 + 1));
-        // Nothing is handed over by who does not lead.
+        // A hand-over on a node that is not the leader does nothing.
         handle.hand_over().await;
         assert_eq!(handle.status().term, Term(term.0 + 1));
     });
@@ -374,7 +379,8 @@ fn a_leader_that_is_left_alone_takes_no_reads_after_its_lease() {
         for node in nodes {
             node.stop().await;
         }
-        // Until the lease ends it may answer; then nobody confirms it, and it steps down.
+        // The leader may answer until its lease expires. After that, no follower confirms it, and
+        // it steps down.
         let ended = loop {
             match leader.handle.read(Command::default()).await {
                 Outcome::Done(_) => {}
@@ -399,7 +405,7 @@ fn groups_of_the_same_nodes_share_a_log_and_nothing_else() {
                 nodes.push((replicas, tokio::task::spawn_local(running)));
             }
             for (number, before) in before.iter_mut().enumerate() {
-                // As many writes more as its number says, through each node.
+                // Write `number + 1` more values to this group through each node.
                 for (replicas, _) in &nodes {
                     for value in 0..=number as u64 {
                         while !matches!(
@@ -417,7 +423,8 @@ fn groups_of_the_same_nodes_share_a_log_and_nothing_else() {
                             break crate::cluster::number(&answer);
                         }
                     };
-                    // A write of unknown outcome may be there beside the one that was done.
+                    // An attempt with an unknown outcome may have been applied in addition to the
+                    // successful one.
                     assert!(length >= *before, "group {number}: {length} of {before}");
                     assert!(length < *before + 3, "group {number}: {length} of {before}");
                     *before = length;
@@ -433,7 +440,8 @@ fn groups_of_the_same_nodes_share_a_log_and_nothing_else() {
     });
 }
 
-/// A node with a store keeps the numbers from 64 for its control plane and its journals.
+/// The limit of 64 home groups applies only to a node with a store, which reserves the numbers from
+/// 64 for its control plane and its journals.
 #[test]
 fn a_node_with_fixed_states_runs_more_than_64_groups() {
     on_one_thread(Clock::Real, async {
@@ -486,8 +494,9 @@ fn the_shared_log_is_trimmed_although_one_group_hardly_writes() {
                 write(0).await;
             }
         }
-        // A write takes a block of 4 KiB, a segment has 16 of them: untrimmed the log has 188 or more.
-        // What came since the quiet group's last write may take fifty.
+        // Each write takes a 4 KiB block and a segment has 16 blocks, so the untrimmed log would
+        // have at least 188 segments. The writes since the quiet group's last write may take up
+        // fifty.
         while group.disks.values().any(|disk| segments(disk) > 100) {
             tokio::task::yield_now().await;
         }
@@ -560,7 +569,7 @@ fn strangers_on_the_peer_port_are_turned_away() {
         for opening in openings {
             let mut stream = TcpStream::connect(&group.addresses[&ReplicaId(0)]).await.unwrap();
             stream.write_all(&opening).await.unwrap();
-            // Closed, or reset because there was more to read.
+            // The node closes the connection, or resets it if there was unread data.
             let read = stream.read(&mut [0; 1]).await;
             assert!(matches!(read, Ok(0) | Err(_)), "{read:?}");
         }
@@ -574,7 +583,7 @@ fn encoded(frame: &Frame) -> Vec<u8> {
     bytes
 }
 
-/// Replica 1, played by the test: it leads, and answers what it likes.
+/// A mock of replica 1, which acts as the leader and sends whatever answers the test chooses.
 struct Puppet {
     speaks: TcpStream,
     hears: TcpStream,
@@ -582,7 +591,7 @@ struct Puppet {
 }
 
 impl Puppet {
-    /// Makes a node follow it, and accepts that node's link.
+    /// Makes a node follow the mock leader, and accepts that node's link.
     async fn lead(group: &Group, listener: &TcpListener, node: &Node) -> Self {
         let mut speaks = TcpStream::connect(&group.addresses[&ReplicaId(0)]).await.unwrap();
         let hello = Hello { from: ReplicaId(1), to: ReplicaId(0), incarnation: Incarnation(7) };
@@ -608,7 +617,7 @@ impl Puppet {
         }
     }
 
-    /// The next request that the node hands over.
+    /// Returns the next request that the node forwards.
     async fn forwarded(&mut self) -> Forward {
         loop {
             if let Frame::Forward(forward) = self.hear().await {
@@ -624,7 +633,7 @@ impl Puppet {
     }
 }
 
-/// Node 0 follows a puppet that plays replica 1 and leads.
+/// Starts node 0 as a follower of a mock leader that plays replica 1.
 async fn follower_of_a_puppet() -> (Node, Puppet, TcpListener) {
     follower_that_leaves_word(None).await
 }
@@ -783,7 +792,7 @@ fn a_node_whose_disk_stalls_says_so() {
         while node.handle.status().last.0 < last {
             tokio::task::yield_now().await;
         }
-        // From here on only the disk takes time.
+        // Pause the clock, so that from here on only the disk takes time.
         tokio::time::pause();
         assert_eq!(node.handle.write(append(8)).await, Outcome::Refused(RefusedBecause::Stalled));
     });

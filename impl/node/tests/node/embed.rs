@@ -1,4 +1,4 @@
-//! `embed` as an application uses it: real directories, sockets, threads and processes.
+//! Tests `embed` as an application uses it, with real directories, sockets, threads and processes.
 
 mod cluster;
 mod encoding;
@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// Long enough for a busy machine; a test that waits longer has failed.
+/// The time after which a test counts as stuck. It is long enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Appends each command, and answers with the length so far. Some commands and queries misbehave.
@@ -61,8 +61,8 @@ impl StateMachine for Tape {
     }
 }
 
-/// A free loopback address. Its port is below those of outgoing connections, so it stays free while its
-/// member restarts. Each process has a loopback address of its own.
+/// Returns a free loopback address. The port is below the range used for outgoing connections, so
+/// it stays free while its member restarts. Each test process uses a different loopback address.
 fn free_address() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let [_, a, b, c] = std::process::id().to_be_bytes();
@@ -111,7 +111,7 @@ impl Site {
         first_start(self.config(id))
     }
 
-    /// The settings of a member that joins, at a new address.
+    /// Returns the settings and the new address of a member that joins.
     fn joining(&self, id: u64) -> (Config, String) {
         let (address, path) = (free_address(), self.directory.path().join(id.to_string()));
         let config = Config::joining("tape", &self.addresses[..self.founders], id, &address, path);
@@ -132,7 +132,7 @@ fn first_start(config: Config) -> Member {
     start(config).unwrap()
 }
 
-/// The report of a member once it meets a condition.
+/// Waits until a member's report satisfies a condition, and returns the report.
 fn report_when(member: &Member, condition: impl FnMut(&Report) -> bool + Send + 'static) -> Report {
     let waited = member.wait_for(condition).wait_timeout(TIMEOUT);
     waited.unwrap_or_else(|| panic!("the test is stuck at {:?}", member.report())).unwrap()

@@ -1,5 +1,5 @@
-//! A node keeps the contract with a machine that is not the group: over real sockets, with the real
-//! log on a disk whose power the test controls.
+//! Tests that a node honors the `Machine` contract for a machine other than the replication group.
+//! The tests use real sockets, and the real log on a simulated disk whose power they control.
 
 #[path = "../../../sim/tests/sim/tickets.rs"]
 mod tickets;
@@ -16,7 +16,7 @@ use tickets::{Flaw, Source, Ticket, Tickets};
 
 const ISSUER: ReplicaId = ReplicaId(0);
 
-/// What outlives the processes of two nodes.
+/// The listeners and disks of two nodes, which outlive their processes.
 struct Pair {
     listeners: [TcpListener; 2],
     disks: [SimulatedDisk; 2],
@@ -35,7 +35,8 @@ impl Pair {
         Process::start(&(id, flaw), endpoint, wal, &recovered).unwrap()
     }
 
-    /// The issuer loses what it has not synced, and starts again.
+    /// Simulates a power loss, in which the issuer loses everything that it has not synced, and
+    /// restarts the issuer.
     fn restart(&self, issuer: Process<Tickets>) -> Process<Tickets> {
         drop(issuer);
         self.disks[0].lose_power(&mut |_| 0);
@@ -52,7 +53,7 @@ fn check(test: impl AsyncFnOnce(Pair)) {
     tokio::task::LocalSet::new().block_on(&runtime, limited).unwrap();
 }
 
-/// Is the host until the next answer.
+/// Acts as the process's host until the next answer arrives.
 async fn answer(process: &mut Process<Tickets>) -> Result<Ticket, ProcessError> {
     loop {
         match process.turn().await? {
@@ -100,7 +101,7 @@ fn a_peer_hears_only_what_is_durable_and_finds_the_next_process() {
             ticket = ticket(&mut client, 2, Source::Named) => panic!("not durable: {ticket:?}"),
             ended = answer(&mut issuer) => assert!(ended.is_err()),
         }
-        // Whatever it has put into its link leaves.
+        // Yield, so that any messages that the issuer has queued on its link are sent.
         tokio::task::yield_now().await;
         let mut issuer = pair.restart(issuer);
         let own = ticket(&mut issuer, 3, Source::Here).await.unwrap();

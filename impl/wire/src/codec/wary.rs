@@ -1,8 +1,9 @@
-//! Decoding that does not allocate for a length which the input merely claims.
+//! A bounded decoder, which does not allocate memory for a length that the input merely claims.
 //!
-//! `bincode` allocates an owned string before it looks whether the bytes are there, and serde reserves
-//! up to 1 MiB for each level of nested sequences. [`Wary`] stands between the two at every level: it
-//! asks for strings and bytes as slices of the input, and caps the size hints. All else is passed on.
+//! `bincode` allocates an owned string before it checks that the bytes are present, and serde
+//! reserves up to 1 MiB for each level of nested sequences. [`Wary`] sits between the two at every
+//! level of nesting. It requests strings and bytes as slices of the input, caps the size hints, and
+//! forwards everything else unchanged.
 
 use serde::de::{
     Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess,
@@ -10,10 +11,12 @@ use serde::de::{
 };
 use std::fmt;
 
-/// Elements for which room is made before they are read. Longer sequences grow as they are read.
+/// The maximum number of elements for which space is reserved before they are read. Longer
+/// sequences grow as they are read.
 const ELEMENTS_AHEAD_MAX: usize = 256;
 
-/// A value, or any of the parties that decode one.
+/// A wrapper that applies the bounds to a value, or to any of the serde deserializers, visitors and
+/// accessors that decode it.
 pub(super) struct Wary<T>(pub(super) T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Wary<T> {
@@ -32,7 +35,8 @@ impl<'de, T: DeserializeSeed<'de>> DeserializeSeed<'de> for Wary<T> {
     }
 }
 
-/// Methods for values with nothing inside: the visitor goes on as it is.
+/// Defines the methods for values that contain no other values. These pass the visitor on
+/// unwrapped.
 macro_rules! leaves {
     ($($method:ident)*) => {$(
         #[inline]
@@ -42,7 +46,7 @@ macro_rules! leaves {
     )*};
 }
 
-/// Methods for values that may hold others: the visitor is wrapped.
+/// Defines the methods for values that may contain other values. These wrap the visitor.
 macro_rules! containers {
     ($($method:ident($($name:ident: $type:ty),*))*) => {$(
         #[inline]
@@ -91,7 +95,7 @@ impl<'de, T: Deserializer<'de>> Deserializer<'de> for Wary<T> {
     }
 }
 
-/// Visits of what a container holds: the access to it is wrapped.
+/// Defines the visitor methods for a container's contents. These wrap the accessor.
 macro_rules! contents {
     ($($method:ident($access:ident))*) => {$(
         #[inline]

@@ -1,4 +1,5 @@
-//! The bytes on disk and on the network, pinned: a node must read what an older one wrote.
+//! Pins the bytes on disk and on the network, because a node must be able to read what an older
+//! node wrote.
 
 use bytes::BytesMut;
 use ringleader_core::group::{Durable, Entry, Log, Membership, Message, Payload, Write};
@@ -67,7 +68,7 @@ fn a_base_has_these_bytes_and_no_commands() {
     let log = log.map(&mut |_| Command::default());
     let base = Durable { term: Term(3), vote: None, log };
     assert_eq!(record::decode_any(&bytes).unwrap(), Logged::Base(base));
-    // A write is one whichever way it is read.
+    // `decode_any` also recognizes an ordinary write.
     let write = Write::Ballot { term: Term(8), vote: None };
     assert_eq!(record::decode_any(&record::encode(&write)).unwrap(), Logged::Write(write));
 }
@@ -113,7 +114,7 @@ fn frames_have_these_bytes() {
         "524c 01 04 16000000 c675f1ea 09000000000000000600000000000000 \
          010000000100",
     );
-    // A node of the first version would not know of what follows, and says so by this one's version.
+    // The following frames have a higher version, which a node of version 1 rejects.
     check(Frame::Group(GroupNumber(3)), "524c 02 05 04000000 89ef0c47 03000000");
     check(
         Frame::Machine(machine::encode_message(&7_u8).unwrap()),

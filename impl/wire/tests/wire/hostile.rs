@@ -1,4 +1,5 @@
-//! Bytes of strangers: no panic, no allocation beyond the limits, no wait for what cannot come.
+//! Tests the decoders with untrusted bytes. They must not panic, allocate beyond their limits, or
+//! wait for bytes that cannot complete a valid frame.
 
 use bytes::BytesMut;
 use proptest::prelude::*;
@@ -14,10 +15,11 @@ fn vote() -> Vec<u8> {
     bytes
 }
 
-/// Every type of frame: those between nodes, a request, an answer.
+/// The frame types that are tested: those between nodes, and a client's request and answer.
 const KINDS: [u8; 9] = [1, 2, 3, 4, 5, 6, 7, 16, 17];
 
-/// Decodes, and demands that at no moment more than 1 MiB and 16 times the input is allocated.
+/// Runs a decoder, and asserts that its peak allocation is at most 1 MiB plus 16 times the length
+/// of the input.
 fn bounded<T>(bytes: &[u8], decode: impl FnOnce(&mut BytesMut) -> T) -> T {
     let mut decoded = None;
     let used = allocation_counter::measure(|| decoded = Some(decode(&mut BytesMut::from(bytes))));
@@ -26,14 +28,15 @@ fn bounded<T>(bytes: &[u8], decode: impl FnOnce(&mut BytesMut) -> T) -> T {
     decoded.expect("it was called")
 }
 
-/// Offers the bytes to every receiver, and returns what a node makes of them.
+/// Passes the bytes to every decoder, and returns the result of the decoder for frames between
+/// nodes.
 fn take(bytes: &[u8]) -> Result<Option<Frame>, FrameError> {
     let _ = bounded(bytes, exchange::take_request);
     let _ = bounded(bytes, exchange::take_answer);
     bounded(bytes, frame::take)
 }
 
-/// Any payload under a good checksum.
+/// Wraps an arbitrary payload in a frame with a valid checksum.
 fn framed(kind: u8, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("payloads are short");
     let header = [[b'R', b'L', 1, kind], length.to_le_bytes()].concat();
@@ -88,7 +91,8 @@ fn false_lengths_of_nested_sequences_and_strings_stay_within_the_bound() {
 fn many_of_the_shortest_entries_stay_within_the_bound() {
     for payload in [Payload::NoOp, Payload::Command(Command::default())] {
         let (term, prev, commit) = (Term(1), LogEnd::default(), LogIndex(0));
-        // One more than a power of two: the vector has just doubled.
+        // Use one more than a power of two, which is the worst case because the vector has just
+        // doubled.
         let entries = vec![Entry { term, payload }; (1 << 17) + 1];
         let append = Frame::Message(Message::Append { term, prev, entries, commit });
         let mut bytes = Vec::new();
@@ -131,7 +135,8 @@ fn every_flipped_bit_is_noticed() {
     for bit in 0..bytes.len() * 8 {
         let mut changed = bytes.clone();
         changed[bit / 8] ^= 1 << (bit % 8);
-        // A longer length makes the receiver wait: for at most one frame of the greatest length.
+        // A flipped bit that increases the length causes no error yet. The receiver then waits for
+        // at most one frame of the maximum length.
         assert!(!matches!(take(&changed), Ok(Some(_))), "bit {bit}");
     }
 }

@@ -1,4 +1,5 @@
-//! The state machine of the tests of hosts: a counter in a view of the shared store, which can fork.
+//! The state machine for the host tests: a counter in a view of the shared store, which can also
+//! fork a new group.
 
 use crate::cluster::list::append;
 use ringleader_core::host::{Birth, GroupId};
@@ -13,7 +14,7 @@ use std::rc::Rc;
 
 const KEY: &[u8] = b"count";
 
-/// Names the group, if any, that applies nothing, as if its reads from the disk never ended.
+/// The group, if any, that is stuck and applies nothing, as if its disk reads never completed.
 pub(crate) type Stuck = Rc<Cell<Option<GroupId>>>;
 
 pub(crate) struct Counter {
@@ -23,12 +24,12 @@ pub(crate) struct Counter {
     pub(crate) fork: Option<Fork>,
 }
 
-/// Adds one, and answers with the new count.
+/// Returns the command that adds one and answers with the new count.
 pub(crate) fn add() -> Command {
     Command::default()
 }
 
-/// Creates an empty group.
+/// Returns the command that creates an empty group.
 pub(crate) fn fork(birth: &Birth) -> Command {
     codec::encode(birth, 1 << 16).unwrap().into()
 }

@@ -9,7 +9,8 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 thread_local! {
-    /// All nodes of a test run on the test's thread.
+    /// The recorded events. A thread-local is enough, because all nodes of a test run on the test's
+    /// thread.
     static LINES: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 

@@ -1,4 +1,5 @@
-//! Nodes that know their cluster, beside nodes of feature level 1, which know no handshake.
+//! Tests of nodes that know their cluster, mixed with nodes of feature level 1, which do not
+//! support the handshake.
 
 use crate::cluster::events::{self, logged, refused};
 use crate::cluster::list::{List, append};
@@ -50,7 +51,8 @@ fn an_old_node_takes_part_until_the_level_is_raised() {
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(TIMEOUT).await;
         let (first, second) = (at(FeatureLevel::FIRST), at(FeatureLevel::FIRST));
-        // Two of three run, so nothing commits without both. Each leads, and each forwards.
+        // Only two of the three nodes run, so nothing commits without both. Each node takes a turn
+        // at leading and at forwarding.
         let (new, old) =
             (start(&mut group, 0, Some(&first)).await, start(&mut group, 2, None).await);
         for (leader, follower) in [(&new, &old), (&old, &new)] {
@@ -171,7 +173,8 @@ fn a_copy_with_the_same_cluster_id_is_refused() {
             start(&mut original, 1, Some(&Cluster::new(raised(), None))).await,
             start(&mut original, 2, Some(&listed)).await,
         ];
-        // A handshake that the original's node 2 accepted would be reported here.
+        // If the original's node 2 accepted a handshake from the copy's node 1, it would show up in
+        // `stray`.
         let (stray, neighbour) = (Cluster::new(raised(), None), Cluster::new(raised(), None));
         let _copies =
             [start(&mut copy, 1, Some(&stray)).await, start(&mut copy, 0, Some(&neighbour)).await];

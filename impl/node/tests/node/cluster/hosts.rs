@@ -1,4 +1,5 @@
-//! Nodes on a shared store: groups and nodes that come and go, clients, calls and journals.
+//! Tests of nodes with a shared store: adding and removing groups and nodes, clients, calls and
+//! journals.
 
 use crate::cluster::counter::{Counter, Stuck, add, fork};
 use crate::cluster::list::number;
@@ -39,7 +40,7 @@ fn cluster_with_id(byte: u8) -> Cluster {
     Cluster::new(Identity::new(Some(id), FeatureLevel::THIRD), Some(SECRET))
 }
 
-/// A node's store has the node's id, plus one.
+/// Returns the member for a slot and a node. The id of a node's store is the node's id plus one.
 fn member(slot: u8, node: u64) -> Member {
     Member::new(ReplicaId(slot), NodeId(node), node + 1, u64::from(slot) + 1)
 }
@@ -71,7 +72,7 @@ struct Hosts {
     nodes: BTreeMap<u64, Node<Counter>>,
     running: BTreeMap<u64, JoinHandle<Result<(), NodeError>>>,
     stuck: Stuck,
-    /// The faults of each node's store, for the nodes that are to have any.
+    /// The fault settings of the store's disk, for the nodes that have any.
     store_faults: BTreeMap<u64, DiskFaults>,
 }
 
@@ -134,7 +135,7 @@ impl Hosts {
         self.running.remove(&id).unwrap().await.unwrap().unwrap();
     }
 
-    /// Starts a node that knows the founders, and that none of them knows.
+    /// Starts a node that knows the founders' addresses, but that the founders do not know.
     async fn join(&mut self, id: u64, cluster: Cluster) -> Node<Counter> {
         let node = self.start(id, cluster).await;
         for (&founder, address) in &self.group.addresses {
@@ -210,7 +211,7 @@ fn a_group_is_created_moved_to_a_joined_node_and_removed_at_run_time() {
         let later = done(|| first.write(CHILD, &[NodeId(JOINED)], add())).await;
         assert!(later > count);
 
-        // Replicas, tombstones and addresses outlive their processes.
+        // Replicas, tombstones and addresses survive a restart.
         drop((first, joined));
         for id in [0, JOINED] {
             hosts.stop(id).await;
@@ -337,7 +338,7 @@ fn an_unknown_node_is_answered_only_with_the_cluster_id() {
         let foreign = hosts.join(JOINED + 1, cluster_with_id(2)).await;
         let joined = hosts.join(JOINED, cluster_with_id(1)).await;
 
-        // The call leaves before the server has a connection for its answer.
+        // The call is sent before the server has a connection on which to answer it.
         let hello = Bytes::from_static(b"hello");
         while !joined.send(server.id(), 3, hello.clone()) {
             tokio::task::yield_now().await;
@@ -361,7 +362,7 @@ fn a_journal_holds_the_log_until_its_records_are_released() {
         let mut hosts = Hosts::of_three().await;
         let append_many = async |node: &Node<Counter>| {
             let other = node.journal(65);
-            // Each commit takes a block, and a segment has 16.
+            // Each commit takes one block, and a segment has 16 blocks.
             for _ in 0..100 {
                 other.append(vec![0]).await.unwrap();
                 other.release(Lsn(u64::MAX));

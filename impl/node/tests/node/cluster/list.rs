@@ -1,5 +1,5 @@
-//! The state machine of the tests: a list of numbers, in memory only. Appending returns the
-//! position; reading returns the length.
+//! The state machine for the tests: an in-memory list of numbers. Appending returns the position,
+//! and reading returns the length.
 
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
@@ -8,7 +8,7 @@ use ringleader_wire::Command;
 
 #[derive(Default)]
 pub(crate) struct List {
-    /// The last command, and that at the last checkpoint.
+    /// The index of the last applied command. `stored` is its value at the last checkpoint.
     applied: LogIndex,
     stored: LogIndex,
     values: Vec<u64>,
@@ -18,7 +18,7 @@ pub(crate) fn append(value: u64) -> Command {
     Command::from(value.to_le_bytes().to_vec())
 }
 
-/// The number in an answer.
+/// Decodes the number in an answer.
 pub(crate) fn number(answer: &Command) -> u64 {
     u64::from_le_bytes(answer.as_bytes().try_into().unwrap())
 }
@@ -35,7 +35,7 @@ impl StateMachine for List {
     }
 }
 
-/// Nobody lags so far behind that it needs a state.
+/// An uninhabited snapshot type. No replica in these tests lags far enough to need a snapshot.
 pub(crate) enum NoState {}
 
 impl StateSnapshot for NoState {
@@ -55,7 +55,8 @@ impl ReplicatedState for List {
         self.applied
     }
 
-    /// It only says so: whoever has logs trimmed must not start a node again.
+    /// Only pretends to store a checkpoint. A test that lets logs be trimmed must therefore not
+    /// restart a node.
     fn begin_checkpoint(&mut self) -> Result<(), StateError> {
         self.stored = self.applied;
         Ok(())

@@ -1,8 +1,8 @@
-//! A node of an older wire version among newer ones.
+//! Tests a node of an older wire version among newer nodes.
 //!
-//! The older node is this program behind relays that fail the test on any frame, to it or from it,
-//! that its version did not have. That those frames still have their old bytes is the subject of
-//! `impl/wire/tests/wire/golden.rs`.
+//! The older node is really this program, placed behind relays that fail the test on any frame, in
+//! either direction, that the older version did not have. `impl/wire/tests/wire/golden.rs` checks
+//! that the older frames still have the same bytes.
 
 use crate::cluster::list::append;
 use crate::cluster::{Clock, Group, on_one_thread};
@@ -16,7 +16,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_local};
 
-/// A version, the last type of frame that it had, and a number of groups that it could run.
+/// Each older version, with the highest frame type that it had and a number of groups that it could
+/// run.
 const OLDER: [(u8, u8, usize); 3] = [(1, 4, 1), (2, 5, 2), (3, 6, 2)];
 
 async fn relay(from: TcpListener, to: String, version: u8, kind_max: u8) -> io::Result<()> {
@@ -34,7 +35,8 @@ async fn relay(from: TcpListener, to: String, version: u8, kind_max: u8) -> io::
     }
 }
 
-/// Two nodes of three run, so nothing commits without both. Each leads, and each forwards.
+/// Makes each of two nodes take a turn at leading and at forwarding. The third node does not run,
+/// so nothing commits without both.
 async fn work_together(mut group: Group, groups: usize) {
     let mut nodes = Vec::new();
     for id in [0, 1].map(ReplicaId) {

@@ -64,7 +64,7 @@ fn lagging_and_new_members_catch_up_by_snapshot_and_replace_the_founders() {
     assert_eq!(three.members().wait().unwrap()[&3], site.address(3));
     catches_up(&three, &zero);
 
-    // Member 2 has missed all of it, and does not know where member 3 is.
+    // Member 2 has missed all of these changes, and does not know member 3's address.
     let two = site.restart(2);
     catches_up(&two, &three);
     assert!(two.status().wait().unwrap().trimmed > 0);
@@ -130,13 +130,14 @@ fn invalid_membership_changes_are_refused_and_an_add_can_be_cancelled() {
 fn without_a_majority_calls_fail_and_say_whether_they_may_apply() {
     let site = Site::new(2);
     let config = |id| site.config(id).timeout(Duration::ZERO);
-    // Only member 0 campaigns, and it goes on leading for a while after it is alone.
+    // Only member 0 campaigns, and it remains the leader for a while after member 1 stops.
     let zero = first_start(config(0).election_timeout(Duration::from_secs(2)));
     let no_leader = Error::Unavailable("no leader was reached in time".to_owned());
     assert_eq!(zero.apply("a").wait(), Err(no_leader));
     assert_eq!(zero.query_stale("").wait().unwrap(), b"0");
     let one = first_start(config(1).election_timeout(Duration::from_mins(1)));
-    // Commands wait until the cluster has its id, and this one shows that it has.
+    // Commands wait until the cluster has its final id, so a successful command shows that the id
+    // is settled.
     until(|| zero.apply("").wait().is_ok());
     drop(one);
     assert_eq!(zero.apply("bc").wait(), Err(Error::Unknown));

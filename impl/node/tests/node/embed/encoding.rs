@@ -33,7 +33,7 @@ enum Command {
     Plant(Tree),
     Wrapped(Box<Command>),
     Set(Option<Limit>),
-    /// Tells `Some` from `None` by the presence of its field.
+    /// Distinguishes `Some` from `None` by whether the field is present.
     Patch {
         #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
         limit: Option<Limit>,
@@ -101,7 +101,7 @@ fn a_deep_state_is_restored_or_stays_in_the_log() {
 
 #[test]
 fn a_snapshot_that_was_written_without_the_limit_is_restored_on_a_small_stack() {
-    // A map of one field, whose value is 1,999 arrays of one element around an empty one.
+    // A map with one field, whose value is an empty array nested in 1,999 single-element arrays.
     let snapshot = [&b"\x81\xa4tree"[..], &[0x91; 1999], &[0x90]].concat();
     let restore = move || {
         let mut garden = Encoded(Garden::default());
@@ -121,7 +121,8 @@ fn a_some_never_arrives_as_none() {
     assert_refused(member.query(&Some(())), words);
     assert_eq!(member.query(&None).wait(), Ok(None));
 
-    // This command arrives whole. Its answer, the reply and the state would not.
+    // This command is encoded without loss, but its answer, the reply to a query, and the state
+    // cannot be.
     let patch = Command::Patch { limit: Some(Limit(None)) };
     assert_eq!(member.apply(&patch).wait(), Err(Error::AnswerLost));
     assert_refused(member.query(&None), words);

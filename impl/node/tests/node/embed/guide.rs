@@ -1,4 +1,5 @@
-//! The embedding guide shows only code that tests run, and the example stays short.
+//! Checks that the embedding guide shows only code that tests run, and that the example stays
+//! short.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Directories that do not belong to a cluster as it is now, and new clusters from backups.
+//! Tests of outdated or foreign data directories, and of new clusters founded from backups.
 
 use crate::embed::on_disk::redb_store::Store;
 use crate::embed::{Site, first_start, report_when, start, until};

@@ -7,9 +7,11 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-/// If it is set, this test binary is a member: its id, its address, its directory and the founders.
+/// The environment variable that makes this test binary run as a member. It holds the member's id,
+/// address and directory, and the founders.
 const MEMBER: &str = "LARGE_STATE_MEMBER";
-/// The size of the state. The nightly checks set it to 2,048.
+/// The environment variable for the size of the state, in megabytes. The nightly checks set it to
+/// 2,048.
 const MEGABYTES: &str = "LARGE_STATE_MEGABYTES";
 
 const VALUES_PER_MEGABYTE: usize = 64;
@@ -19,7 +21,8 @@ fn pair(key: usize) -> (String, String) {
     (format!("{key:08}"), format!("{key:08}").repeat(2000))
 }
 
-/// Carries out orders, and answers each with its term and its peak memory in KiB.
+/// Runs as a member that carries out the test's orders, and answers each with its term and its peak
+/// memory in KiB.
 fn be_member(arguments: &[&str]) {
     let [id, address, directory, founders @ ..] = arguments else { panic!("{arguments:?}") };
     let config = match id.parse::<u8>() {
@@ -48,7 +51,7 @@ fn be_member(arguments: &[&str]) {
             }
             "lead" => member.transfer_leadership(0).wait().unwrap(),
             "add" => {
-                // The cluster serves writes all the while.
+                // The cluster keeps serving writes while the member is being added.
                 let mut adding = member.add_voter(NEW, argument);
                 while adding
                     .wait_timeout(std::time::Duration::from_millis(10))
@@ -78,7 +81,7 @@ fn be_member(arguments: &[&str]) {
 struct Process(Child, Lines<BufReader<ChildStdout>>);
 
 impl Process {
-    /// Returns the member's term and peak memory afterwards.
+    /// Sends an order, and returns the member's term and peak memory after it has been carried out.
     fn order(&mut self, order: &str) -> (u64, u64) {
         writeln!(self.0.stdin.as_ref().unwrap(), "{order}").unwrap();
         let answer =
@@ -139,6 +142,7 @@ fn a_large_state_reaches_a_new_member_in_bounded_memory() {
         sender.1, receiver.1
     );
     assert!(sender.1.max(receiver.1) < 256 << 10);
-    // Beside other tests, a busy machine may cause an election by itself.
+    // Check for elections only if the size was set explicitly. When other tests run in parallel,
+    // the busy machine alone may cause an election.
     assert!(megabytes.is_none() || (sender.0, receiver.0) == (term, term), "there was an election");
 }

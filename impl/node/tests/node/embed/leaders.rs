@@ -62,7 +62,8 @@ fn a_leader_is_reported_only_once_it_has_applied_its_log() {
     let site = Site::new(1);
     let member = site.first_start(0);
     member.apply("slow").wait().unwrap();
-    // A `snapshot` that panics stops nothing, and leaves the whole log for the next start.
+    // A panic in `snapshot` does not stop the member, and leaves the whole log to be replayed at
+    // the next start.
     let failure = member.take_snapshot().wait().unwrap_err().to_string();
     assert!(failure.contains("`snapshot` panicked"), "{failure}");
     member.apply("slow").wait().unwrap();

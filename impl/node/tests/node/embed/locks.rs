@@ -1,4 +1,4 @@
-//! The guide's fencing tokens, and its job that only the leader runs.
+//! Tests two recipes from the guide: fencing tokens, and a job that only the leader runs.
 
 use crate::embed::{Site, TIMEOUT};
 use ringleader_node::embed::{BoxError, Error, Member, Report, StateMachine};

@@ -30,7 +30,7 @@ fn a_learner_follows_every_leader_until_it_is_promoted() {
     assert_eq!(learner.query_local("thread").wait().unwrap(), b"member-1000");
     assert_eq!(one.members().wait().unwrap().len(), 3);
 
-    // It neither helps one voter to a majority, nor needs a majority for a stale read.
+    // A learner does not count toward a majority, and does not need a majority for a stale read.
     drop((zero, one, learner));
     let learner = start(config).unwrap();
     report_when(&two, |it| !it.is_leader());
@@ -65,7 +65,8 @@ fn a_dead_learner_holds_back_neither_the_log_nor_other_changes() {
     });
     assert_eq!(zero.report().term, 1);
 
-    // An id below 64 begins in the slot of that number, which the learner has taken.
+    // A member whose id is below 64 starts in the slot with the same number, but the learner has
+    // already taken that slot.
     let one = site.first_start(1);
     zero.add_member(1, site.address(1)).wait().unwrap();
     let learner = start(config).unwrap();
@@ -147,7 +148,7 @@ fn a_pending_change_is_shown_and_can_be_cancelled() {
         zero.cancel_change(id).wait().unwrap();
         assert_refused(call, "was cancelled");
     };
-    // Without member 1, the voters that are left would have no majority.
+    // Without member 1, the remaining voters would have no majority, so these changes stay pending.
     cancel(1, PendingChange::Removal, zero.remove(1));
     cancel(1, PendingChange::Demotion, zero.demote(1));
     cancel(64, PendingChange::Promotion, zero.add_voter(64, site.address(3)));
@@ -182,7 +183,7 @@ fn a_voter_that_has_announced_its_address_can_be_added_again_with_that_address()
     assert_refused(zero.add_voter(70, site.address(2)), "has or had this id");
 }
 
-/// Replaces the oldest of three voters, again and again, while clients append numbers and read them.
+/// Repeatedly replaces the oldest of three voters, while clients append numbers and read them.
 fn replace_members(ids: impl IntoIterator<Item = u64>) {
     let site = Site::new(3);
     let running = RwLock::new(
@@ -229,7 +230,7 @@ fn replace_members(ids: impl IntoIterator<Item = u64>) {
                 any(round).add_voter(id, address).wait().unwrap();
                 running.write().unwrap().push_back((id, new));
                 let (old, member) = running.write().unwrap().pop_front().unwrap();
-                // Every other member stops before its removal.
+                // In every second round, the member stops before it is removed.
                 if round % 2 == 0 {
                     member.stop().wait().unwrap();
                 }

@@ -1,4 +1,5 @@
-//! The example with its state in redb: real members, and the simulator's faults.
+//! Tests the example that keeps its state in redb, both with real members and under the simulator's
+//! faults.
 
 #[path = "../../../examples/redb_store.rs"]
 #[expect(dead_code, reason = "the tests use only its state machine")]
@@ -36,7 +37,7 @@ fn members_restart_from_their_own_state_and_a_new_one_gets_a_snapshot() {
     }
     let index = zero.take_snapshot().wait().unwrap();
     report_when(&zero, move |it| it.trimmed >= index);
-    // The snapshot's records will hold this command, and its sessions will not.
+    // The snapshot's records will include this command, but its session table will not.
     zero.apply("last=1").wait().unwrap();
 
     let ((config, address), path) = (site.joining(500), site.directory.path().join("500"));
@@ -133,7 +134,7 @@ fn a_member_neither_votes_before_its_restore_nor_keeps_the_lead_in_a_slow_sync()
     one.transfer_leadership(1).wait().unwrap();
     assert_eq!(one.apply("a=3").wait().unwrap(), b"2");
 
-    // A member with its state in memory does not connect.
+    // A member with an in-memory state cannot connect to this cluster.
     let stranger = first_start(site.joining(64).0);
     report_when(&stranger, |it| {
         it.connection_error.as_ref().is_some_and(|it| it.contains("cluster"))
@@ -159,7 +160,7 @@ enum Flaw {
     NeverSyncs,
     ForgetsItsIndex,
     SnapshotLacksARecord,
-    /// Its first snapshot fails at once, and its second after a record.
+    /// The first snapshot fails at once, and the second fails after one record.
     SnapshotFailsTwice,
 }
 
@@ -233,7 +234,7 @@ fn a_snapshot_that_fails_ends_only_its_transfer() {
     assert!(zero.report().snapshot_error.unwrap().contains("it has expired"));
 }
 
-/// A copy of the files of a running member is what a kill leaves.
+/// Simulates a kill by copying the files of a running member.
 #[test]
 fn a_member_that_is_killed_before_its_first_snapshot_starts_again() {
     let site = Site::new(1);
@@ -245,7 +246,8 @@ fn a_member_that_is_killed_before_its_first_snapshot_starts_again() {
         std::fs::copy(entry.path(), site.path(9).join(entry.file_name())).unwrap();
     }
     drop(member);
-    // The database has kept the command, as one does that hands each commit to the kernel.
+    // Reuse the original database, which has kept the command, like any database that passes each
+    // commit to the kernel.
     let config = Config::new("tape", [site.address(0)], 0, site.path(9));
     assert_eq!(open(config, &site.path(0)).unwrap().apply("a=2").wait().unwrap(), b"1");
 }

@@ -1,4 +1,5 @@
-//! The order of commands, and what floods, slow machines and long answers do to a cluster.
+//! Tests the order of commands, and the effect of floods, slow state machines and long answers on a
+//! cluster.
 
 use crate::embed::{Site, report_when};
 use ringleader_node::embed::{BoxError, Config, Error, Member, Report, StateMachine};
@@ -6,8 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// Keeps the first word of each command. The second is the milliseconds that a command or a query takes, and the third
-/// the length of its answer.
+/// A state machine that records the first 64-bit word of each command. The second word is the
+/// number of milliseconds that a command or a query takes, and the third is the length of its
+/// answer.
 #[derive(Default)]
 struct Log(Vec<u64>);
 
@@ -42,7 +44,8 @@ impl StateMachine for Log {
     }
 }
 
-/// Member 0 leads. The election timeout leaves room for a busy machine.
+/// Starts a cluster in which member 0 is the leader. The election timeout is long enough for a busy
+/// machine.
 fn cluster<const N: usize>(site: &Site, settings: impl Fn(Config) -> Config) -> [Member; N] {
     let members: [Member; N] = std::array::from_fn(|id| {
         let config = site.config(id.try_into().unwrap()).election_timeout(Duration::from_secs(1));
@@ -58,7 +61,7 @@ fn applied(member: &Member) -> Vec<u64> {
     member.read(|log: &Log| log.0.clone()).wait().unwrap()
 }
 
-/// Keeps a member's machine busy with a read until the result is dropped.
+/// Keeps a member's state machine busy with a read until the returned sender is dropped.
 fn occupy(member: &Member) -> mpsc::Sender<()> {
     let ((entered, has_entered), (release, released)) = (mpsc::channel(), mpsc::channel::<()>());
     let read = member.read_stale(move |_: &Log| {
@@ -126,7 +129,8 @@ fn each_kind_of_call_has_its_own_budget_and_abandoned_calls_are_dropped() {
 fn answers_that_fit_in_no_response_reach_a_follower() {
     let site = Site::new(3);
     let [_zero, one, _two] = cluster(&site, |it| it);
-    // Short answers open the window, so that the long ones come in few batches.
+    // Grow the window with short answers first, so that the long answers come in only a few
+    // batches.
     let calls: Vec<_> = (0..500).map(|it| one.apply(request(it, 0, 0))).collect();
     assert!(calls.into_iter().all(|it| it.wait().is_ok()));
     let commands: Vec<_> = (0..40).map(|it| one.apply(request(it, 0, 1 << 20))).collect();
@@ -192,7 +196,7 @@ fn costly_commands_after_cheap_ones_slow_every_member_down_and_fail_nothing() {
     let cheap: Vec<_> = (0..30_000).map(|it| waiting.apply(request(it, 0, 0))).collect();
     assert!(cheap.into_iter().all(|it| it.wait().is_ok()));
 
-    // These take over 12 s, which is more than a timeout and a last attempt.
+    // These commands take over 12 s, which is longer than the timeout plus a last attempt.
     let costly: Vec<_> = (0..1200).map(|it| waiting.apply(request(it, 10, 0))).collect();
     std::thread::sleep(Duration::from_millis(500));
     let cheap = || request(7, 0, 1);

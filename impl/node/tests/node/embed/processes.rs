@@ -9,7 +9,8 @@ use counter::Counter;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-/// If it is set, this test binary is a counter with these arguments, one on each line.
+/// The environment variable that makes this test binary run as the counter example. It holds the
+/// arguments, one per line.
 const ARGUMENTS: &str = "COUNTER_ARGUMENTS";
 
 struct Process {
@@ -80,7 +81,7 @@ fn the_count_is_right_after_the_leader_is_killed() {
         (0..INCREMENTS).for_each(|_| processes.iter_mut().for_each(|it| it.send("1")));
         for _ in 0..INCREMENTS {
             counts.extend(processes.iter_mut().map(Process::answer));
-            // Both followers have increments in flight.
+            // Kill the leader while both followers have increments in flight.
             drop(victim.take());
         }
         processes.insert(leader.into(), Process::start(&site, leader));

@@ -96,7 +96,8 @@ fn a_member_that_has_missed_its_removal_cannot_recover_beside_the_cluster() {
     missed.query_local("").wait().unwrap();
     drop(missed);
     zero.remove(2).wait().unwrap();
-    // The cluster forgets the member's address, and then refuses its connections.
+    // Wait until the cluster has forgotten the member's address, after which it refuses the
+    // member's connections.
     std::thread::sleep(std::time::Duration::from_millis(1200));
     assert_refused(site.restart(2).recover_alone(), "still runs");
     drop(one);

@@ -1,4 +1,4 @@
-//! What keeps a member from starting, or from talking to another.
+//! Tests of the conditions that keep a member from starting, or from connecting to another member.
 
 use crate::embed::{Site, first_start, start, until};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};

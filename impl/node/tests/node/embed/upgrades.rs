@@ -38,7 +38,7 @@ impl StateMachine for OldQueue {
     }
 }
 
-/// The second release has another field, and further commands.
+/// The second release of the queue, which has another field and more commands.
 #[derive(Default, Serialize, Deserialize)]
 struct Queue {
     #[serde(default)]
@@ -53,7 +53,7 @@ struct Queue {
 enum Command {
     Purge,
     Push(String),
-    /// Its author has forgotten to require the new version.
+    /// A new command whose author has forgotten to require the new version.
     Careless,
     #[serde(skip_deserializing)]
     Poison,
@@ -154,7 +154,8 @@ fn a_member_that_has_connected_before_the_founding_never_uses_the_first_format()
     assert!(calls.into_iter().all(|it| it.wait().is_ok()));
     assert_eq!(zero.query(&()).wait().unwrap(), jobs);
 
-    // The first format has no versions.
+    // `Purge` requires a version, which the first format cannot express, so its success shows that
+    // the joiner does not use that format.
     report_when(&zero, |it| it.cluster_version == 2);
     assert_eq!(joiner.apply(&Command::Purge).wait(), Ok(0));
     zero.add_learner(70, address).wait().unwrap();
@@ -171,7 +172,8 @@ fn a_member_whose_state_differs_from_the_majority_stops() {
     let (zero, faulty) = (start(0), start(2));
     report_when(&zero, |it| it.members.get(&2).is_some_and(|it| it.agrees == Some(true)));
     zero.apply(&push("a")).wait().unwrap();
-    // One against one is no verdict.
+    // With one member against one, neither digest has a majority, so the faulty member keeps
+    // running.
     report_when(&faulty, |it| it.members[&0].agrees == Some(false));
     assert_eq!(faulty.stopped().wait_timeout(Duration::from_millis(200)), None);
     let one = start(1);
@@ -179,7 +181,8 @@ fn a_member_whose_state_differs_from_the_majority_stops() {
     assert!(failure.contains("differs from that of the members [0, 1]"), "{failure}");
     assert_eq!(one.query(&()).wait().unwrap(), ["a"]);
 
-    // Its state is in its snapshot now, and no majority is left that could find it out again.
+    // The wrong state is now in the member's snapshot, and no majority is left that could detect it
+    // again.
     drop((zero, one));
     let restart = || Member::start(site.config(2), Queue::default());
     for _ in 0..2 {
@@ -204,7 +207,8 @@ async fn a_member_starts_and_is_dropped_without_blocking() {
     assert_refused((*member).read(|_: &Tape| ()), "is no `");
     assert_refused(member.read(|_| panic!("as requested")), "`read` panicked");
 
-    // The member cannot end before this read does, which ends only after the handle is dropped.
+    // The member cannot stop until this read ends, and the read ends only after the handle has been
+    // dropped.
     let ((entered, has_entered), (release, released)) =
         (std::sync::mpsc::channel(), std::sync::mpsc::channel::<()>());
     let _read = member.read(move |_| entered.send(()).map(|()| released.recv()));
@@ -215,7 +219,7 @@ async fn a_member_starts_and_is_dropped_without_blocking() {
     stopped.await.unwrap();
 }
 
-/// A sum that only claims to be on disk. It counts its transactions.
+/// A sum that implements `DiskStateMachine` but is kept in memory. It counts its transactions.
 #[derive(Default)]
 struct Sum {
     applied: u64,
@@ -299,7 +303,7 @@ fn the_directories_of_each_release_open_whole_and_move_on_to_batches() {
                 embed::Member::start(config, Tape::default()).unwrap()
             }
         };
-        // While a member is down, it may still run the earlier release.
+        // While a member is down, the others must assume that it still runs the earlier release.
         let members = [0, 1].map(start);
         members[1].apply("new=1").wait().unwrap();
         let early = members[1].apply_requiring(1, "never=1").wait().unwrap_err().to_string();
