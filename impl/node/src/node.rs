@@ -1,4 +1,5 @@
-//! [`Node`]: a server's handle to a running node, which gives access to any group, any peer and the local store.
+//! Defines [`Node`], a server's handle to a running node, which gives access to any group, any peer
+//! and the local store.
 
 use crate::client::{Handle, Hosted, Reader, Route};
 use crate::clock::Clock;

@@ -1,4 +1,5 @@
-//! [`Service`]: the state that the tasks on a member's thread share. The modules `commands`, `reads`, `changes`, `upkeep`, `agreement` and `backup` add methods to it.
+//! Defines [`Service`], the state that the tasks on a member's thread share. The modules
+//! `commands`, `reads`, `changes`, `upkeep`, `agreement` and `backup` add methods to it.
 
 use super::agreement::Agreement;
 use super::config::Config;
