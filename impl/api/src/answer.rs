@@ -16,12 +16,12 @@ pub(crate) use table::push_time;
 
 pub use crate::place::Place;
 
-/// What is returned of a write.
+/// The response to a write of one item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Written {
-    /// The item or its parts, before or after, if asked for and there is something.
+    /// The requested attributes of the old or the new item, if there are any.
     pub attributes: Option<PackedItem>,
-    /// What it cost, if asked for.
+    /// The consumed capacity, if requested.
     pub consumed: Option<Consumed>,
     /// The item collection, if asked for and the table has a local secondary index.
     pub collection: Option<ItemCollection>,
@@ -45,13 +45,13 @@ pub enum Answer {
     DescribeTable(TableReport),
     /// The changed table.
     UpdateTable(TableReport),
-    /// The table that is gone or going.
+    /// The table that was deleted or is being deleted.
     DeleteTable(TableReport),
     /// The tables.
     ListTables {
-        /// Their names in order.
+        /// The table names, in order.
         names: Vec<TableName>,
-        /// The last of these names, unless there is none after it.
+        /// The last name in `names` if more tables follow, and otherwise `None`.
         last: Option<TableName>,
     },
     /// The item is stored.
@@ -64,77 +64,77 @@ pub enum Answer {
     GetItem {
         /// The wanted parts of the item, if there is one.
         item: Option<PackedItem>,
-        /// What it cost, if asked for.
+        /// The consumed capacity, if requested.
         consumed: Option<Consumed>,
     },
     /// A page of a query.
     Query {
         /// The page.
         page: Page,
-        /// What it cost, if asked for.
+        /// The consumed capacity, if requested.
         consumed: Option<Consumed>,
     },
     /// A page of a scan.
     Scan {
         /// The page.
         page: Page,
-        /// What it cost, if asked for.
+        /// The consumed capacity, if requested.
         consumed: Option<Consumed>,
     },
     /// Several items.
     BatchGetItem {
         /// The items found, for each table that was asked for.
         found: BTreeMap<TableName, Vec<PackedItem>>,
-        /// What was not read.
+        /// The keys that were not read.
         unprocessed: BTreeMap<TableName, KeysAndAttributes>,
-        /// What it cost, a table each, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
-        /// What the request called the tables, where not by their names.
+        /// The ARNs of the tables that the request identified by ARN instead of by name.
         called: Called,
     },
     /// Several items are written.
     BatchWriteItem {
-        /// What was not written.
+        /// The writes that were not performed.
         unprocessed: BTreeMap<TableName, Vec<BatchedWrite>>,
         /// The item collections, if asked for.
         collections: Collections,
-        /// What it cost, a table each, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
-        /// What the request called the tables, where not by their names.
+        /// The ARNs of the tables that the request identified by ARN instead of by name.
         called: Called,
     },
     /// Several items as they are at one moment.
     TransactGetItems {
-        /// For each read its item, if there is one.
+        /// The item for each read, if it exists.
         items: Vec<Option<PackedItem>>,
-        /// What it cost, a table each, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
     },
     /// All parts of a transaction are written.
     TransactWriteItems {
         /// The item collections, if asked for.
         collections: Collections,
-        /// What it cost, a table each, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
     },
-    /// The table has the tags.
+    /// The tags were added.
     TagResource,
-    /// The table no longer has the tags.
+    /// The tags were removed.
     UntagResource,
     /// The table's tags.
     ListTagsOfResource(BTreeMap<String, String>),
     /// The attribute by which items expire, if they do.
     DescribeTimeToLive(Option<String>),
-    /// What was asked for is so.
+    /// The requested setting, which has been applied.
     UpdateTimeToLive(UpdateTimeToLive),
-    /// How much throughput can be asked for.
+    /// The limits on provisioned throughput.
     DescribeLimits,
-    /// Where to send requests: host, maybe with a port.
+    /// The endpoint to send requests to: a host, optionally with a port.
     DescribeEndpoints(String),
 }
 
 impl Answer {
-    /// The body of the answer.
+    /// Encodes the body of the response.
     #[must_use]
     pub fn encode(&self, place: &Place) -> Vec<u8> {
         let mut out = String::new();
@@ -194,24 +194,26 @@ impl Answer {
     }
 }
 
-/// The body of the answer to `DescribeTable` at a time, in milliseconds since 1970.
+/// Encodes the response to `DescribeTable` as of `now_unix_ms`, in milliseconds since 1970.
 #[must_use]
 pub fn encode_table(table: &TableDetails, place: &Place, now_unix_ms: u64) -> Vec<u8> {
     table::encode("Table", table, place, now_unix_ms)
 }
 
-/// The body of the answer to `CreateTable`, `UpdateTable` or `DeleteTable`.
+/// Encodes the response to `CreateTable`, `UpdateTable` or `DeleteTable`.
 #[must_use]
 pub fn encode_changed_table(table: &TableDetails, place: &Place, now_unix_ms: u64) -> Vec<u8> {
     table::encode("TableDescription", table, place, now_unix_ms)
 }
 
-/// The body of the answer to a `GetItem` that wants the whole item and nothing else, from the item's
-/// stored form: what [`Answer::GetItem`] prints, for less. None if the bytes are no item.
+/// Encodes the response to a `GetItem` for the whole item and nothing else, directly from the
+/// item's stored bytes. This is a faster way to get the output of [`Answer::GetItem`]. Returns
+/// `None` if the bytes are not a valid item.
 #[must_use]
 pub fn encode_stored(stored: Option<&[u8]>) -> Option<Vec<u8>> {
     let Some(stored) = stored else { return Some(b"{}".to_vec()) };
-    // Quotes, type names and braces are a good part of an item of short values.
+    // Reserve extra room, because quotes, type names and braces make up much of an item with short
+    // values.
     let mut out = Vec::with_capacity(stored.len() + 160);
     out.extend_from_slice(b"{\"Item\":");
     let is_item = push_stored(&mut out, stored);
@@ -267,12 +269,12 @@ fn push_batch_get(
     });
 }
 
-/// A table as the request called it.
+/// Returns the name or ARN by which the request identified a table.
 fn as_asked<'a>(called: &'a Called, table: &'a TableName) -> &'a str {
     called.get(table).map_or(table.as_str(), String::as_str)
 }
 
-/// Keys that were not read, as the request wrote them.
+/// Writes the unprocessed keys of a table, in the form that the request used.
 fn push_keys(out: &mut String, keys: &KeysAndAttributes) {
     push_object(out, |members| {
         push_list(members.next("Keys"), &keys.keys, push_attributes);

@@ -1,4 +1,4 @@
-//! From an operation's name and a body to a typed [`Call`].
+//! Parses an operation's name and a request body into a typed [`Call`].
 
 use crate::features::{self, FeatureRequest};
 use crate::fields::Fields;
@@ -19,15 +19,17 @@ use ringleader_item::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Wording {
-    /// The newest known, of November 2026. Validation errors of `PutItem`, `UpdateItem` and `DeleteItem`,
-    /// and those of a `Query`'s `Select`, begin with `1 validation error detected: `. A few other texts differ too.
+    /// The newest known wording, from November 2026. Validation errors of `PutItem`, `UpdateItem`
+    /// and `DeleteItem`, and those of a `Query`'s `Select`, begin with
+    /// `1 validation error detected: `. A few other messages differ too.
     #[default]
     Latest,
-    /// That of May 2026, without this beginning.
+    /// The wording of May 2026, in which those errors lack the prefix
+    /// `1 validation error detected: `.
     May2026,
 }
 
-/// Any supported request, well formed as far as one can tell without looking at a table.
+/// Any supported request, validated as far as is possible without looking at a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Call {
@@ -49,16 +51,16 @@ pub enum Call {
     InAccount {
         /// The account in the resource name.
         account: String,
-        /// What to do with the table.
+        /// The call to perform on the table.
         call: Box<Call>,
     },
-    /// An invalid request whose table is looked up first.
+    /// An invalid request whose error is reported only after its table has been looked up.
     Invalid {
         /// The operation's name.
         operation: &'static str,
-        /// The table. If it does not exist, that is the answer.
+        /// The table. If it does not exist, the response reports that instead of `error`.
         table: TableName,
-        /// The answer otherwise.
+        /// The error to report if the table exists.
         error: ApiError,
     },
     /// Add or remove replicas of a global table.
@@ -89,7 +91,7 @@ impl Call {
         }
     }
 
-    /// The call as a [`Request`], unless that would lose a part of it.
+    /// Converts the call to a [`Request`]. Fails if a part of the call would be lost.
     pub(crate) fn into_request(self) -> Result<Request, ApiError> {
         let no_stream = || ApiError::unsupported("StreamSpecification");
         let lost = || {
@@ -131,7 +133,7 @@ impl Call {
     }
 }
 
-/// Bytes of an unknown target that its error repeats.
+/// The maximum number of bytes of an unknown target that the error message repeats.
 const TARGET_SHOWN_MAX: usize = 256;
 
 /// Operations of the service that this server does not have.
@@ -164,14 +166,14 @@ pub(crate) fn unsupported(operation: &str) -> ApiError {
 /// Translates a request: the value of `X-Amz-Target`, and the body.
 ///
 /// # Errors
-/// The answer to give, for a request that can be refused without looking at a table.
+/// When the request can be refused without looking at a table. The error is the response to send.
 pub fn parse_call(target: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
     allowance::within(HTTP_STRUCTURE_SIZE_MAX, || translate(target, body, wording))?
 }
 
 type Read = fn(&mut Fields<'_>, Wording) -> Result<Call, ApiError>;
 
-/// How the input of an operation is read.
+/// Returns the parser for an operation's input.
 fn reader(operation: &str) -> Option<Read> {
     fn plain<T>(read: Result<T, ApiError>, wrap: fn(T) -> Request) -> Result<Call, ApiError> {
         read.map(|read| wrap(read).into())
@@ -208,7 +210,7 @@ fn reader(operation: &str) -> Option<Read> {
     })
 }
 
-/// [`parse_call`] within the memory budget of the caller.
+/// Does the work of [`parse_call`], within the memory budget that the caller has set.
 pub(crate) fn translate(target: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
     let operation = target.strip_prefix(TARGET_PREFIX).unwrap_or_default();
     let Some(read) = reader(operation) else { return translate_other(target, operation, body) };
@@ -224,7 +226,8 @@ pub(crate) fn translate(target: &str, body: &[u8], wording: Wording) -> Result<C
     Err(if wording == Wording::Latest { crate::wording::latest(operation, error) } else { error })
 }
 
-/// Translates a request for a feature that is switched off, and refuses all others.
+/// Translates a request about an optional feature or for `DynamoDB` Streams, and refuses any other
+/// operation.
 fn translate_other(target: &str, operation: &str, body: &[u8]) -> Result<Call, ApiError> {
     if let Some(operation) = features::OPERATIONS.iter().find(|known| **known == operation) {
         return features::read(operation, body);

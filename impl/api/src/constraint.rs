@@ -2,9 +2,9 @@
 //! of a request are reported in one answer: `2 validation errors detected: Value 'x' at 'returnValues'
 //! failed to satisfy constraint: ..; ..`.
 //!
-//! What is constrained how stands in [`crate::shape`] as data; this module walks a request along it.
-//! A value of a wrong JSON type is passed over: the parser of the request refuses it before its
-//! violations are reported.
+//! The constraints are declared as data in [`crate::shape`], and this module checks a request
+//! against them. A value of the wrong JSON type is skipped here, because the request's parser
+//! refuses it before any violations are reported.
 
 use crate::ApiError;
 use crate::json::Json;
@@ -12,12 +12,12 @@ use crate::shape::{self, Member, Shape};
 use ringleader_item::limits::BATCH_GET_MAX;
 use std::fmt::{self, Write as _};
 
-/// The service reports so many violations and no more.
+/// The maximum number of violations that `DynamoDB` reports.
 const REPORTED_MAX: usize = 10;
 /// A value is shown up to about this many bytes.
 const SHOWN_MAX: usize = 4_096;
 
-/// Where in a request a value stands; written out only when something is wrong there.
+/// The location of a value in a request. It is formatted only if there is a violation there.
 #[derive(Clone, Copy)]
 enum At<'a> {
     Root,
@@ -34,7 +34,8 @@ impl fmt::Display for At<'_> {
                 if !matches!(parent, Self::Root) {
                     write!(f, "{parent}.")?;
                 }
-                // The services' common layer names members as Java does.
+                // The common layer of AWS services reports member names in Java style, with a
+                // lowercase first letter.
                 let (first, rest) = name.split_at(1);
                 write!(f, "{}{rest}", first.to_ascii_lowercase())
             }
@@ -48,12 +49,12 @@ impl fmt::Display for At<'_> {
 #[derive(Debug, Default)]
 pub(crate) struct Violations {
     found: Vec<String>,
-    /// An error that is answered alone, whatever else is violated.
+    /// An error that is reported on its own, instead of any other violations.
     first: Option<ApiError>,
 }
 
 impl Violations {
-    /// The violations in the input of an operation.
+    /// Collects the violations in the input of an operation.
     pub(crate) fn of(operation: &str, json: &Json<'_>) -> Self {
         let mut violations = Self { first: checked_first(operation, json), ..Self::default() };
         if violations.first.is_none() {
@@ -62,7 +63,7 @@ impl Violations {
         violations
     }
 
-    /// All violations as one error.
+    /// Returns all violations as one error, if there are any.
     pub(crate) fn check(&mut self) -> Result<(), ApiError> {
         if let Some(error) = self.first.take() {
             return Err(error);
@@ -135,7 +136,8 @@ impl Violations {
                 if matches!(value, Shape::Any) {
                     return;
                 }
-                // The bounds of a text or a list in a map are reported for the map.
+                // If a string or a list inside a map violates its bounds, the violation is reported
+                // for the map.
                 let bounded = is_scalar(value) || matches!(value, Shape::List { .. });
                 if bounded && entries.iter().any(|(_, json)| !broken_rules(value, json).is_empty())
                 {
@@ -152,7 +154,8 @@ impl Violations {
     }
 }
 
-/// What the service checks before the constraints of its model, or reports in other words than theirs.
+/// Returns an error that `DynamoDB` checks for before the constraints of its API model, or words
+/// differently from them.
 fn checked_first(operation: &str, json: &Json<'_>) -> Option<ApiError> {
     let violated = |at: &str, rule: String| {
         Some(ApiError::validation(format!(
@@ -189,9 +192,10 @@ fn checked_first(operation: &str, json: &Json<'_>) -> Option<ApiError> {
     }
 }
 
-/// What is wrong with a text as a table's name.
+/// Returns the error for an invalid table name, or `None` if the name is valid.
 pub(crate) fn table_name_error(name: &str) -> Option<ApiError> {
-    // The model's bounds leave room for a resource name, and are checked before those of a name.
+    // The API model's bounds are wide enough for an ARN, and are checked before the tighter bounds
+    // of a name.
     let mut broken = broken_text_rules(&shape::TABLE, name);
     if broken.is_empty() {
         broken = broken_text_rules(&shape::NAME, name);
@@ -204,7 +208,7 @@ pub(crate) fn table_name_error(name: &str) -> Option<ApiError> {
     violations.check().err()
 }
 
-/// Whether a key of a batch is neither a table's name nor meant as a resource name.
+/// Returns whether a table key in a batch is neither a valid table name nor meant as an ARN.
 fn is_malformed_table(name: &str) -> bool {
     !name.starts_with("arn:") && !broken_text_rules(&shape::NAME, name).is_empty()
 }
@@ -213,7 +217,8 @@ fn is_scalar(shape: &Shape) -> bool {
     matches!(shape, Shape::Text { .. } | Shape::Number { .. } | Shape::Word(_))
 }
 
-/// The rules of a shape that a value breaks, members and elements aside.
+/// Returns the rules of a shape that a value violates, without looking into its members or
+/// elements.
 fn broken_rules(shape: &Shape, json: &Json<'_>) -> Vec<String> {
     match (shape, json) {
         (_, Json::Text(text)) => broken_text_rules(shape, text),
@@ -245,7 +250,7 @@ fn broken_text_rules(shape: &Shape, text: &str) -> Vec<String> {
             if *name && (text.is_empty() || !text.bytes().all(allowed)) {
                 broken.push(pattern());
             }
-            // Java counts the code units of UTF-16.
+            // `DynamoDB` measures strings as Java does, in UTF-16 code units.
             let is_ascii = text.is_ascii();
             let length = if is_ascii { text.len() } else { text.encode_utf16().count() };
             broken.extend(broken_lengths(length, *min, *max));
@@ -288,7 +293,7 @@ fn word(words: &[&str]) -> String {
     format!("Member must satisfy enum value set: [{}]", words.join(", "))
 }
 
-/// All rules of a shape, as they are listed for elements, keys and values.
+/// Formats all rules of a shape, as error messages list them for elements, keys and values.
 fn rules(shape: &Shape) -> String {
     let mut rules = Vec::new();
     match shape {
@@ -313,7 +318,7 @@ fn rules(shape: &Shape) -> String {
     format!("[{}]", rules.join(", "))
 }
 
-/// A value between quotes, as Java would print it.
+/// Formats a value in quotes, as Java would print it.
 fn shown(json: &Json<'_>) -> String {
     let mut out = String::from("'");
     push_shown(&mut out, json);

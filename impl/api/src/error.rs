@@ -1,5 +1,5 @@
-//! Error answers: which type, which status, which words. The texts are the API's own where it has
-//! one; programs compare them.
+//! Error responses, each with a type, an HTTP status and a message. Where `DynamoDB` has a message
+//! of its own, the same text is used, because programs compare it.
 
 pub(crate) mod kind;
 mod throttled;
@@ -16,7 +16,7 @@ use std::fmt;
 
 pub use kind::ErrorKind;
 
-/// A request that ends in an error.
+/// The error with which a request fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
     kind: ErrorKind,
@@ -24,25 +24,25 @@ pub struct ApiError {
     detail: Detail,
 }
 
-/// What an error document tells beside type and words.
+/// What an error document contains in addition to its type and message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Detail {
     Nothing,
     /// The stored item, for a failed condition that asked for it.
     Item(PackedItem),
-    /// Why a transaction was cancelled, for each of its parts.
+    /// The reason for each part of a canceled transaction.
     Reasons(Vec<Reason>),
-    /// The document has a type only, as on AWS. The words are for logs.
+    /// The document contains only the type, as on AWS. The message is used only in logs.
     Bare,
-    /// The error is answered only if this table exists.
+    /// The error is reported only if this table exists.
     IfExists(TableName),
-    /// The table that does not exist. Some operations name it, in words of their own.
+    /// The table that does not exist. Some operations name it in a message of their own.
     NoTable(TableName),
     /// The limits that a throttled request exceeded.
     Throttled(Vec<Throttled>),
 }
 
-/// What one part of a transaction or one statement of a batch failed with.
+/// The error of one part of a transaction or one statement of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
     pub(crate) code: &'static str,
@@ -51,7 +51,7 @@ pub(crate) struct Reason {
 }
 
 impl ApiError {
-    /// An error of a kind, in words.
+    /// Creates an error with a kind and a message.
     #[must_use]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: shortened(message.into()), detail: Detail::Nothing }
@@ -65,22 +65,23 @@ impl ApiError {
         Self::new(ErrorKind::Serialization, message)
     }
 
-    /// A parameter that exists in the API and not here: refused, never ignored.
+    /// Returns the error for an API parameter that this server does not support. Such parameters
+    /// are refused, never ignored.
     pub(crate) fn unsupported(parameter: &str) -> Self {
         Self::validation(format!("The parameter {parameter} is not supported yet"))
     }
 
-    /// A request whose parameters do not fit together.
+    /// Returns the error for a request whose parameters are inconsistent.
     pub(crate) fn invalid(message: impl fmt::Display) -> Self {
         Self::validation(format!("One or more parameter values were invalid: {message}"))
     }
 
-    /// The same error with a document that has only a type.
+    /// Makes the error's document contain only its type.
     pub(crate) fn bare(self) -> Self {
         Self { detail: Detail::Bare, ..self }
     }
 
-    /// The same error, to be answered only after the table has been found.
+    /// Marks the error to be reported only if `table` exists.
     pub(crate) fn if_exists(self, table: &TableName) -> Self {
         Self { detail: Detail::IfExists(table.clone()), ..self }
     }
@@ -89,12 +90,13 @@ impl ApiError {
         Self { detail: Detail::Throttled(reasons), ..self }
     }
 
-    /// The table that must be looked up before this error is answered.
+    /// Returns the table that must be looked up before this error is reported, if any.
     pub(crate) fn awaited_table(&self) -> Option<&TableName> {
         if let Detail::IfExists(table) = &self.detail { Some(table) } else { None }
     }
 
-    /// A validation error in the form of a constraint violation, unless it has that already.
+    /// Prefixes a validation error with `1 validation error detected: `, unless it already starts
+    /// with a count or reports an oversized item.
     pub(crate) fn counted(mut self) -> Self {
         let is_counted = self.message.starts_with(|first: char| first.is_ascii_digit());
         let is_too_large =
@@ -105,7 +107,7 @@ impl ApiError {
         self
     }
 
-    /// The same error with words in front.
+    /// Adds a prefix to the error's message.
     pub(crate) fn prefixed(self, prefix: &str) -> Self {
         Self { message: shortened(format!("{prefix}{}", self.message)), ..self }
     }
@@ -118,7 +120,7 @@ impl ApiError {
             || matches!(&self.detail, Detail::Reasons(all) if all.iter().any(is_invalid))
     }
 
-    /// The error of an update that was given as `AttributeUpdates`.
+    /// Rewords the error for an update that was given as `AttributeUpdates`.
     #[must_use]
     pub fn of_legacy_update(self) -> Self {
         if self == Refusal::Update(UpdateError::Type).into() {
@@ -127,7 +129,8 @@ impl ApiError {
         self
     }
 
-    /// The error of a `BatchWriteItem`, which has the same words for the bad key of a put as for that of a delete.
+    /// Rewords the error for a `BatchWriteItem`, which reports an invalid key in a put with the
+    /// same message as in a delete.
     #[doc(hidden)]
     #[must_use]
     pub fn of_batch_write(self) -> Self {
@@ -141,8 +144,9 @@ impl ApiError {
         self
     }
 
-    /// The error of `INSERT` statements, for which a failed condition means that the item exists.
-    /// `is_insert` tells them by their position in the transaction, or by 0 for a single statement.
+    /// Rewords the error for `INSERT` statements, where a failed condition means that the item
+    /// already exists. `is_insert` receives a statement's position in the transaction, or 0 for a
+    /// single statement.
     pub(crate) fn of_inserts(self, is_insert: impl Fn(usize) -> bool) -> Self {
         const DUPLICATE: &str = "Duplicate primary key exists in table";
         if self.kind == ErrorKind::ConditionalCheckFailed && is_insert(0) {
@@ -158,7 +162,7 @@ impl ApiError {
         Self::cancelled(reasons)
     }
 
-    /// The error as that of one statement of a batch.
+    /// Converts the error to the result of one statement of a batch.
     pub(crate) fn into_reason(self) -> Reason {
         const CODES: [(ErrorKind, &str); 11] = [
             (ErrorKind::AccessDenied, "AccessDenied"),
@@ -171,7 +175,8 @@ impl ApiError {
             (ErrorKind::Throttling, "ThrottlingError"),
             (ErrorKind::RequestLimitExceeded, "RequestLimitExceeded"),
             (ErrorKind::TransactionConflict, "TransactionConflict"),
-            // The one code that says: it had no effect, send it again.
+            // `ThrottlingError` is the only code that tells a client that the statement had no
+            // effect and can be sent again.
             (ErrorKind::ServiceUnavailable, "ThrottlingError"),
         ];
         let code = CODES.iter().find(|(kind, _)| *kind == self.kind);
@@ -182,31 +187,34 @@ impl ApiError {
         }
     }
 
-    /// An item that is larger than any may be.
+    /// Returns the error for an item that exceeds the size limit.
     pub(crate) fn item_too_large() -> Self {
         Self::validation("Item size has exceeded the maximum allowed size")
     }
 
-    /// An operation or a combination that exists in the API and not here: refused, never ignored.
+    /// Returns the error for an operation or combination that the API has but this server does not
+    /// support. Such requests are refused, never ignored.
     #[must_use]
     pub fn not_supported(what: &str) -> Self {
         Self::validation(format!("{what} is not supported yet"))
     }
 
-    /// A write that may or may not have taken effect, or may still take effect.
+    /// Returns the error for a write that may or may not have taken effect, or may still take
+    /// effect.
     #[must_use]
     pub fn outcome_unknown() -> Self {
         Self::new(ErrorKind::InternalServer, "The outcome of the request is unknown")
     }
 
-    /// The error of an operation on a table as a whole: unlike one on items, it names the table that
-    /// does not exist.
+    /// Rewords the error for an operation on a whole table. Unlike item operations, these name the
+    /// table that does not exist.
     #[must_use]
     pub fn of_table(self) -> Self {
         self.naming(|table| format!("Table: {table}"))
     }
 
-    /// The error of an operation on a resource: it names the resource that does not exist.
+    /// Rewords the error for an operation on a resource, so that it names the ARN that does not
+    /// exist.
     #[must_use]
     pub fn of_resource(self, place: &Place) -> Self {
         self.naming(|table| format!("ResourceArn: {}", place.table(table)))
@@ -219,7 +227,7 @@ impl ApiError {
         self
     }
 
-    /// What the answer says about its type.
+    /// Returns the error's type.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.kind
@@ -231,13 +239,13 @@ impl ApiError {
         self.kind.status()
     }
 
-    /// The words.
+    /// Returns the error message.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// About how many bytes its document has.
+    /// Returns the approximate size of the error document in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let size = |item: &PackedItem| item.as_bytes().len();
@@ -253,7 +261,7 @@ impl ApiError {
         self.message.len() + items
     }
 
-    /// The error document.
+    /// Encodes the error document as JSON.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = String::from(r#"{"__type":"#);
@@ -269,7 +277,8 @@ impl ApiError {
         if let Detail::Throttled(reasons) = &self.detail {
             Throttled::push_member(&mut out, self.kind, reasons);
         }
-        // Capital M in the services' common layer, small m in DynamoDB's own answers.
+        // Errors from the common layer of AWS services use `Message`, and `DynamoDB`'s own errors
+        // use `message`.
         let capital =
             matches!(self.kind, ErrorKind::Serialization | ErrorKind::TransactionCanceled);
         out.push_str(if capital { r#","Message":"# } else { r#","message":"# });
@@ -320,7 +329,8 @@ pub(crate) fn push_reason(out: &mut String, reason: &Reason) {
     out.push('}');
 }
 
-/// Bytes of a message, at most. It may repeat parts of a request many times, and escapes take six bytes.
+/// The maximum length of a message in bytes. A message may repeat parts of a request many times,
+/// and each escaped character takes six bytes.
 pub(crate) const MESSAGE_LENGTH_MAX: usize = 48 << 10;
 
 fn shortened(message: String) -> String {
@@ -336,7 +346,7 @@ impl From<Exceeded> for ApiError {
     }
 }
 
-/// What a table refuses, in the API's words for a request that names one table.
+/// Converts a table's refusal to the API's error for a request that names a single table.
 impl From<Refusal> for ApiError {
     fn from(refusal: Refusal) -> Self {
         match refusal {

@@ -1,7 +1,7 @@
 //! The bound on what the expressions of a request expand to.
 //!
-//! An expression holds a copy of a value for each use of its placeholder, so a short request can stand for
-//! a command of millions of values, which every replica would have to decode.
+//! An expression holds a copy of a value for each use of its placeholder. A short request can
+//! therefore expand to a command with millions of values, which every replica would have to decode.
 
 use crate::{ApiError, Call, Request};
 use ringleader_item::allowance::{EXPRESSION_STRUCTURE_MAX, of_structure};
@@ -25,7 +25,7 @@ fn of_part(part: &TransactPart) -> usize {
     }
 }
 
-/// The call, unless its expressions are too large.
+/// Returns the call unchanged, or an error if its expressions expand to too many values.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other calls have no expressions")]
 pub(crate) fn checked(call: Call) -> Result<Call, ApiError> {
     let structure = match &call {

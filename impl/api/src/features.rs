@@ -1,8 +1,9 @@
 //! Operations that ask about features that a server may lack: backups, exports, imports, global
 //! tables, Kinesis destinations, contributor insights and resource policies.
 //!
-//! Infrastructure tools call them for every table. Without the feature the answers are true: the feature is off, the list is
-//! empty, the thing is not found. A request to switch a feature on is refused.
+//! Infrastructure tools call these operations for every table. A server without the feature answers
+//! truthfully that the feature is off, the list is empty, or the resource is not found. A request
+//! to enable the feature is refused.
 
 use crate::fields::Fields;
 use crate::insights::{InsightsAction, InsightsRequest};
@@ -42,7 +43,7 @@ pub(crate) const OPERATIONS: [&str; 25] = [
     "UpdateContributorInsights",
 ];
 
-/// A question about a feature that is switched off.
+/// A request about a feature that the server may lack, with the response to give if it does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureRequest {
     operation: &'static str,
@@ -50,7 +51,7 @@ pub struct FeatureRequest {
     table: Option<TableName>,
     /// The global index of that table that must exist.
     index: Option<String>,
-    /// The answer if they do.
+    /// The response to give if the table and the index exist.
     answer: Result<String, ApiError>,
     insights: Option<InsightsAction>,
     /// The body of a request about backups, exports or imports.
@@ -71,22 +72,25 @@ impl FeatureRequest {
         self.table.as_ref()
     }
 
-    /// The request, if it is about Contributor Insights. A server that has the feature answers it itself.
+    /// Returns the request, if it is about Contributor Insights. A server that has this feature
+    /// handles the request itself.
     #[must_use]
     pub fn insights(&self) -> Option<InsightsRequest> {
         let action = self.insights.clone()?;
         Some(InsightsRequest { table: self.table.clone(), index: self.index.clone(), action })
     }
 
-    /// The body of the request, if it is about backups, exports or imports. It meets the constraints of its
-    /// operation. A server that has these features answers it itself.
+    /// Returns the request's body, if it is about backups, exports or imports. The body satisfies
+    /// the constraints of its operation. A server that has these features handles the request
+    /// itself.
     #[doc(hidden)]
     #[must_use]
     pub fn backup_body(&self) -> Option<&[u8]> {
         self.backup_body.as_deref()
     }
 
-    /// The request, if it is about a resource policy. A server that has the feature answers it itself.
+    /// Returns the request, if it is about a resource policy. A server that has this feature
+    /// handles the request itself.
     #[doc(hidden)]
     #[must_use]
     pub fn policy(&self) -> Option<&PolicyRequest> {
@@ -218,7 +222,7 @@ pub(crate) fn read(operation: &'static str, body: &[u8]) -> Result<Call, ApiErro
 const RECOVERY: &str = "PointInTimeRecoverySpecification";
 const NO_BACKUPS: &str = r#"{"ContinuousBackupsDescription":{"ContinuousBackupsStatus":"DISABLED","PointInTimeRecoveryDescription":{"PointInTimeRecoveryStatus":"DISABLED"}}}"#;
 
-/// An answer that names a table, maybe an index, and has one more member.
+/// Builds a response with a table name, an optional index name, and one more member.
 fn about(table: &str, index: Option<&str>, member: &str, json: &str) -> String {
     let mut out = String::new();
     push_object(&mut out, |members| {

@@ -1,5 +1,6 @@
-//! Typed access to the members of a request. A wrong JSON type is a `SerializationException` in
-//! the words of the service; `null` is the same as absent; of a repeated member the last counts.
+//! Typed access to the members of a request. A wrong JSON type is reported as a
+//! `SerializationException` with `DynamoDB`'s message. `null` is treated as absent. If a member is
+//! repeated, the last occurrence wins.
 
 use crate::ApiError;
 use crate::constraint::Violations;
@@ -8,11 +9,12 @@ use ringleader_item::allowance::{self, ELEMENT_SIZE};
 use std::borrow::Cow;
 use std::fmt::Display;
 
-/// Bytes of the memory budget for what is made of one element of a parameter, such as a part of a transaction,
-/// in vectors that double. Its maps, lists and expressions count by themselves.
+/// The bytes charged to the memory budget for one structure in a request, such as a part of a
+/// transaction. This allows for vectors that double. The structure's maps, lists and expressions
+/// are charged separately.
 const PART_SIZE: usize = 1_024;
 
-/// Names and what stands under them.
+/// The members of a JSON object, as names and values.
 pub(crate) type Members<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
 
 /// The members of a JSON object, taken out one by one.
@@ -45,8 +47,8 @@ impl<'a> Fields<'a> {
         Ok(Self { violations, ..fields })
     }
 
-    /// Refuses a request that violates constraints; called once everything of interest was taken,
-    /// since a wrong JSON type comes before every violation.
+    /// Refuses a request that violates constraints. Call this only after taking all relevant
+    /// members, because a wrong JSON type must be reported before any violation.
     pub(crate) fn check_constraints(&mut self) -> Result<(), ApiError> {
         self.violations.check()
     }
@@ -62,7 +64,7 @@ impl<'a> Fields<'a> {
         self.take(name).map(text).transpose()
     }
 
-    /// A text that outlives the request's bytes.
+    /// Takes a string member as an owned `String`.
     pub(crate) fn owned(&mut self, name: &str) -> Result<Option<String>, ApiError> {
         Ok(self.text(name)?.map(Cow::into_owned))
     }
@@ -80,7 +82,7 @@ impl<'a> Fields<'a> {
         json.whole_number().map(Some).ok_or_else(|| scalar_mismatch(&json, "Integer"))
     }
 
-    /// Seconds since 1970.
+    /// Takes a timestamp member, in seconds since 1970.
     #[expect(clippy::cast_precision_loss, reason = "no time that matters has 53 bits of seconds")]
     pub(crate) fn timestamp(&mut self, name: &str) -> Result<Option<f64>, ApiError> {
         let seconds = |json| match json {

@@ -2,18 +2,20 @@
 
 /// The media type of requests and answers.
 pub const CONTENT_TYPE: &str = "application/x-amz-json-1.0";
-/// What stands before the operation's name in `X-Amz-Target`.
+/// The prefix of the operation's name in `X-Amz-Target`.
 pub const TARGET_PREFIX: &str = "DynamoDB_20120810.";
-/// Random numbers for one request id.
+/// The number of random `u64` values needed for one request id.
 pub const REQUEST_ID_SEED_LENGTH: usize = REQUEST_ID_LENGTH.div_ceil(CHARACTERS_PER_SEED);
 
-/// The service's ids use all 36 characters; 32 of them are as good, and take no division.
+/// The characters of a request id. AWS uses all 36 digits and letters, but 32 work just as well and
+/// need no division.
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHIJKLMNOPQRSTUV";
 const REQUEST_ID_LENGTH: usize = 52;
-/// Characters of 5 bits in 64.
+/// The number of 5-bit characters that fit in a 64-bit seed.
 const CHARACTERS_PER_SEED: usize = 12;
 
-/// A request id, `x-amzn-RequestId`: 52 characters of 0-9A-Z made of the caller's random numbers.
+/// Builds a request id for `x-amzn-RequestId` from the caller's random numbers. It has 52 digits
+/// and capital letters.
 #[must_use]
 pub fn request_id(random: [u64; REQUEST_ID_SEED_LENGTH]) -> [u8; REQUEST_ID_LENGTH] {
     let mut id = [0; REQUEST_ID_LENGTH];

@@ -8,7 +8,7 @@ use ringleader_item::TableName;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InsightsRequest {
-    /// The table. Only a list may lack it.
+    /// The table. It is optional only for `ListContributorInsights`.
     pub table: Option<TableName>,
     /// A global index of the table.
     pub index: Option<String>,
@@ -22,24 +22,25 @@ pub struct InsightsRequest {
 pub enum InsightsAction {
     /// Report the status.
     Describe,
-    /// Switch it on.
+    /// Enable Contributor Insights.
     Enable {
         /// `ACCESSED_AND_THROTTLED_KEYS` or `THROTTLED_KEYS`.
         mode: Option<String>,
     },
-    /// Switch it off.
+    /// Disable Contributor Insights.
     Disable,
-    /// List where it is on.
+    /// List the tables and indexes that have Contributor Insights enabled.
     List {
         /// Where the previous page ended.
         next_token: Option<String>,
-        /// The most entries of a page.
+        /// The maximum number of entries in a page.
         max_results: Option<usize>,
     },
 }
 
 impl InsightsAction {
-    /// The action of an operation, if it is one of the three.
+    /// Reads the action of an operation, or returns `None` if it is not a Contributor Insights
+    /// operation.
     pub(crate) fn read(
         operation: &str,
         enables: bool,

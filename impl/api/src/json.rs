@@ -1,8 +1,8 @@
-//! The JSON of a request as a tree that borrows its texts from the body.
+//! The JSON of a request, as a tree that borrows its strings from the body.
 //!
-//! Between the parser and the typed request there is this tree, and not a derived decoder, because
-//! the API answers wrong JSON types in words that depend on what was expected and what was found.
-//! What is nested deeper than any accepted request is skipped, which bounds the recursion on this tree.
+//! Requests are parsed into this tree rather than with a derived decoder, because the API's message
+//! for a wrong JSON type depends on both the expected and the actual type. Values nested deeper
+//! than in any valid request are skipped, which bounds recursion over the tree.
 
 use crate::ApiError;
 use ringleader_item::allowance;
@@ -13,13 +13,17 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
 
-/// Values in one body, at most. An accepted item has at most 409,600 values, for each counts a byte;
-/// each is two JSON values, and the other parameters are small. Two bytes of body can make a value
-/// of 32 bytes, so without this bound 16 MB of body would take 256 MB.
+/// The maximum number of JSON values in one body. A valid item has at most 409,600 attribute
+/// values, because each counts at least one byte. Each of those is two JSON values, and the other
+/// parameters are small.
+///
+/// Two bytes of JSON can become a 32-byte value in memory, so without this limit a 16 MB body could
+/// take 256 MB.
 const NODES_MAX: usize = 1_000_000;
 const _: () = assert!(NODES_MAX > 2 * ringleader_item::limits::ITEM_SIZE_MAX);
 
-/// Values below this level become `null`. The request is refused for a value above them, which is nested too deeply.
+/// The depth at which JSON values are replaced with `null`. No information is lost, because an
+/// enclosing value is already nested too deeply and the request is refused for that.
 const DEPTH_MAX: u8 = 100;
 const _: () = assert!(DEPTH_MAX as usize > 2 * ringleader_item::limits::NESTING_MAX + 16);
 
@@ -46,19 +50,20 @@ impl<'a> Json<'a> {
             .and_then(|tree| parser.end().map(|()| tree))
             .map_err(|error| {
                 let refusal = ApiError::serialization(format!("the body is not JSON: {error}"));
-                // A limit of ours is explained. Broken syntax is not, as on AWS.
+                // Explain the error if one of our own limits was hit. A syntax error gets no
+                // message, as on AWS.
                 if error.is_data() { refusal } else { refusal.bare() }
             })
     }
 
-    /// The member of an object that is there and not `null`.
+    /// Returns an object's member, unless it is absent or `null`.
     pub(crate) fn member(&self, name: &str) -> Option<&Self> {
         let Self::Object(members) = self else { return None };
         let (_, value) = members.iter().rfind(|(member, _)| member == name)?;
         (*value != Self::Null).then_some(value)
     }
 
-    /// A number without its fraction, as the service reads the members that are integers.
+    /// Returns a number with its fraction truncated, which is how `DynamoDB` reads integer members.
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
     pub(crate) fn whole_number(&self) -> Option<i64> {
         match self {
@@ -68,7 +73,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// The parser's name for a scalar, as it stands in the API's texts.
+    /// Returns the name that `DynamoDB`'s error messages use for this kind of JSON token.
     pub(crate) fn token_name(&self) -> &'static str {
         match self {
             Self::Null => "NULL_VALUE",
@@ -83,7 +88,7 @@ impl<'a> Json<'a> {
     }
 }
 
-/// Reads one value while the budget lasts.
+/// A deserializer seed that reads one value, counting it against the limit on values.
 #[derive(Clone, Copy)]
 struct Tree<'c> {
     budget: &'c Cell<usize>,
@@ -127,7 +132,8 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<Json<'de>, E> {
-        // Beyond i64 it is out of every range that the API has; which one it is does not matter.
+        // A number beyond `i64` is outside every range in the API, so its exact value does not
+        // matter.
         Ok(i64::try_from(value).map_or(Json::Decimal(f64::INFINITY), Json::Integer))
     }
 
@@ -152,7 +158,8 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Json<'de>, A::Error> {
-        // Most objects are attribute values, which have one member; the outermost has the parameters.
+        // Size the vector for the common case. Most objects are attribute values with one member,
+        // but the outermost one holds all parameters.
         let is_outermost = self.depth == 1;
         let mut members = Vec::new();
         while let Some(Name(name)) = object.next_key()? {
@@ -163,11 +170,13 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 }
 
-/// Appends within the memory budget to a vector that begins with room for `first`.
+/// Appends an element to a vector, charging any growth to the memory budget. The first allocation
+/// has room for `first` elements.
 fn push<T, E: Error>(all: &mut Vec<T>, one: T, first: usize) -> Result<(), E> {
     if all.len() == all.capacity() {
         let more = all.len().max(first);
-        // Half as much again: while it doubles, its old memory is still there.
+        // Charge half the old size as well, because the old allocation still exists while the
+        // vector doubles.
         allowance::take((more + all.len() / 2) * size_of::<T>()).map_err(E::custom)?;
         all.reserve_exact(more);
     }

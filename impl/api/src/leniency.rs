@@ -1,5 +1,5 @@
-//! Where `DynamoDB` Local answers otherwise than the service, for a process that stands in for it. This module is no part
-//! of the stable interface.
+//! The cases in which `DynamoDB` Local behaves differently from the service, for a process that
+//! stands in for it. This module is not part of the stable interface.
 
 use crate::ApiError;
 use ringleader_item::{TableDetails, TableStatus};
@@ -8,21 +8,24 @@ use std::sync::OnceLock;
 
 static WARN: OnceLock<fn(&ApiError)> = OnceLock::new();
 
-/// Makes this process answer as `DynamoDB` Local does. `warn` hears each error with which the service would have refused
-/// a request.
+/// Makes this process respond as `DynamoDB` Local does. `warn` is called with each error for which
+/// the real service would have refused a request.
 pub fn answer_like_local(warn: fn(&ApiError)) {
     WARN.get_or_init(|| warn);
 }
 
-/// Refuses a request with an error of the service that `DynamoDB` Local does not have.
+/// Returns an error that the real service reports but `DynamoDB` Local does not. When imitating
+/// Local, it only warns.
 pub(crate) fn refuse_unless_local(error: ApiError) -> Result<(), ApiError> {
     let Some(warn) = WARN.get() else { return Err(error) };
     warn(&error);
     Ok(())
 }
 
-/// A table as answers show it. In `DynamoDB` Local a table is always `ACTIVE`, and only an index that is added to a
-/// table or removed from it is not. A table that is still being restored or imported takes no requests, so it says so.
+/// Returns a table as responses show it. When imitating `DynamoDB` Local, a table is always
+/// `ACTIVE`, and so is every index except one that is being added to or removed from a table. A
+/// table that is still being restored or imported keeps its real status, because it does not accept
+/// requests.
 pub(crate) fn shown(table: &TableDetails) -> Cow<'_, TableDetails> {
     let is_loading = table.options.origin.as_ref().is_some_and(|it| it.is_loading);
     if WARN.get().is_none() || is_loading {

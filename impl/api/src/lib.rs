@@ -1,41 +1,43 @@
-//! The `DynamoDB` API as pure translation: bytes of a request in, a typed [`Call`] out; a typed
-//! [`Answer`] or [`ApiError`] in, bytes out. No I/O, no table, no clock.
+//! The `DynamoDB` API as a pure translation layer. It turns the bytes of a request into a typed
+//! [`Call`], and a typed [`Answer`] or [`ApiError`] into bytes. It uses no I/O, no table and no
+//! clock.
 //!
-//! The order of checks is the API's: the JSON, the operation's name, the JSON's types
-//! (`SerializationException`), enumerations and ranges (`N validation errors detected: ..`), rules
-//! between parameters, expressions. What needs a table (its existence, its key, the condition) is
-//! the table's business and comes back as a [`ringleader_item::Refusal`].
+//! Checks run in the same order as in `DynamoDB`: the JSON syntax, the operation's name, the JSON
+//! types (`SerializationException`), enumerations and ranges (`N validation errors detected: ..`),
+//! rules between parameters, and finally expressions. Checks that need a table, such as its
+//! existence, its key and the condition, are left to the table. Their failures come back as a
+//! [`ringleader_item::Refusal`].
 //!
 //! Modules in reading order:
 //!
 //! | module | holds |
 //! |---|---|
-//! | `output` | JSON as it is written: texts, lists, objects and items |
+//! | `output` | writing JSON: strings, lists, objects and items |
 //! | `place` | the region and the account in resource names |
-//! | [`error`] | every error answer, with type, status and text |
-//! | `leniency` | where `DynamoDB` Local answers otherwise than the service |
+//! | [`error`] | every error response, with type, status and message |
+//! | `leniency` | where `DynamoDB` Local behaves differently from the service |
 //! | `json` | the JSON tree of a request, borrowed from its bytes |
 //! | `fields` | typed access to a request's members |
 //! | `shape` | the constraints of every operation's input, as data |
-//! | `constraint` | the violations of a request, collected into one answer |
-//! | `rules` | what items, values and paths must be like, in both protocols |
+//! | `constraint` | the violations of a request, collected into one response |
+//! | `rules` | the rules for items, values and paths, in both protocols |
 //! | `value` | attribute values from JSON |
-//! | `expression` | conditions, key conditions, projections, updates: words, placeholders, parsers |
+//! | `expression` | conditions, key conditions, projections, updates: tokens, placeholders, parsers |
 //! | `expansion` | the bound on what placeholders expand to |
 //! | [`request`] | one file per operation |
-//! | `call` | which operation is read how; every supported request as one type |
-//! | `wording` | the texts that AWS has changed since May 2026 |
+//! | `call` | the parser for each operation, and every supported request as one type |
+//! | `wording` | the messages that AWS has changed since May 2026 |
 //! | [`partiql`] | statements, compiled to the operations above |
 //! | [`streams`] | the operations of `DynamoDB` Streams |
-//! | `features` | true answers about features that a server may lack |
+//! | `features` | truthful responses about features that a server may lack |
 //! | `replicas` | the replicas of global tables |
 //! | `security` | resource policies and `SSESpecification` |
 //! | `lines` | items in the files of exports and imports |
 //! | [`insights`], [`throttling`] | the requests and errors of admission control |
-//! | [`answer`] | what is said in return |
-//! | [`header`] | request id and checksum of an answer |
+//! | [`answer`] | the responses to successful requests |
+//! | [`header`] | request id and checksum of a response |
 //! | `session` | the text of session tokens |
-//! | [`native`] | the same without JSON, for the native protocol |
+//! | [`native`] | the same validation without JSON, for the native protocol |
 
 #![forbid(unsafe_code)]
 

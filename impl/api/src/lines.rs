@@ -1,4 +1,4 @@
-//! Items in the files of exports and imports. This module is no part of the stable interface.
+//! Items in the files of exports and imports. This module is not part of the stable interface.
 
 use crate::ApiError;
 use crate::fields::Fields;
@@ -8,7 +8,7 @@ use crate::value::ValueReader;
 use ringleader_item::limits::HTTP_STRUCTURE_SIZE_MAX;
 use ringleader_item::{PackedItem, allowance};
 
-/// The item of a line `{"Item": {...}}`.
+/// Parses the item in a line of the form `{"Item": {...}}`.
 ///
 /// # Errors
 /// When `PutItem` would refuse the item for any table.

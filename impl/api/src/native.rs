@@ -1,8 +1,9 @@
 //! The same operations without JSON, for clients that speak the native protocol: their messages carry
 //! these values as `ringleader_wire` encodes them.
 //!
-//! The operations that are asked often have a form of their own, with items as they are stored; all
-//! others travel as JSON inside it, and so are read by the same rules as over HTTP.
+//! Frequent operations have their own binary form, with items in their stored form. All other
+//! operations are carried as JSON inside a native message, and are parsed by the same rules as over
+//! HTTP.
 
 use crate::expression::predicate::check_condition;
 use crate::header::TARGET_PREFIX;
@@ -12,14 +13,14 @@ use ringleader_item::limits::STRUCTURE_SIZE_MAX;
 use ringleader_item::{Delete, Get, PackedItem, Projection, Put, allowance};
 use serde::{Deserialize, Serialize};
 
-/// What this protocol is called where a TLS connection begins (ALPN, RFC 7301).
+/// The name of this protocol in the TLS handshake (ALPN, RFC 7301).
 pub const TLS_PROTOCOL: &[u8] = b"ringleader/1";
 
-/// Random bytes of a node, for one connection.
+/// Random bytes that a node generates for one connection.
 pub type Challenge = [u8; 32];
 
-/// What shows that a client has a secret key. It tells nothing about the key, and is of no use on another
-/// connection.
+/// Computes the proof that a client has a secret key. The proof reveals nothing about the key, and
+/// is useless on any other connection.
 #[must_use]
 pub fn proof(secret_key: &str, challenge: &Challenge) -> [u8; 32] {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret_key.as_bytes());
@@ -32,32 +33,36 @@ pub fn proof(secret_key: &str, challenge: &Challenge) -> [u8; 32] {
     proof
 }
 
-/// Of the 16 bytes that a frame may allocate for each of its own, structure has so many; the rest is
-/// for copies of texts.
+/// The memory budget for maps, lists and sets, per byte of the request. A frame may allocate 16
+/// bytes for each of its own, and the rest of those is for copies of strings.
 const STRUCTURE_PER_BYTE: usize = 8;
 
-/// Translates what a [`NativeRequest::Json`] carries, within 1 MiB and 16 times its length.
+/// Parses the content of a [`NativeRequest::Json`], using at most 1 MiB of memory plus 16 times its
+/// length.
 ///
 /// # Errors
-/// Those of [`crate::parse`], and one for a request of too many small parts.
+/// As for [`crate::parse`], and when a request has so many small parts that it exceeds that memory
+/// limit.
 pub fn parse_json(operation: &str, body: &[u8]) -> Result<Request, ApiError> {
     parse_json_call(operation, body, Wording::May2026).and_then(Call::into_request)
 }
 
-/// [`parse_json`] for every supported request.
+/// Like [`parse_json`], but accepts every supported request.
 ///
 /// # Errors
-/// Those of [`crate::parse_call`], and one for a request of too many small parts.
+/// As for [`crate::parse_call`], and when a request has so many small parts that it exceeds the
+/// memory limit.
 pub fn parse_json_call(operation: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
     let target = format!("{TARGET_PREFIX}{operation}");
     let limit = STRUCTURE_SIZE_MAX + STRUCTURE_PER_BYTE * body.len();
     within(limit, || crate::call::translate(&target, body, wording))?
 }
 
-/// Runs `decode`, which deserializes a [`NativeRequest`], within the same bound.
+/// Runs `decode`, which deserializes a [`NativeRequest`], within the memory budget for native
+/// requests.
 ///
 /// # Errors
-/// For a request of too many small parts.
+/// When the request has so many small parts that it exceeds the budget.
 pub fn decoding<T>(decode: impl FnOnce() -> T) -> Result<T, ApiError> {
     within(STRUCTURE_SIZE_MAX, decode)
 }
@@ -68,7 +73,7 @@ fn within<T>(limit: usize, read: impl FnOnce() -> T) -> Result<T, ApiError> {
     })
 }
 
-/// What a client asks. New ones are added at the end: the order is the wire form.
+/// A client's request. Add new variants at the end, because their order is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NativeRequest {
     /// Read an item.
@@ -77,51 +82,53 @@ pub enum NativeRequest {
     Put(Put),
     /// Remove an item.
     Delete(Delete),
-    /// Anything that the API knows.
+    /// Any operation of the API, as JSON.
     Json {
         /// The operation's name.
         operation: String,
-        /// Its parameters.
+        /// The operation's parameters, as JSON.
         body: Vec<u8>,
     },
-    /// Whether the node leads its group: it answers soonest.
+    /// Ask whether the node leads its group, because the leader answers fastest.
     Leads,
-    /// What to make a [`proof`] with.
+    /// Ask for a challenge from which to compute a [`proof`].
     Challenge,
-    /// The requests on this connection use this key.
+    /// Sign in, so that later requests on this connection use this key.
     SignIn {
-        /// Its public part.
+        /// The access key id.
         access_key: String,
-        /// What belongs to it, if the key is a temporary one.
+        /// The session token, if the key is a temporary one.
         session_token: Option<String>,
-        /// By the last challenge.
+        /// The proof, computed from the latest challenge.
         proof: [u8; 32],
     },
 }
 
-/// What it is answered.
+/// A node's answer to a native request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NativeAnswer<Stored = PackedItem> {
-    /// The wanted parts of an item, if there is one; of a write, what it was asked to return.
+    /// For a read, the requested parts of the item, if it exists. For a write, the values that it
+    /// was asked to return.
     Item(Option<Stored>),
-    /// What the operation answers.
+    /// The operation's response, as JSON.
     Json(Vec<u8>),
-    /// It failed; the status of HTTP says whether it can have had an effect.
+    /// The request failed. The HTTP status shows whether it may have had an effect.
     Failed {
-        /// 400 to 499, and 503: none.
+        /// The HTTP status. With 400 to 499 or 503, the request had no effect.
         status: u16,
         /// The error as JSON, with type and message.
         body: Vec<u8>,
     },
     /// Whether the node leads its group.
     Leads(bool),
-    /// For one attempt to sign in.
+    /// A challenge, which is valid for one attempt to sign in.
     Challenge(Challenge),
-    /// From now on requests are taken for those of the key's owner.
+    /// The sign-in succeeded. Later requests are treated as coming from the key's owner.
     SignedIn,
 }
 
-/// What stands in place of the variant of a [`NativeRequest`] or a [`NativeAnswer`] that has a session token.
+/// The variant index that marks a [`NativeRequest`] or a [`NativeAnswer`] as wrapped with a session
+/// token.
 #[doc(hidden)]
 pub const IN_SESSION: u32 = 256;
 
@@ -150,11 +157,11 @@ impl From<&ApiError> for NativeAnswer {
     }
 }
 
-/// An item as the tree holds it, not yet decoded.
+/// An item's bytes as stored in the tree, not yet decoded.
 #[derive(Clone, Copy, Debug)]
 pub struct StoredItem<'a>(pub &'a [u8]);
 
-/// As a [`PackedItem`].
+/// Serializes exactly like a [`PackedItem`].
 impl Serialize for StoredItem<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.0)
@@ -162,11 +169,11 @@ impl Serialize for StoredItem<'_> {
 }
 
 impl NativeRequest {
-    /// The places of [`Self::Challenge`] and [`Self::SignIn`] among the variants: all that a node
-    /// decodes for a client that has yet to sign in.
+    /// The variant indexes of [`Self::Challenge`] and [`Self::SignIn`]. A node decodes only these
+    /// variants from a client that has not signed in yet.
     pub const SIGN_IN_VARIANTS: [u32; 2] = [5, 6];
 
-    /// The operation's name, if it has a form of its own.
+    /// Returns the operation's name, if the request is one with its own binary form.
     #[must_use]
     pub fn operation(&self) -> Option<&'static str> {
         match self {
@@ -177,10 +184,11 @@ impl NativeRequest {
         }
     }
 
-    /// What can be refused without looking at a table, beyond what the types rule out. The rules are those of HTTP.
+    /// Runs the checks that need no table and that the types do not already enforce. The rules are
+    /// the same as over HTTP.
     ///
     /// # Errors
-    /// The answer to give.
+    /// When the request is invalid. The error is the response to send.
     pub fn check(&self) -> Result<(), ApiError> {
         match self {
             Self::Put(put) => {

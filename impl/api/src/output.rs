@@ -1,4 +1,5 @@
-//! Writes JSON: texts, lists, objects, attribute values and items. Errors and answers both build on it.
+//! Writes JSON strings, lists, objects, attribute values and items. Both error and success
+//! responses use it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +9,8 @@ use std::fmt::Write as _;
 
 /// Appends an item as JSON.
 pub(crate) fn push_item(out: &mut String, item: &PackedItem) {
-    // Quotes, type names and braces are a good part of an item of short values.
+    // Reserve extra room, because quotes, type names and braces make up much of an item with short
+    // values.
     out.reserve(item.as_bytes().len() + 128);
     out.push('{');
     let mut printer = Printer { out, is_text: true };
@@ -17,7 +19,7 @@ pub(crate) fn push_item(out: &mut String, item: &PackedItem) {
     out.push('}');
 }
 
-/// Appends an item in its stored form as JSON. False if the bytes are no item.
+/// Appends an item's stored bytes as JSON. Returns false if the bytes are not a valid item.
 pub(crate) fn push_stored(out: &mut Vec<u8>, stored: &[u8]) -> bool {
     out.push(b'{');
     let mut printer = Printer { out, is_text: true };
@@ -26,9 +28,9 @@ pub(crate) fn push_stored(out: &mut Vec<u8>, stored: &[u8]) -> bool {
     is_item
 }
 
-/// Where JSON is printed.
+/// A buffer to which JSON is written.
 trait Output {
-    /// Appends what is JSON already.
+    /// Appends text that is already valid JSON.
     fn json(&mut self, json: &str);
     /// Appends a JSON string of these bytes. False if they are not UTF-8.
     fn text(&mut self, text: &[u8]) -> bool;
@@ -54,7 +56,7 @@ impl Output for String {
     }
 }
 
-/// Without a second look at what was printed.
+/// Writes to a byte buffer, so that plain ASCII needs no separate UTF-8 validation.
 impl Output for Vec<u8> {
     fn json(&mut self, json: &str) {
         self.extend_from_slice(json.as_bytes());
@@ -79,7 +81,7 @@ impl Output for Vec<u8> {
     }
 }
 
-/// Appends what only a `String` takes.
+/// Appends the output of `print`, which can write only to a `String`.
 fn printed<T>(out: &mut Vec<u8>, print: impl FnOnce(&mut String) -> T) -> T {
     let mut text = String::new();
     let returned = print(&mut text);
@@ -225,9 +227,10 @@ fn push_bytes(out: &mut String, bytes: &[u8]) {
     out.push('"');
 }
 
-/// Whether a text has only characters of ASCII that stand for themselves in a JSON string: most have.
+/// Returns whether a string consists only of ASCII characters that need no escaping in JSON, as
+/// most strings do.
 fn is_plain_ascii(text: &[u8]) -> bool {
-    // Without a branch, so that many bytes are looked at at once.
+    // Avoid branches, so that the compiler can check many bytes at once.
     let special = |byte: u8| {
         u8::from(byte.wrapping_sub(0x20) >= 0x60) | u8::from(byte == b'"') | u8::from(byte == b'\\')
     };

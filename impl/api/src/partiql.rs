@@ -1,8 +1,8 @@
 //! `PartiQL`: `ExecuteStatement`, `BatchExecuteStatement` and `ExecuteTransaction`.
 //!
-//! A statement is parsed with its parameters when the request is read. Once its table's key schema is
-//! known it is compiled to an ordinary [`Request`], which a [`Backend`] answers. The tables know nothing
-//! of `PartiQL`.
+//! A statement and its parameters are parsed when the request is read. Once the key schema of its
+//! table is known, the statement is compiled to an ordinary [`Request`], which a [`Backend`]
+//! executes. The tables themselves know nothing of `PartiQL`.
 //!
 //! | module | holds |
 //! |---|---|
@@ -33,19 +33,21 @@ use crate::{Answer, ApiError, Request};
 use ringleader_item::{IndexName, ReturnCapacity, ReturnOld, TableDetails, TableName};
 use syntax::{Statement, Verb};
 
-/// What statements are executed on.
+/// The backend on which statements are executed.
 pub trait Backend {
-    /// Looks up a table. If `consistent`, the result reflects every change that was acknowledged before.
+    /// Looks up a table. If `consistent` is set, the result reflects every change that was
+    /// acknowledged before the call.
     fn table(
         &self,
         name: &TableName,
         consistent: bool,
     ) -> impl Future<Output = Result<TableDetails, ApiError>>;
 
-    /// Answers an operation on items.
+    /// Executes an operation on items.
     fn execute(&self, request: Request) -> impl Future<Output = Result<Answer, ApiError>>;
 
-    /// Answers the read of `SELECT` statements. It asks for whole items, so `named` says what each statement uses.
+    /// Executes the read for one or more `SELECT` statements. The request asks for whole items, so
+    /// `named` lists the attributes that each statement actually uses.
     #[doc(hidden)]
     fn select(
         &self,
@@ -55,7 +57,7 @@ pub trait Backend {
         self.execute(request)
     }
 
-    /// Runs a computation over about so many bytes, on another thread if they are many.
+    /// Runs a computation over roughly `bytes` of data, on another thread if that is a lot.
     fn compute<T: Send + 'static>(
         &self,
         bytes: usize,
@@ -68,9 +70,9 @@ pub trait Backend {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Named {
-    /// Those of its columns and its `WHERE` clause.
+    /// The attributes in the statement's columns and its `WHERE` clause.
     pub attributes: Vec<String>,
-    /// Whether it has columns instead of `*`.
+    /// Whether the statement lists columns instead of `*`.
     pub has_columns: bool,
 }
 
@@ -88,7 +90,7 @@ enum Kind {
         limit: Option<u32>,
         next_token: Option<String>,
     },
-    /// A statement that cannot be parsed fails alone.
+    /// A batch, in which a statement that cannot be parsed fails without affecting the others.
     Batch(Vec<Result<Bound, ApiError>>),
     Transaction {
         statements: Vec<Bound>,
@@ -102,14 +104,15 @@ struct Bound {
     statement: Statement,
     consistent_read: bool,
     on_failure: ReturnOld,
-    /// Of text and parameters; a `NextToken` is valid only with the same.
+    /// A checksum of the text and the parameters. A `NextToken` is valid only for a statement with
+    /// the same checksum.
     checksum: u32,
-    /// About how many bytes text and parameters have.
+    /// The approximate size of the text and the parameters in bytes.
     size: usize,
 }
 
 impl Statements {
-    /// The name in policies of each statement's action, with its table and its index.
+    /// Returns each statement's action as named in policies, with its table and index.
     #[doc(hidden)]
     #[must_use]
     pub fn actions(&self) -> Vec<(&'static str, TableName, Option<IndexName>)> {

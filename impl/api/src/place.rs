@@ -2,7 +2,7 @@
 
 use ringleader_item::TableName;
 
-/// Where this cluster pretends to be; part of resource names.
+/// The AWS region and account that this cluster reports in its ARNs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The region's name.
@@ -20,7 +20,7 @@ impl Place {
     }
 }
 
-/// What a single machine without an account calls itself.
+/// The placeholder region and account for a single machine without an account.
 impl Default for Place {
     fn default() -> Self {
         Self { region: "local".into(), account: "000000000000".into() }

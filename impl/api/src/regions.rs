@@ -1,11 +1,13 @@
-//! The regions that the ARNs of a request name. This module is no part of the stable interface.
+//! Collects the regions named in the ARNs of a request. This module is not part of the stable
+//! interface.
 //!
-//! Every table and stream of a request is read by one function, which notes the region here. So no operation and no
-//! spelling of an ARN is missed.
+//! One function parses every table and stream name in a request, and records the region here. No
+//! operation and no spelling of an ARN can therefore be missed.
 
 use std::cell::{Cell, RefCell};
 
-/// Two different regions are enough to tell that a request has no single one.
+/// The number of distinct regions to record. Two are enough to tell that a request does not have a
+/// single region.
 const REGIONS_MAX: usize = 2;
 
 thread_local! {
@@ -17,13 +19,14 @@ thread_local! {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Named {
-    /// The first two different regions in its ARNs.
+    /// The first two distinct regions in the request's ARNs.
     pub regions: Vec<String>,
-    /// Whether it also names a table without an ARN.
+    /// Whether the request also names a table without an ARN.
     pub has_plain_name: bool,
 }
 
-/// Runs a parser of requests, and returns what that has met.
+/// Runs a request parser, and returns its result together with the regions and plain names that it
+/// encountered.
 pub fn noting<T>(parse: impl FnOnce() -> T) -> (T, Named) {
     let take = || Named { regions: REGIONS.take(), has_plain_name: HAS_PLAIN_NAME.take() };
     take();

@@ -1,4 +1,5 @@
-//! `ReplicaUpdates`, and the replicas in a table's description. This module is no part of the stable interface.
+//! `ReplicaUpdates`, and the replicas in a table's description. This module is not part of the
+//! stable interface.
 
 use crate::ApiError;
 use crate::fields::Fields;
@@ -6,7 +7,7 @@ use crate::output::{Members, push_list, push_object};
 use ringleader_core::global::{State, View};
 use ringleader_item::{TableDetails, TableName};
 
-/// AWS has fewer regions.
+/// The maximum number of replica updates in a request. AWS has fewer regions than this.
 const UPDATES_MAX: usize = 64;
 const REGION_BYTES_MAX: usize = 64;
 
@@ -16,11 +17,11 @@ const REGION_BYTES_MAX: usize = 64;
 pub struct ReplicaUpdates {
     /// The table.
     pub table: TableName,
-    /// Distinct regions, each with whether its replica is created instead of deleted.
+    /// The distinct regions, each with `true` to create its replica or `false` to delete it.
     pub regions: Vec<(String, bool)>,
 }
 
-/// The regions in `ReplicaUpdates`.
+/// Parses the regions in `ReplicaUpdates`.
 pub(crate) fn take(fields: &mut Fields<'_>) -> Result<Vec<(String, bool)>, ApiError> {
     if fields.text("MultiRegionConsistency")?.is_some_and(|it| it != "EVENTUAL") {
         return Err(ApiError::validation(
@@ -81,7 +82,7 @@ fn region(action: &mut Fields<'_>) -> Result<String, ApiError> {
     })
 }
 
-/// The list has the other regions only.
+/// Writes the replicas in a table's description. The list contains only the other regions.
 pub(crate) fn push_description(
     members: &mut Members<'_>,
     table: &TableDetails,

@@ -1,4 +1,4 @@
-//! Requests: from operation name and body to a typed request. One file per operation.
+//! Parses an operation's name and body into a typed request. There is one file per operation.
 
 pub(crate) mod batch;
 pub(crate) mod create_table;
@@ -20,7 +20,7 @@ use ringleader_item::{
     TagTable, TransactGet, TransactWrite, UntagTable, Update, UpdateTable, UpdateTimeToLive,
 };
 
-/// A request that is well formed as far as one can tell without looking at a table.
+/// A request that is validated as far as is possible without looking at a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Create a table.
@@ -57,15 +57,15 @@ pub enum Request {
     TagResource(TagTable),
     /// Remove tags of a table.
     UntagResource(UntagTable),
-    /// Tell the tags of a table.
+    /// List the tags of a table.
     ListTagsOfResource(TableName),
-    /// Tell whether items expire.
+    /// Report whether items expire.
     DescribeTimeToLive(TableName),
-    /// Have items expire, or no longer.
+    /// Switch the expiry of items on or off.
     UpdateTimeToLive(UpdateTimeToLive),
-    /// Tell how much throughput can be asked for.
+    /// Report the limits on provisioned throughput.
     DescribeLimits,
-    /// Tell where to send requests.
+    /// Report the endpoint to send requests to.
     DescribeEndpoints,
 }
 
@@ -104,7 +104,7 @@ impl Request {
 /// Errors have the wording of May 2026. [`crate::parse_call`] translates every supported request.
 ///
 /// # Errors
-/// The answer to give, for a request that can be refused without looking at a table.
+/// When the request can be refused without looking at a table. The error is the response to send.
 pub fn parse(target: &str, body: &[u8]) -> Result<Request, ApiError> {
     crate::parse_call(target, body, Wording::May2026).and_then(Call::into_request)
 }

@@ -1,7 +1,7 @@
-//! What items, values and paths must be like, whichever protocol has brought them.
+//! The rules for items, values and paths, which apply to both protocols.
 //!
-//! The rules are applied before a request becomes a command. A table applies none of them, so an old entry of a log keeps
-//! its result.
+//! The rules are applied before a request becomes a command. The tables apply none of them, so
+//! changing a rule cannot change the result of an old log entry.
 
 use crate::ApiError;
 use ringleader_item::limits::{ITEM_SIZE_MAX, NESTING_MAX, PATH_LENGTH_MAX};
@@ -20,7 +20,8 @@ pub(crate) fn check_name(name: &[u8], depth: usize) -> Result<(), ApiError> {
     }
 }
 
-/// The depth within a list or a map that stands at `depth`. What is inside the innermost one is a level, too.
+/// Returns the depth inside a list or map that is at `depth`, or an error if that exceeds the
+/// limit. The innermost value counts as a level too.
 pub(crate) fn deeper(depth: usize) -> Result<usize, ApiError> {
     if depth + 1 < NESTING_MAX {
         return Ok(depth + 1);
@@ -51,7 +52,7 @@ pub(crate) fn check_value(value: &AttributeValue, depth: usize) -> Result<(), Ap
     Ok(())
 }
 
-/// Refuses a path that no expression can spell.
+/// Refuses a path that could not be written in an expression.
 pub(crate) fn check_path(path: &Path) -> Result<(), ApiError> {
     if path.elements.len() >= PATH_LENGTH_MAX {
         return Err(ApiError::validation("The document path has too many nesting elements"));
@@ -63,7 +64,7 @@ pub(crate) fn check_path(path: &Path) -> Result<(), ApiError> {
     names.chain([&path.root]).try_for_each(|name| check_name(name.as_bytes(), 0))
 }
 
-/// Finds the first fault of an item without unpacking it.
+/// A visitor that finds the first rule violation in an item without unpacking it.
 struct Walk {
     depth: usize,
     checked: Result<(), ApiError>,

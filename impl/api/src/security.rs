@@ -1,4 +1,4 @@
-//! Resource policies and `SSESpecification`. This module is no part of the stable interface.
+//! Resource policies and `SSESpecification`. This module is not part of the stable interface.
 
 use crate::ApiError;
 use crate::fields::Fields;
@@ -8,13 +8,13 @@ use ringleader_item::options::{Security, SecurityChange};
 use ringleader_item::{TableChange, TableName};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How the ARN ends that stands for the nodes' master keys.
+/// The suffix of the ARN that represents the nodes' master keys.
 const MASTER_KEY: &str = ":key/ringleader-master-key";
 
 static TAKES_ANY_KEY: AtomicBool = AtomicBool::new(false);
 
-/// Makes this process take any `KMSMasterKeyId` for its own master key. Only a stand-in for tests may do so, because
-/// revoking the customer's key then protects nothing.
+/// Makes this process accept any `KMSMasterKeyId` and use its own master key instead. Only a
+/// stand-in for tests may do this, because revoking the customer's key would then protect nothing.
 pub fn take_any_key() {
     TAKES_ANY_KEY.store(true, Ordering::Relaxed);
 }
@@ -23,7 +23,7 @@ pub fn take_any_key() {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PolicyRequest {
-    /// The label of the stream, unless the policy is the table's.
+    /// The label of the stream that the policy belongs to, or `None` for the table's own policy.
     pub label: Option<u64>,
     /// The policy to put.
     pub text: Option<String>,
@@ -36,7 +36,8 @@ pub struct PolicyRequest {
 }
 
 impl PolicyRequest {
-    /// Also returns the ARN of the table.
+    /// Parses a policy request. Returns it together with the table's ARN, even if `arn` names a
+    /// stream.
     pub(crate) fn read<'a>(
         operation: &str,
         arn: &'a str,
@@ -65,16 +66,17 @@ pub fn stream_arn(table_arn: &str, label: u64) -> String {
     format!("{table_arn}/stream/{}", label_text(label))
 }
 
-/// The table and the label in such an ARN.
+/// Parses a stream's ARN into its table name and label.
 #[must_use]
 pub fn stream_of(arn: &str) -> Option<(TableName, u64)> {
     stream_named(arn).map(|it| (it.table, it.label))
 }
 
-/// For a table without encryption: removes the disabling of it from a change.
+/// Removes a request to disable encryption from a change. Call this for a table that is not
+/// encrypted.
 ///
 /// # Errors
-/// When nothing else is left.
+/// When disabling encryption was the only change.
 pub fn skip_disabling(change: &mut TableChange) -> Result<(), ApiError> {
     let is_removed =
         change.security.take_if(|it| *it == SecurityChange::Encryption(false)).is_some();

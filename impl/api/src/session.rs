@@ -1,16 +1,17 @@
-//! The text of session tokens.
+//! The text encoding of session tokens.
 //!
-//! It is URL-safe base64, without padding, of these big-endian fields:
+//! A token is the URL-safe base64 encoding, without padding, of these big-endian fields:
 //!
 //! | bytes | content |
 //! |---|---|
 //! | 1 | version: 1 |
-//! | 8 | the cluster's id, folded by exclusive or |
-//! | 8 | the bits of untracked tables |
+//! | 8 | the cluster's id, folded with XOR |
+//! | 8 | the bit set of untracked tables |
 //! | 64 for each position | table, incarnation, epoch and log index (8 each); first and last key token (16 each) |
-//! | 4 | CRC-32 of all that comes before |
+//! | 4 | CRC-32 of all preceding bytes |
 //!
-//! A token is not signed. A forged one only changes where the reads of its own request go.
+//! Tokens are not signed, because a forged token affects only where the reads of its own request
+//! are sent.
 
 use crate::ApiError;
 use base64::Engine as _;
@@ -20,22 +21,22 @@ use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_core::keyspace::{Descriptor, Epoch};
 pub use ringleader_core::session_token::{POSITIONS_MAX, Position, SessionToken};
 
-/// Carries a token, in a request and in its answer.
+/// The HTTP header that carries a token, in both requests and responses.
 pub const HEADER: &str = "x-ringleader-session";
 
-/// Stands for the token of a session that has done nothing yet.
+/// The header value that stands for a session that has done nothing yet.
 pub const NEW: &str = "new";
 
-/// Stands for the token of a session that may have seen anything.
+/// The header value that stands for a session that may have seen any write.
 const ALL: &str = "all";
 
 const VERSION: u8 = 1;
 const POSITION_BYTES: usize = 64;
 
-/// The length of the longest text.
+/// The maximum length of an encoded token.
 pub const LENGTH_MAX: usize = ((21 + POSITIONS_MAX * POSITION_BYTES) * 4).div_ceil(3);
 
-/// The text of a cluster's token.
+/// Encodes a token of the given cluster as text.
 #[must_use]
 pub fn encode(cluster: u64, token: &SessionToken) -> String {
     let (positions, untracked) = token.parts();
@@ -54,7 +55,7 @@ pub fn encode(cluster: u64, token: &SessionToken) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// The cluster and the token in a text.
+/// Decodes a token's text into the cluster's id and the token.
 ///
 /// # Errors
 /// When the text is damaged, or comes from a later release.
@@ -73,7 +74,8 @@ pub fn decode(text: &str) -> Result<(u64, SessionToken), ApiError> {
     }
 }
 
-/// What the value of a request's header stands for: one token of this cluster, or several with commas between them.
+/// Parses the value of a request's header, which holds one or more comma-separated tokens of this
+/// cluster, and merges them into one.
 ///
 /// # Errors
 /// As [`decode`], and for a token of another cluster.

@@ -1,25 +1,26 @@
-//! The constraints of every operation's input, as data: which members are required, how long, how
-//! large, of which words. They are those of the service model that the Amazon SDKs share; a test
-//! takes violations of every one of them from that model.
+//! The constraints on every operation's input, as data: which members are required, and their
+//! allowed lengths, ranges and enumeration values. They are taken from the service model that the
+//! Amazon SDKs share. A test generates a violation of each constraint from that model.
 //!
-//! Only what is constrained, or leads to something constrained, is listed.
+//! Only members that are constrained, or that contain something constrained, are listed.
 
-/// What a value must be like.
+/// The constraints on a value.
 #[derive(Debug)]
 pub(crate) enum Shape {
-    /// A text of so many characters, maybe only those of names.
+    /// A string with a bounded length. If `name` is set, only the characters of a table name are
+    /// allowed.
     Text { min: usize, max: usize, name: bool },
     /// One of these words.
     Word(&'static [&'static str]),
     /// An integer within bounds.
     Number { min: i64, max: i64 },
-    /// So many elements.
+    /// A list with a bounded number of elements.
     List { min: usize, max: usize, element: &'static Shape },
-    /// So many entries.
+    /// A map with a bounded number of entries.
     Map { key: &'static Shape, min: usize, max: usize, value: &'static Shape },
-    /// Members.
+    /// A structure with these members.
     Structure(&'static [Member]),
-    /// Anything.
+    /// Any value.
     Any,
 }
 
@@ -47,7 +48,7 @@ const fn list(min: usize, max: usize, element: &'static Shape) -> Shape {
     Shape::List { min, max, element }
 }
 
-/// An entry for every value, and no bound on their number.
+/// Returns the shape of a map from attribute names to `value`, with any number of entries.
 const fn map_of(value: &'static Shape) -> Shape {
     Shape::Map { key: &ATTRIBUTE_NAME, min: 0, max: usize::MAX, value }
 }
@@ -479,7 +480,7 @@ const EXECUTE_STATEMENT: &[Member] = &[
     PARAMETERS,
     optional("NextToken", &text(1, 32_768)),
     RETURN_CAPACITY,
-    // One beyond 32 bits is no limit.
+    // A limit that does not fit in 32 bits is treated as no limit.
     optional("Limit", &Shape::Number { min: 1, max: i64::MAX }),
     RETURN_ON_FAILURE,
 ];

@@ -18,7 +18,7 @@ pub(crate) use request::translate;
 use ringleader_core::changes::ShardId;
 use ringleader_item::TableName;
 
-/// What stands before the name of such an operation in `X-Amz-Target`.
+/// The prefix of a Streams operation's name in `X-Amz-Target`.
 pub const TARGET_PREFIX: &str = "DynamoDBStreams_20120810.";
 
 /// The stream that an ARN names.
@@ -32,11 +32,11 @@ pub(crate) fn stream_named(arn: &str) -> Option<StreamName> {
 pub enum StreamRequest {
     /// `ListStreams`.
     List {
-        /// Only the streams of tables with this name.
+        /// If set, list only the streams of tables with this name.
         table: Option<TableName>,
-        /// Only those after this one.
+        /// If set, list only the streams after this one.
         after: Option<StreamName>,
-        /// At most so many.
+        /// The maximum number of streams to list.
         limit: usize,
     },
     /// `DescribeStream`.
@@ -59,7 +59,7 @@ pub enum StreamRequest {
     Records {
         /// Where to read.
         iterator: ShardIterator,
-        /// At most so many records.
+        /// The maximum number of records to return.
         limit: u32,
     },
 }
@@ -97,7 +97,7 @@ pub enum Start {
     At(SequenceNumber),
     /// After a record.
     After(SequenceNumber),
-    /// At the first record that is not older than this, in milliseconds since 1970.
+    /// At the first record whose time is at least this, in milliseconds since 1970.
     AtTime(u64),
 }
 
@@ -107,7 +107,7 @@ pub enum Start {
 pub enum StreamStatus {
     /// Some partition has no shard yet.
     Enabling,
-    /// Every write makes a record.
+    /// Every write produces a record.
     Enabled,
     /// Some shard is still open.
     Disabling,

@@ -15,7 +15,7 @@ pub enum Limit {
     OnDemandKeyRange,
     /// `OnDemandThroughput`.
     OnDemandMaximum,
-    /// The quota of every table.
+    /// The quota that applies to every table.
     Account,
 }
 
@@ -96,7 +96,7 @@ impl Throttled {
 
     /// Appends the member of an error document that lists reasons.
     pub(crate) fn push_member(out: &mut String, kind: ErrorKind, reasons: &[Self]) {
-        // The member begins with a small letter in this one error.
+        // Only `ThrottlingException` spells this member with a lowercase first letter.
         let is_small = kind == ErrorKind::Throttling;
         out.push_str(if is_small {
             r#","throttlingReasons":"#

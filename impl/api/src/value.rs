@@ -1,7 +1,7 @@
 //! Reads attribute values from `DynamoDB` JSON.
 //!
-//! A wrong JSON type anywhere in a request comes before a wrong value anywhere in it, so the
-//! reader answers the former at once and remembers only the first of the latter.
+//! A wrong JSON type anywhere in a request must be reported before an invalid value anywhere in it.
+//! The reader therefore fails at once on a wrong type, but only remembers the first invalid value.
 
 use crate::ApiError;
 use crate::error::MESSAGE_LENGTH_MAX;
@@ -48,7 +48,8 @@ impl ValueReader {
         Ok(attributes.into())
     }
 
-    /// What was wrong with a value, once nothing is wrong with the request's form.
+    /// Reports the first invalid value, if any. Call this once the request's structure is known to
+    /// be valid.
     pub(crate) fn check(self) -> Result<(), ApiError> {
         self.invalid.map_or(Ok(()), |message| Err(ApiError::validation(message)))
     }
@@ -58,7 +59,7 @@ impl ValueReader {
         self.invalid
     }
 
-    /// Remembers an invalid value; the null stands in for it until the request is refused.
+    /// Remembers an invalid value, and returns null as a placeholder until the request is refused.
     fn invalid(&mut self, message: impl Into<String>) -> AttributeValue {
         self.invalid.get_or_insert_with(|| message.into());
         AttributeValue::Null
@@ -94,7 +95,8 @@ impl ValueReader {
         Ok(found.unwrap_or_else(|| self.invalid(EMPTY)))
     }
 
-    /// The value under one type name; `None` for a name that is no type, which the service skips.
+    /// Reads the value under one type name. Returns `None` for an unknown type name, which
+    /// `DynamoDB` ignores.
     fn content(
         &mut self,
         type_name: &str,
@@ -144,7 +146,7 @@ impl ValueReader {
         }))
     }
 
-    /// Remembers the breach of a rule.
+    /// Remembers a rule violation as an invalid value. Returns the result if there is no violation.
     fn obeying<T>(&mut self, checked: Result<T, ApiError>) -> Option<T> {
         checked.map_err(|error| self.invalid(error.message())).ok()
     }
@@ -235,7 +237,8 @@ fn members_of_set(json: Json<'_>) -> Result<Vec<Json<'_>>, ApiError> {
     Ok(members)
 }
 
-/// Strict base64: padded, no other character, no stray bits at the end.
+/// Decodes strict base64, which must be padded and have no other characters and no stray trailing
+/// bits.
 fn bytes(json: Json<'_>) -> Result<Vec<u8>, ApiError> {
     let text = match json {
         Json::Text(text) => text,

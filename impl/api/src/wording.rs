@@ -1,11 +1,11 @@
-//! The texts that AWS has changed since May 2026. The parsers write the older ones.
+//! The error messages that AWS has changed since May 2026. The parsers produce the older ones.
 
 use crate::{ApiError, ErrorKind};
 
 const NO_MEMBERS: &str =
     "failed to satisfy constraint: Member must have length greater than or equal to 1";
 
-/// An operation's error in the newest wording.
+/// Rewrites an operation's error in the newest wording.
 pub(crate) fn latest(operation: &str, error: ApiError) -> ApiError {
     if error.kind() != ErrorKind::Validation {
         return error;

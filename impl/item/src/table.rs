@@ -154,7 +154,8 @@ pub struct Throughput {
     pub write_units: u64,
 }
 
-/// How a table's throughput is billed. Recorded and reported, not enforced.
+/// How a table's throughput is billed. The tables only record and report it. Enforcing throughput
+/// is left to the server's admission control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum BillingMode {
     /// On demand.

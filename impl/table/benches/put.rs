@@ -1,9 +1,11 @@
-//! Question: how much CPU does one request cost outside network, log and consensus?
+//! Measures the CPU time of one request, excluding the network, the log and consensus.
 //!
-//! Workload: puts of a 900-byte item (6 attributes) under 10,000 keys in turn, each with the
-//! condition `attribute_exists(id)` in the second round, and gets of the same items. One thread,
-//! thread CPU time, 100,000 requests per step after as many to warm up. Noise on two shared cores
-//! is some 5 %. Run: `cargo bench -p ringleader-table --bench put`.
+//! The workload puts a 900-byte item with 6 attributes under 10,000 keys in turn. In the second
+//! round each put has the condition `attribute_exists(id)`. It also gets the same items.
+//!
+//! Each step runs 100,000 requests on one thread, after as many to warm up, and reports thread CPU
+//! time. On two shared cores the noise is about 5 %. Run it with
+//! `cargo bench -p ringleader-table --bench put`.
 
 use ringleader_api::{Answer as ApiAnswer, Place, Request, parse};
 use ringleader_core::ids::LogIndex;
@@ -74,7 +76,8 @@ fn replica() -> Tables<MemoryEngine> {
     tables
 }
 
-/// What a client session adds to a put on each replica, with 256 concurrent writers.
+/// Measures the cost that a client session adds to a put on each replica, with 256 concurrent
+/// writers.
 fn sessions() {
     println!("put of 100 bytes, applied to the node's store");
     for (what, has_session) in [("  without a session", false), ("  with a session", true)] {

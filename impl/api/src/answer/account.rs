@@ -42,7 +42,7 @@ fn push_units(members: &mut Members<'_>, kind: ConsumedKind, units: Units) {
     }
 }
 
-/// A double with one digit after the point, which is exact.
+/// Formats units with one decimal place, which is exact because units are counted in halves.
 fn units_text(units: Units) -> String {
     let halves = units.in_halves();
     format!("{}.{}", halves / 2, if halves.is_multiple_of(2) { 0 } else { 5 })
@@ -52,7 +52,7 @@ pub(super) fn push_consumed_list(out: &mut String, consumed: &[Consumed]) {
     push_list(out, consumed, push_consumed);
 }
 
-/// The estimate is a range of one gigabyte.
+/// Writes an item collection's key and its size estimate, which is a range one gigabyte wide.
 pub(super) fn push_collection(out: &mut String, collection: &ItemCollection) {
     const GIGABYTE: u64 = 1 << 30;
     push_object(out, |members| {

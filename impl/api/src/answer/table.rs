@@ -1,4 +1,4 @@
-//! Tables: descriptions, names, tags, expiry, limits.
+//! Responses about tables: descriptions, names, tags, expiry and limits.
 
 use super::Place;
 use crate::output::{Members, push_list, push_object, push_text};
@@ -9,7 +9,8 @@ use ringleader_item::{
 };
 use std::collections::BTreeMap;
 
-/// `DescribeLimits`: what an account and a table may provision. Nothing enforces them here.
+/// The response to `DescribeLimits`: the throughput that an account and a table may provision.
+/// These limits are not enforced.
 pub(super) const LIMITS: &str = r#"{"AccountMaxReadCapacityUnits":80000,"AccountMaxWriteCapacityUnits":80000,"TableMaxReadCapacityUnits":40000,"TableMaxWriteCapacityUnits":40000}"#;
 
 pub(super) fn encode(
@@ -114,7 +115,7 @@ fn status_name(status: TableStatus) -> &'static str {
     }
 }
 
-/// A time, if there is one: seconds since 1970, with milliseconds.
+/// Writes a time, if there is one, as seconds since 1970 with three decimal places.
 pub(crate) fn push_time(members: &mut Members<'_>, name: &str, unix_ms: Option<u64>) {
     if let Some(unix_ms) = unix_ms {
         let seconds = format!("{}.{:03}", unix_ms / 1_000, unix_ms % 1_000);
@@ -122,7 +123,7 @@ pub(crate) fn push_time(members: &mut Members<'_>, name: &str, unix_ms: Option<u
     }
 }
 
-/// Every attribute that is part of some key, once.
+/// Writes `AttributeDefinitions`, which lists each key attribute of the table and its indexes once.
 fn push_definitions(members: &mut Members<'_>, table: &TableDetails) {
     let mut all: Vec<&KeyAttribute> = Vec::new();
     for attribute in table.description().definition.key_attributes(&table.options) {
@@ -149,7 +150,7 @@ fn push_schema(members: &mut Members<'_>, layout: KeyLayout<'_>) {
     });
 }
 
-/// The provisioned, on-demand and warm throughput of a table or a global index.
+/// Writes the provisioned, on-demand and warm throughput of a table or a global index.
 fn push_capacity(
     members: &mut Members<'_>,
     provisioned: Option<Throughput>,
@@ -173,7 +174,7 @@ fn push_capacity(
             );
         });
     }
-    // The default is reported once the table or the index is there.
+    // The default warm throughput is reported only while the table or index is active or updating.
     let is_there = matches!(status, TableStatus::Active | TableStatus::Updating);
     if is_there || !capacity.warm.is_unset() {
         push_object(members.next("WarmThroughput"), |members| {
@@ -209,7 +210,7 @@ fn push_extent(members: &mut Members<'_>, extent: Extent, arn: &str, index: &str
     members.text("IndexArn", &format!("{arn}/index/{index}"));
 }
 
-/// The list of the local or of the global indexes, unless it is empty.
+/// Writes the list of local or of global indexes, unless it is empty.
 fn push_indexes(
     members: &mut Members<'_>,
     kind: SourceKind,
@@ -234,7 +235,7 @@ fn push_indexes(
             if let Some(index) = definition.global_indexes.iter().find(|index| index.name == *name)
             {
                 members.text("IndexStatus", status_name(extent.status));
-                // An index that comes with its table has nothing to be filled from.
+                // An index that is created together with its table needs no backfill.
                 if extent.status == TableStatus::Creating
                     && report.extent.status != TableStatus::Creating
                 {

@@ -1,6 +1,6 @@
-//! The types of error answers, with their names and statuses.
+//! The types of error responses, with their names and HTTP statuses.
 
-/// The types of error answers.
+/// The type of an error response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -8,7 +8,7 @@ pub enum ErrorKind {
     Validation,
     /// The body is not the JSON of this operation.
     Serialization,
-    /// There is no such operation, or not here.
+    /// The operation does not exist, or this server does not support it.
     UnknownOperation,
     /// There is no such table.
     ResourceNotFound,
@@ -18,19 +18,19 @@ pub enum ErrorKind {
     ConditionalCheckFailed,
     /// Too many tables, indexes or changes at once.
     LimitExceeded,
-    /// The items of one partition key are too large together.
+    /// The total size of the items with one partition key is too large.
     ItemCollectionSizeLimitExceeded,
     /// A part of the transaction failed; nothing was done.
     TransactionCanceled,
-    /// A transaction works on the item.
+    /// A transaction is in progress on the item.
     TransactionConflict,
     /// A transaction with the same token is not finished.
     TransactionInProgress,
-    /// A transaction with the same token asked for something else.
+    /// A different transaction has already used the same token.
     IdempotentParameterMismatch,
-    /// More than the table's throughput.
+    /// The request exceeds the table's provisioned throughput.
     ProvisionedThroughputExceeded,
-    /// More than the server can take.
+    /// The request exceeds the server's capacity.
     Throttling,
     /// The request is not signed.
     MissingAuthenticationToken,
@@ -38,19 +38,19 @@ pub enum ErrorKind {
     IncompleteSignature,
     /// The access key is unknown.
     UnrecognizedClient,
-    /// The signature is wrong, or too old, or of a time to come.
+    /// The signature is wrong, too old, or dated in the future.
     InvalidSignature,
     /// The signer may not do this.
     AccessDenied,
     /// The body is above 16 MB.
     RequestTooLarge,
-    /// The outcome is unknown, or we failed.
+    /// The outcome is unknown, or the server failed.
     InternalServer,
     /// The request certainly had no effect; it may be sent again.
     ServiceUnavailable,
     /// An `INSERT` statement names an item that exists.
     DuplicateItem,
-    /// There is no such table, as the backup operations say it.
+    /// The table does not exist. Backup operations use this type.
     TableNotFound,
     /// The resource has no policy.
     PolicyNotFound,
@@ -62,7 +62,7 @@ pub enum ErrorKind {
     ImportNotFound,
     /// There is no such global table.
     GlobalTableNotFound,
-    /// More than the quota of a table.
+    /// The request exceeds a table's quota.
     RequestLimitExceeded,
     /// The shard iterator is older than 15 minutes.
     ExpiredIterator,
@@ -74,13 +74,13 @@ pub enum ErrorKind {
     ContinuousBackupsUnavailable,
     /// The table has no point-in-time recovery.
     PointInTimeRecoveryUnavailable,
-    /// That time cannot be restored.
+    /// The table cannot be restored to the requested time.
     InvalidRestoreTime,
-    /// That time cannot be exported.
+    /// The table cannot be exported as of the requested time.
     InvalidExportTime,
     /// The target of a restore exists.
     TableAlreadyExists,
-    /// The table is being created or deleted, as the backup operations say it.
+    /// The table is being created or deleted. Backup operations use this type.
     TableInUse,
     /// Another export has the client token.
     ExportConflict,

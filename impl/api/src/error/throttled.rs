@@ -4,7 +4,8 @@ use super::{ApiError, ErrorKind, Reason};
 use crate::throttling::Throttled;
 
 impl ApiError {
-    /// The error of a request that was throttled for a reason, and maybe for others as well.
+    /// Returns the error for a throttled request. `first` determines the type and message, and
+    /// `others` are any further reasons.
     #[must_use]
     pub fn throttled(first: Throttled, others: impl IntoIterator<Item = Throttled>) -> Self {
         let error = Self::new(first.kind(), first.message());

@@ -8,8 +8,9 @@
 //! path       = name { . name | [ digits ] }        name = word | #name
 //! ```
 //!
-//! NOT binds tighter than AND, AND tighter than OR. The parser is an operator-precedence parser
-//! with its own stack, not a recursive one, so 4 KB of parentheses cost 4 KB.
+//! NOT binds tighter than AND, and AND tighter than OR. The parser is an operator-precedence parser
+//! with an explicit stack. It does not recurse, so 4 KB of nested parentheses take only 4 KB of
+//! that stack.
 
 use super::cursor::Cursor;
 use super::placeholders::Placeholders;
@@ -32,7 +33,8 @@ pub(crate) fn parse(
         .map_err(|message| ApiError::validation(format!("Invalid {member}: {message}")))
 }
 
-/// Parses a condition whose faults count in the order in which they are written. With an error come the tests before it.
+/// Parses a condition, reporting errors in the order in which they appear in the text. An error is
+/// returned together with the steps that precede it.
 pub(super) fn parse_in_order(
     text: &str,
     placeholders: &mut Placeholders<'_>,
@@ -43,8 +45,8 @@ pub(super) fn parse_in_order(
     parser.condition(&mut sound).map_err(|it| (it, parser.steps[..sound].to_vec()))
 }
 
-/// What waits on the parser's stack for its right operand or its closing parenthesis. The order is
-/// that of binding strength.
+/// An operator or opening parenthesis on the parser's stack, waiting for its right operand or its
+/// closing parenthesis. Variants are ordered by increasing precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Pending {
     Parenthesis,
@@ -53,7 +55,7 @@ enum Pending {
     Not,
 }
 
-/// What can follow the first operand of a comparison.
+/// The tokens that can follow the first operand of a comparison.
 const COMPARING: [&str; 8] = ["=", "<>", "<", "<=", ">", ">=", "BETWEEN", "IN"];
 
 pub(crate) const TYPE_NAMES: [&str; 10] =
@@ -62,9 +64,9 @@ pub(crate) const TYPE_NAMES: [&str; 10] =
 struct Parser<'t, 'p, 'r> {
     cursor: Cursor<'t, 'p, 'r>,
     pending: Vec<Pending>,
-    /// Where the parentheses in `pending` stand.
+    /// The token positions of the parentheses in `pending`.
     open: Vec<usize>,
-    /// Where the group that was closed last starts and ends.
+    /// The start and end positions of the most recently closed group.
     closed: Option<(usize, usize)>,
     steps: Vec<Step>,
 }
@@ -74,7 +76,8 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         Self { cursor, pending: Vec::new(), open: Vec::new(), closed: None, steps: Vec::new() }
     }
 
-    /// After an error of meaning, `sound` is the number of steps before that error.
+    /// Parses the whole condition. After a semantic error, `sound` is set to the number of steps
+    /// before that error.
     fn condition(&mut self, sound: &mut usize) -> Result<Condition, String> {
         let mut before_error = 0;
         loop {
@@ -94,7 +97,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         Ok(Condition::new(steps).expect("the parser balances steps and bounds their number"))
     }
 
-    /// Everything up to and including the next predicate: opening parentheses and NOTs.
+    /// Parses any opening parentheses and NOTs, and then the next predicate.
     fn operand_side(&mut self) -> Result<(), String> {
         loop {
             let at = self.cursor.position();
@@ -111,7 +114,8 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         }
     }
 
-    /// What follows a predicate: closing parentheses, then AND, OR (true) or the end (false).
+    /// Parses what follows a predicate: any closing parentheses, and then AND, OR or the end of the
+    /// text. Returns false at the end.
     fn operator_side(&mut self) -> Result<bool, String> {
         loop {
             if self.cursor.at_end() {
@@ -137,7 +141,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         }
     }
 
-    /// Closes the innermost group with the parenthesis that stands at `at`.
+    /// Closes the innermost group with the parenthesis at position `at`.
     fn close(&mut self, at: usize) -> Result<(), String> {
         let (Some(_), Some(start)) = (self.pending.pop(), self.open.pop()) else {
             self.cursor.retreat();
@@ -174,14 +178,14 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
                 self.comparison(left)?
             }
         };
-        // An expression with an error of meaning has no steps that will be run, but its
-        // shape must stay whole until the end of the text.
+        // After a semantic error the steps are never run. Push a placeholder anyway, so that they
+        // stay balanced until the end of the text.
         let predicate = predicate.unwrap_or(Predicate::Exists(Path::attribute("")));
         self.steps.push(Step::Test(predicate));
         Ok(())
     }
 
-    /// A call where a truth value is needed.
+    /// Converts a function call to a predicate, in a position that needs a truth value.
     fn function(&mut self, name: &str, terms: Vec<Term<'_>>) -> Option<Predicate> {
         if !PREDICATES.contains(&name) {
             self.misplaced(name);
@@ -208,7 +212,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         }
     }
 
-    /// Records that a function cannot stand where it is called.
+    /// Records the error for a function that is not allowed where it is called.
     fn misplaced(&mut self, name: &str) {
         self.cursor.mean(&match name {
             "if_not_exists" | "list_append" => Wrong::FunctionInCondition(name),
@@ -217,7 +221,8 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         });
     }
 
-    /// The operands of a function that takes `count`; `None` if one means nothing.
+    /// Converts the operands of a function that takes `count` of them. Returns `None` if their
+    /// number is wrong or one is invalid.
     fn operands(&mut self, name: &str, terms: Vec<Term<'_>>, count: usize) -> Option<Vec<Operand>> {
         let operands: Vec<_> = terms.into_iter().map(|term| self.operand(term)).collect();
         if operands.len() != count {
@@ -249,7 +254,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         None
     }
 
-    /// `operand comparator operand`, BETWEEN or IN.
+    /// Parses the rest of a comparison, BETWEEN or IN after its left operand.
     fn comparison(&mut self, left: Option<Operand>) -> Result<Option<Predicate>, String> {
         if self.cursor.accept_keyword("BETWEEN") {
             return self.between(left);
@@ -272,7 +277,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         Ok(Some(self.checked(Predicate::Compare { left, comparator, right })))
     }
 
-    /// What follows `operand BETWEEN`.
+    /// Parses the rest of a predicate after `operand BETWEEN`.
     fn between(&mut self, operand: Option<Operand>) -> Result<Option<Predicate>, String> {
         let low = self.next_operand()?;
         if !self.cursor.accept_keyword("AND") {
@@ -285,7 +290,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         Ok(Some(self.checked(Predicate::Between { operand, low, high })))
     }
 
-    /// What follows `operand IN`.
+    /// Parses the rest of a predicate after `operand IN`.
     fn within(&mut self, operand: Option<Operand>) -> Result<Option<Predicate>, String> {
         let candidates = Term::parse_list(&mut self.cursor)?;
         let candidates: Vec<_> = candidates.into_iter().map(|term| self.operand(term)).collect();
@@ -302,7 +307,8 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         Ok(self.operand(term))
     }
 
-    /// A path, a value or a size; `None` if the term means nothing. The size of a value is a value.
+    /// Converts a term to a path, a value or a size, or returns `None` if it is invalid. The size
+    /// of a literal value is computed at once.
     fn operand(&mut self, term: Term<'_>) -> Option<Operand> {
         let measured = match term {
             Term::Path(path) => return Some(Operand::Path(path)),
@@ -326,14 +332,15 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         None
     }
 
-    /// Records the faults of a test's operands.
+    /// Records any errors in the operands of a predicate, and returns the predicate.
     fn checked(&mut self, predicate: Predicate) -> Predicate {
         report_faults(&predicate, &mut |wrong| self.cursor.mean(wrong));
         predicate
     }
 }
 
-/// `attribute_type(operand, type)`. Only the type of a path is unknown until the item is there.
+/// Builds the predicate for `attribute_type(operand, type)`. Only a path's type depends on the
+/// item. The type of any other operand is already known.
 pub(crate) fn has_type(operand: Operand, type_name: String) -> Predicate {
     match operand {
         Operand::Path(path) => Predicate::HasType { path, type_name },

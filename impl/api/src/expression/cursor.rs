@@ -1,7 +1,7 @@
 //! The parser state that all expressions share: the position, document paths and errors.
 //!
-//! Errors of syntax come before errors of meaning anywhere in the text, so the foremost of the latter
-//! is remembered until the end of the text is reached.
+//! A syntax error anywhere in the text takes precedence over semantic errors. The highest-priority
+//! semantic error is therefore held back until the end of the text is reached.
 
 use super::placeholders::Placeholders;
 use super::reserved::is_reserved;
@@ -10,30 +10,32 @@ use super::wording::Wrong;
 use ringleader_item::limits::{EXPRESSION_SIZE_MAX, PATH_LENGTH_MAX};
 use ringleader_item::{AttributeValue, Path, PathElement, allowance};
 
-/// Bytes of the memory budget for what is made of one word.
+/// The bytes charged to the memory budget for whatever is built from one token.
 const WORD_SIZE: usize = 128;
 
-/// Takes from the memory budget of the request.
+/// Charges `bytes` to the request's memory budget.
 pub(super) fn spend(bytes: usize) -> Result<(), String> {
     allowance::take(bytes).map_err(|error| error.to_string())
 }
 
-/// The words of an expression, read from front to back.
+/// A cursor over the tokens of an expression.
 pub(super) struct Cursor<'t, 'p, 'r> {
     text: &'t str,
     tokens: Vec<Token<'t>>,
     next: usize,
     pub(super) placeholders: &'p mut Placeholders<'r>,
-    /// Errors of meaning with a higher rank count as being of this one.
+    /// The cap on the rank of semantic errors. An error with a higher rank is treated as having
+    /// this one.
     pub(super) rank_max: u8,
-    /// The foremost error of meaning, with its rank.
+    /// The highest-priority semantic error so far, with its rank.
     meaning: Option<(u8, String)>,
-    /// For each opening parenthesis, by position, where its closing one is. Found when first needed.
+    /// The position of the matching closing parenthesis for each opening one, indexed by position.
+    /// Computed on first use.
     closing: Option<Vec<usize>>,
 }
 
 impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
-    /// Starts at the front of a text that has words.
+    /// Tokenizes a text and starts at its first token. Fails if the text is empty or too long.
     pub(super) fn start(
         text: &'t str,
         placeholders: &'p mut Placeholders<'r>,
@@ -57,7 +59,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         })
     }
 
-    /// The foremost error of meaning, once the end is reached.
+    /// Returns the highest-priority semantic error, if any. Call this at the end of the text.
     pub(super) fn finish(&mut self) -> Result<(), String> {
         self.meaning.take().map_or(Ok(()), |(_, message)| Err(message))
     }
@@ -66,7 +68,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         self.next == self.tokens.len()
     }
 
-    /// The number of words before the next one.
+    /// Returns the index of the next token.
     pub(super) fn position(&self) -> usize {
         self.next
     }
@@ -75,7 +77,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         self.next += 1;
     }
 
-    /// Takes back the last [`Cursor::advance`] or accepted word.
+    /// Steps back over the token that [`Cursor::advance`] or an `accept` method last consumed.
     pub(super) fn retreat(&mut self) {
         self.next -= 1;
     }
@@ -100,7 +102,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         found
     }
 
-    /// Remembers an error of meaning.
+    /// Records a semantic error, unless one with the same or a higher priority is already recorded.
     pub(super) fn mean(&mut self, wrong: &Wrong<'_>) {
         let rank = wrong.rank().min(self.rank_max);
         if self.meaning.as_ref().is_none_or(|(foremost, _)| rank < *foremost) {
@@ -112,7 +114,8 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         self.meaning.is_some()
     }
 
-    /// Whether a parenthesis opens here, and one of these words follows the one that closes it.
+    /// Returns whether the next token opens a parenthesized group that is followed by one of
+    /// `words`.
     pub(super) fn is_group_before(&mut self, words: &[&str]) -> bool {
         if self.peek(0).is_none_or(|token| token.text != "(") {
             return false;
@@ -132,7 +135,8 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         after.is_some_and(|token| words.iter().any(|word| is_keyword(token.text, word)))
     }
 
-    /// Reads the closing parentheses for `count` opening ones, of which more than one are redundant.
+    /// Reads the closing parentheses for `count` opening ones. More than one pair is reported as
+    /// redundant.
     pub(super) fn close(&mut self, count: usize) -> Result<(), String> {
         if count > 1 {
             self.mean(&Wrong::Parentheses);
@@ -140,7 +144,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         (0..count).try_for_each(|_| self.require_sign(")"))
     }
 
-    /// The next word is not what it must be.
+    /// Returns the message for a syntax error at the next token.
     pub(super) fn syntax_error(&self) -> String {
         let token = self.peek(0).map_or("<EOF>", |token| token.text);
         let start = self.next.saturating_sub(1).min(self.tokens.len() - 1);
@@ -152,19 +156,19 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         Wrong::Syntax { token, near }.into()
     }
 
-    /// The name of the function that is called next.
+    /// Returns the function's name, if the next tokens start a function call.
     pub(super) fn call(&self) -> Option<&'t str> {
         let name = self.peek(0).filter(|it| it.kind == TokenKind::Word && !is_operator(it.text))?;
         self.peek(1).filter(|token| token.text == "(").map(|_| name.text)
     }
 
-    /// `:value`; `None` if it is not defined.
+    /// Parses a `:value` placeholder. Returns `None` if it is not defined.
     pub(super) fn value(&mut self) -> Result<Option<AttributeValue>, String> {
         let is_value = |token: &Token<'_>| token.kind == TokenKind::ValuePlaceholder;
         let Some(token) = self.peek(0).filter(is_value) else { return Err(self.syntax_error()) };
         self.next += 1;
         let value = self.placeholders.value(token.text);
-        // A key condition copies it once more.
+        // Charge for two copies, because a key condition copies the value once more.
         spend(2 * value.map_or(0, allowance::of_copy))?;
         let value = value.cloned();
         if value.is_none() {
@@ -173,7 +177,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         Ok(value)
     }
 
-    /// A document path; `None` if it means nothing.
+    /// Parses a document path. Returns `None` if the path has a semantic error.
     pub(super) fn path(&mut self) -> Result<Option<Path>, String> {
         let mut path = self.name()?.map(|root| Path { root, elements: Vec::new() });
         loop {
@@ -213,7 +217,8 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
             TokenKind::NamePlaceholder => {
                 self.next += 1;
                 let name = self.placeholders.name(token.text);
-                // A projection keeps it three times, and an error's text more often while it is made.
+                // Charge for several copies: a projection stores the name three times, and building
+                // an error message copies it even more often.
                 spend(8 * name.map_or(0, str::len))?;
                 let name = name.map(str::to_owned);
                 if name.is_none() {
@@ -242,7 +247,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
     }
 }
 
-/// The words that are operators wherever they stand.
+/// The words that are always operators, wherever they appear.
 const KEYWORDS: [&str; 5] = ["AND", "OR", "NOT", "BETWEEN", "IN"];
 
 fn is_operator(word: &str) -> bool {
@@ -253,7 +258,7 @@ fn is_keyword(word: &str, keyword: &str) -> bool {
     word.eq_ignore_ascii_case(keyword)
 }
 
-/// A path as the service prints it: `[a, b, [0]]`.
+/// Formats a path as `DynamoDB` does: `[a, b, [0]]`.
 pub(super) fn display(path: &Path) -> String {
     let mut names = vec![path.root.clone()];
     names.extend(path.elements.iter().map(|element| match element {

@@ -1,5 +1,5 @@
-//! Key conditions: a condition that says one value for the partition key, and maybe a range for the
-//! sort key. The language is that of conditions, and most of it is refused.
+//! Key conditions, which fix one value for the partition key and optionally a range for the sort
+//! key. They are parsed as ordinary conditions, and most constructs are then refused.
 
 use super::condition;
 use super::placeholders::Placeholders;
@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 const MEMBER: &str = "KeyConditionExpression";
 
-/// Parses the text of a key condition, which may still be any condition.
+/// Parses the text of a key condition as an ordinary condition. The result is not yet checked to be
+/// a valid key condition.
 pub(crate) fn parse(
     text: &str,
     placeholders: &mut Placeholders<'_>,
@@ -24,7 +25,7 @@ pub(crate) fn parse(
     })
 }
 
-/// The tests on key attributes that the steps of a condition consist of.
+/// Converts the steps of a condition to tests on key attributes.
 pub(crate) fn tests(steps: &[Step]) -> Result<KeyCondition, ApiError> {
     let invalid = |wrong: &Wrong<'_>| ApiError::validation(wrong.to_string());
     let mut tests = BTreeMap::new();
@@ -93,7 +94,7 @@ pub(crate) fn flipped(comparator: Comparator) -> Comparator {
     }
 }
 
-/// The key is a path, everything else is a value.
+/// Checks that `key` is a path and that all of `values` are literal values, and returns them.
 fn key_and_values<'e, const N: usize>(
     key: &'e Operand,
     values: [&'e Operand; N],

@@ -1,5 +1,6 @@
-//! `ExpressionAttributeNames` and `ExpressionAttributeValues`: what `#name` and `:value` stand for,
-//! and which of them an expression used. Undefined ones and unused ones are errors.
+//! `ExpressionAttributeNames` and `ExpressionAttributeValues`: what each `#name` and `:value`
+//! stands for, and which placeholders the expressions have used. Undefined and unused placeholders
+//! are errors.
 
 use crate::ApiError;
 use crate::fields::{Fields, text};
@@ -20,14 +21,14 @@ struct Entry<T> {
 
 type Entries<'a, T> = BTreeMap<Cow<'a, str>, Entry<T>>;
 
-/// The placeholders that a request defines. `None` is a request without the member.
+/// The placeholders that a request defines. A field is `None` if the request lacks that member.
 pub(crate) struct Placeholders<'a> {
     names: Option<Entries<'a, Cow<'a, str>>>,
     values: Option<Entries<'a, Result<AttributeValue, String>>>,
 }
 
 impl<'a> Placeholders<'a> {
-    /// Takes the names from a request whose expressions know no values.
+    /// Takes the names from a request whose expressions cannot contain values.
     pub(crate) fn take_names(fields: &mut Fields<'a>) -> Result<Self, ApiError> {
         let names = fields.map(NAMES, "java.lang.String")?;
         let names = names.map(|names| {
@@ -54,8 +55,10 @@ impl<'a> Placeholders<'a> {
         Ok(Self { values: values.transpose()?, ..Self::take_names(fields)? })
     }
 
-    /// Placeholders without an expression that could use them are an error: `names` says whether
-    /// there is one for names, `values` which expressions know values and whether they are there.
+    /// Checks that placeholders are given only if an expression could use them, and that the maps
+    /// are not empty. `names` says whether the request has an expression that can use names.
+    /// `values` lists the expression parameters that can use values, each with whether it is
+    /// present.
     pub(crate) fn check_needed(
         &self,
         names: bool,
@@ -86,7 +89,7 @@ impl<'a> Placeholders<'a> {
         Ok(())
     }
 
-    /// Every key must be a placeholder, every name a name, every value a value.
+    /// Checks that every key is a valid placeholder, and that every name and value is valid.
     pub(crate) fn check_contents(&self) -> Result<(), ApiError> {
         for (key, name) in self.names.iter().flatten() {
             check_key(NAMES, key, '#')?;
@@ -118,7 +121,7 @@ impl<'a> Placeholders<'a> {
         Ok(())
     }
 
-    /// All placeholders together, with what they stand for, are bounded.
+    /// Checks the limit on the total size of all placeholders and their definitions.
     fn check_size(&self) -> Result<(), ApiError> {
         let names = self.names.iter().flatten();
         let names = names.map(|(key, name)| key.len() + name.content.len());
@@ -135,27 +138,27 @@ impl<'a> Placeholders<'a> {
         )))
     }
 
-    /// What `#name` stands for.
+    /// Returns the name that `#name` stands for, and marks the placeholder as used.
     pub(crate) fn name(&mut self, placeholder: &str) -> Option<&str> {
         let entry = self.names.as_mut()?.get_mut(placeholder)?;
         entry.used = true;
         Some(&entry.content)
     }
 
-    /// What `:value` stands for.
+    /// Returns the value that `:value` stands for, and marks the placeholder as used.
     pub(crate) fn value(&mut self, placeholder: &str) -> Option<&AttributeValue> {
         let entry = self.values.as_mut()?.get_mut(placeholder)?;
         entry.used = true;
         entry.content.as_ref().ok()
     }
 
-    /// What all names stand for, once nothing more is parsed.
+    /// Returns all name placeholders with their definitions. Call this after parsing is complete.
     pub(crate) fn into_names(self) -> BTreeMap<String, String> {
         let names = self.names.into_iter().flatten();
         names.map(|(key, name)| (key.into_owned(), name.content.into_owned())).collect()
     }
 
-    /// After all expressions: whatever is defined must have been used.
+    /// Checks that every defined placeholder was used. Call this after parsing all expressions.
     pub(crate) fn check_used(&self) -> Result<(), ApiError> {
         check_all_used(NAMES, self.names.as_ref())?;
         check_all_used(VALUES, self.values.as_ref())

@@ -1,5 +1,5 @@
-//! What the operands of a single test must be like. The parser of conditions applies these rules to each test that it
-//! builds, and the native protocol to the conditions that arrive built.
+//! The rules for the operands of a single test. The condition parser applies them to each test that
+//! it builds, and the native protocol applies them to conditions that arrive already built.
 
 use super::condition::TYPE_NAMES;
 use super::wording::Wrong;
@@ -7,10 +7,10 @@ use crate::{ApiError, rules};
 use ringleader_item::limits::IN_OPERANDS_MAX;
 use ringleader_item::{AttributeValue, Comparator, Condition, Number, Operand, Predicate, Step};
 
-/// Hears each fault.
+/// A callback that receives each error.
 type Report<'r> = &'r mut dyn FnMut(&Wrong<'_>);
 
-/// Refuses a condition that no `ConditionExpression` stands for.
+/// Refuses a condition that could not have been written as a valid `ConditionExpression`.
 pub(crate) fn check_condition(condition: &Condition) -> Result<(), ApiError> {
     condition.paths().try_for_each(rules::check_path)?;
     for step in condition.steps() {
@@ -73,7 +73,7 @@ pub(super) fn report_faults(predicate: &Predicate, report: Report<'_>) {
             ("IN", None)
         }
     };
-    // What a path leads to is not known yet.
+    // The type of the value at a path is not known yet, so paths are skipped.
     for operand in operands(predicate) {
         let type_name = match operand {
             Operand::Path(_) => continue,

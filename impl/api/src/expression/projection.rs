@@ -34,7 +34,7 @@ fn paths(mut cursor: Cursor<'_, '_, '_>) -> Result<Vec<Path>, String> {
     Ok(paths)
 }
 
-/// Names the first two paths that cannot stand together.
+/// Returns the error message for the first two paths that overlap or conflict.
 fn describe(paths: &[Path]) -> String {
     let (first, second, error) =
         first_clash(paths).expect("the text bounds the paths' number, the cursor their length");

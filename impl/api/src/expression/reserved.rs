@@ -1,16 +1,16 @@
-//! Words that cannot stand as bare names in expressions.
+//! The reserved words, which cannot be used as bare names in expressions.
 //!
 //! The words are those of the page "Reserved words in `DynamoDB`" of Amazon's developer guide, read
 //! from where Amazon published the guide: `doc_source/ReservedWords.md` in
 //! `awsdocs/amazon-dynamodb-developer-guide` (a documentation licensed CC BY-SA 4.0).
 
-/// Whether a word is reserved, in any mixture of small and capital letters.
+/// Returns whether a word is reserved, ignoring case.
 pub(super) fn is_reserved(word: &str) -> bool {
     let capitals = word.to_ascii_uppercase();
     RESERVED.binary_search(&capitals.as_str()).is_ok()
 }
 
-/// In alphabetical order.
+/// The reserved words, in alphabetical order for binary search.
 #[rustfmt::skip]
 const RESERVED: &[&str] = &[
     "ABORT", "ABSOLUTE", "ACTION", "ADD", "AFTER", "AGENT", "AGGREGATE", "ALL", "ALLOCATE", "ALTER",

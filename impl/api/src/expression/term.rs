@@ -5,7 +5,8 @@
 //! bare = path | :value | name ( term, .. )
 //! ```
 //!
-//! Any name is read as a call, so that a wrong function is reported as such and not as a syntax error.
+//! Any name followed by a parenthesis is parsed as a call, so that an unknown function is reported
+//! as such and not as a syntax error.
 
 use super::cursor::Cursor;
 use super::token::TokenKind;
@@ -35,7 +36,8 @@ impl<'t> Term<'t> {
         Self::list_inside(cursor, 0)
     }
 
-    /// A term inside `depth` calls. The limit on operators bounds the recursion.
+    /// Parses a term that is nested inside `depth` calls. The limit on operators bounds the
+    /// recursion.
     fn inside(cursor: &mut Cursor<'t, '_, '_>, depth: usize) -> Result<Self, String> {
         let mut parentheses = 0;
         while cursor.accept_sign("(") {

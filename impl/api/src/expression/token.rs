@@ -6,11 +6,11 @@ use winnow::error::EmptyError;
 use winnow::token::{any, one_of, take_while};
 use winnow::{Parser, Result};
 
-/// One word, with where it stands in the text.
+/// One token, as a slice of the expression's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Token<'a> {
     pub(crate) kind: TokenKind,
-    /// As written, with the `#` or `:`.
+    /// The token as written, including any leading `#` or `:`.
     pub(crate) text: &'a str,
 }
 
@@ -26,11 +26,12 @@ pub(crate) enum TokenKind {
     Digits,
     /// A comparison sign, plus, minus, a bracket, a dot, a comma.
     Sign,
-    /// What belongs to no expression.
+    /// A character that is not part of the expression language.
     Unknown,
 }
 
-/// All words of a text. Every text has words; what is no word of the language is `Unknown`.
+/// Splits a text into tokens. This never fails, because any character outside the language becomes
+/// an `Unknown` token.
 pub(crate) fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut all = preceded(multispace0, repeat(0.., terminated(token, multispace0)));
     all.parse(text).unwrap_or_else(|_: winnow::error::ParseError<_, EmptyError>| Vec::new())

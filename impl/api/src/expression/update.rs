@@ -38,7 +38,7 @@ pub(crate) fn parse(
 struct Parser<'t, 'p, 'r> {
     cursor: Cursor<'t, 'p, 'r>,
     actions: Vec<Action>,
-    /// The targets of all actions, also of those whose value has an error.
+    /// The target paths of all actions, including actions whose value has an error.
     paths: Vec<Path>,
     operators: usize,
 }
@@ -94,7 +94,7 @@ impl Parser<'_, '_, '_> {
         Ok(())
     }
 
-    /// Whether ADD or DELETE knows a value of this type.
+    /// Returns whether ADD or DELETE accepts a value of this type, and records an error if not.
     fn allowed(&mut self, clause: &str, value: &AttributeValue) -> bool {
         use AttributeValue::{Bs, N, Ns, Ss};
         let allowed =
@@ -105,7 +105,7 @@ impl Parser<'_, '_, '_> {
         allowed
     }
 
-    /// The right-hand side of a SET; `None` if it means nothing.
+    /// Parses the right-hand side of a SET. Returns `None` if it has a semantic error.
     fn value(&mut self) -> Result<Option<Vec<ValueStep>>, String> {
         let mut parentheses = 0;
         while !self.cursor.is_group_before(&["+", "-"]) && self.cursor.accept_sign("(") {
@@ -124,7 +124,7 @@ impl Parser<'_, '_, '_> {
         Ok(steps)
     }
 
-    /// The steps that compute a term; `None` if it means nothing.
+    /// Returns the steps that compute a term, or `None` if it has a semantic error.
     fn operand(&mut self, term: Term<'_>) -> Option<Vec<ValueStep>> {
         let (name, terms) = match term {
             Term::Path(path) => return Some(vec![ValueStep::Path(path)]),

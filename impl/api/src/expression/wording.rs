@@ -1,5 +1,5 @@
-//! The words in which expressions are refused, all in one table. They are the service's own;
-//! programs compare them.
+//! The error messages for invalid expressions, all in one table. They are `DynamoDB`'s own texts,
+//! because programs compare them.
 
 use super::cursor::display;
 use crate::output::push_value;
@@ -9,57 +9,57 @@ use std::fmt::{self, Display};
 
 /// What is wrong with an expression.
 pub(super) enum Wrong<'a> {
-    /// No words at all.
+    /// The expression has no tokens.
     Empty,
     /// More bytes than an expression may have.
     TooLong(usize),
     /// More operators and functions than an expression may have.
     TooManyOperators(usize),
-    /// A word that cannot stand where it stands, and its neighbours.
+    /// An unexpected token, and the text around it.
     Syntax { token: &'a str, near: &'a str },
     /// Parentheses around parentheses.
     Parentheses,
-    /// A name that must be written with a placeholder.
+    /// A reserved word, which must be written with a placeholder to be used as a name.
     Reserved(&'a str),
-    /// `#name` without a meaning.
+    /// A `#name` placeholder that is not defined.
     UndefinedName(&'a str),
-    /// `:value` without a meaning.
+    /// A `:value` placeholder that is not defined.
     UndefinedValue(&'a str),
-    /// A path of so many elements.
+    /// A path with too many elements, and their number.
     PathTooLong(usize),
-    /// A list index beyond what a list can have.
+    /// A list index that is out of range for any list.
     Index(&'a str),
-    /// Two paths of which one is inside the other, or that take a place for two things.
+    /// Two paths that overlap, or that treat the same value as both a map and a list.
     Paths(&'a Path, &'a Path, ProjectionError),
     /// No function has this name.
     Function(&'a str),
     /// A function that yields a truth value where a value is needed, or the other way round.
     FunctionHere(&'a str),
-    /// A function of updates in a condition.
+    /// An update function used in a condition.
     FunctionInCondition(&'a str),
-    /// A function of conditions in an update.
+    /// A condition function used in an update.
     FunctionInUpdate(&'a str),
-    /// A function with so many operands.
+    /// A function called with the wrong number of operands, and that number.
     OperandCount(&'a str, usize),
     /// A function that takes a path and got something else.
     NoPath(&'a str),
     /// An operator or a function that does not take values of this type.
     OperandType(&'a str, &'a str),
-    /// ADD or DELETE with a value of this type.
+    /// ADD or DELETE with a value of a type that it does not accept.
     ClauseType(&'a str, &'a str),
-    /// `attribute_type` with a text that names no type, and those that do.
+    /// An invalid type name in `attribute_type`, and the list of valid names.
     TypeName(&'a str, &'a [&'a str]),
     /// A path compared with itself.
     SameOperand(&'a str, &'a Path),
-    /// Bounds of BETWEEN of two types.
+    /// BETWEEN with bounds of different types.
     BoundTypes(&'a AttributeValue, &'a AttributeValue),
     /// Bounds of BETWEEN in the wrong order.
     BoundOrder(&'a AttributeValue, &'a AttributeValue),
-    /// IN with so many candidates.
+    /// IN with too many candidates, and their number.
     TooManyCandidates(usize),
     /// The same clause twice.
     ClauseTwice(&'a str),
-    /// An operator that keys cannot be found with.
+    /// An operator that is not allowed in a key condition.
     KeyOperator(&'a str),
     /// A key condition without a key.
     NoKey,
@@ -72,7 +72,8 @@ pub(super) enum Wrong<'a> {
 }
 
 impl Wrong<'_> {
-    /// Of several errors in one expression, the first of the lowest rank is reported.
+    /// Returns the error's rank. If an expression has several errors, the first one with the lowest
+    /// rank is reported.
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other errors are of the last rank")]
     pub(super) fn rank(&self) -> u8 {
         match self {

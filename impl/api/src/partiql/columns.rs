@@ -1,4 +1,4 @@
-//! What a `SELECT` makes of the items that it reads: it filters them and builds a row of each.
+//! Turns the items that a `SELECT` reads into rows, by filtering them and computing the columns.
 
 use super::condition::{checked, conjunction, operand, wrong_type};
 use super::syntax::Expression;
@@ -10,14 +10,15 @@ use ringleader_item::{
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-/// Columns that are computed and not just read, at most. Each makes every row longer.
+/// The maximum number of computed columns, as opposed to plain paths. Each one makes every row
+/// longer.
 const COMPUTED_COLUMNS_MAX: usize = 32;
 
 pub(super) struct Rows {
     filter: Option<Condition>,
-    /// The attributes that the filter sees, if not all that are read.
+    /// The attributes that the filter may see, or `None` if it sees all that are read.
     pub(super) filter_sees: Option<BTreeSet<String>>,
-    /// Names and contents; none for `*`.
+    /// The name and definition of each column, or `None` for `*`.
     columns: Option<Vec<(String, Column)>>,
 }
 
@@ -51,7 +52,7 @@ impl Rows {
         let named = |(at, expression): (usize, &Expression)| {
             let own = path(expression).map(|it| name_of(&it)).filter(|name| !taken.contains(name));
             let mut name = own.unwrap_or_else(|| format!("_{}", at + 1));
-            // An attribute may be called `_2`, too.
+            // A generated name such as `_2` may collide with an attribute of that name.
             while !taken.insert(name.clone()) {
                 name.insert(0, '_');
             }
@@ -106,7 +107,7 @@ impl Rows {
     }
 }
 
-/// A column is named after the last name in its path, with the list indexes that follow it.
+/// Returns a column's name: the last name in its path, with any list indexes that follow it.
 fn name_of(path: &Path) -> String {
     let mut name = path.root.clone();
     for element in &path.elements {
@@ -150,7 +151,7 @@ impl Column {
         }
     }
 
-    /// The column's value for an item; none if it is missing or cannot be computed.
+    /// Returns the column's value for an item, or `None` if it is missing or cannot be computed.
     fn of(&self, item: &Item) -> Option<AttributeValue> {
         match self {
             Self::Operand(Operand::Path(path)) => path.resolve(item).cloned(),

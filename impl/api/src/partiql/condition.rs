@@ -1,4 +1,4 @@
-//! A `WHERE` clause as a [`Condition`], and what it says about key attributes.
+//! Converts a `WHERE` clause to a [`Condition`], and extracts its constraints on key attributes.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "each function knows a few kinds of expression"
@@ -14,13 +14,13 @@ use ringleader_item::{
     AttributeValue, Comparator, Condition, Item, KeyAttribute, KeyLayout, Operand, Predicate, Step,
 };
 
-/// The condition that steps form.
+/// Builds a condition from its steps.
 pub(super) fn checked(steps: Vec<Step>) -> Result<Condition, ApiError> {
     Condition::new(steps)
         .map_err(|error| ApiError::validation(format!("The WHERE clause is {error}")))
 }
 
-/// The steps that test whether all of these expressions hold; none for no expressions.
+/// Returns the steps that test whether all of `parts` hold. The result is empty if `parts` is.
 pub(super) fn conjunction(parts: &[&Expression]) -> Result<Vec<Step>, ApiError> {
     let mut steps = Vec::new();
     join(&mut steps, parts.iter().copied(), &Step::And)?;
@@ -132,7 +132,8 @@ pub(super) fn operand_count(name: &str) -> Option<usize> {
     }
 }
 
-/// The error for a call that means nothing where it stands.
+/// Returns the error for a call that is not allowed where it appears, or that has the wrong number
+/// of operands.
 pub(super) fn wrong_call(name: &str, count: usize) -> ApiError {
     ApiError::validation(if Some(count) == operand_count(name) {
         format!("The function is not allowed to be used this way in a statement; function: {name}")
@@ -152,7 +153,7 @@ pub(super) fn wrong_type(name: &str, value: &AttributeValue) -> ApiError {
     ))
 }
 
-/// An operand that, if it is a value, has one of these types.
+/// Converts an expression to an operand. If it is a literal value, it must have one of `types`.
 fn typed(name: &str, expression: &Expression, types: &[&str]) -> Result<Operand, ApiError> {
     match expression {
         Expression::Value(value) if !types.contains(&value.type_name()) => {
@@ -181,7 +182,7 @@ pub(super) fn operand(expression: &Expression) -> Result<Operand, ApiError> {
     }
 }
 
-/// The expressions that must all hold for this one to hold.
+/// Splits an expression at its top-level ANDs.
 pub(super) fn conjuncts(expression: &Expression) -> Vec<&Expression> {
     match expression {
         Expression::And(parts) => parts.iter().flat_map(conjuncts).collect(),
@@ -197,7 +198,8 @@ pub(super) fn value_of(expression: &Expression) -> Option<&AttributeValue> {
     if let Expression::Value(value) = expression { Some(value) } else { None }
 }
 
-/// The comparison of an attribute with a value that an expression is, with the attribute on the left.
+/// If `expression` compares the attribute `name` with a value, returns the comparator and the
+/// value. The comparator is flipped if needed, so that the attribute is on the left.
 pub(super) fn comparison<'e>(
     expression: &'e Expression,
     name: &str,
@@ -213,12 +215,13 @@ pub(super) fn comparison<'e>(
     }
 }
 
-/// The value that an expression says an attribute is equal to.
+/// If `expression` tests the attribute `name` for equality with a value, returns that value.
 pub(super) fn equality<'e>(expression: &'e Expression, name: &str) -> Option<&'e AttributeValue> {
     comparison(expression, name).filter(|(it, _)| *it == Comparator::Equal).map(|(_, value)| value)
 }
 
-/// The values that an attribute must be among for an expression to hold, if it is limited to some.
+/// Returns the values that the attribute `name` can have if `expression` holds, or `None` if the
+/// expression does not restrict it to a list.
 pub(super) fn candidates<'e>(
     expression: &'e Expression,
     name: &str,
@@ -238,7 +241,7 @@ pub(super) fn candidates<'e>(
     }
 }
 
-/// The value, if it has the type of a key attribute.
+/// Checks that a value has the type of a key attribute, and returns it.
 pub(super) fn key_value<'v>(
     attribute: &KeyAttribute,
     value: &'v AttributeValue,
@@ -249,11 +252,12 @@ pub(super) fn key_value<'v>(
     Err(ApiError::validation(format!("{WRONG_KEY_TYPE}: Key {}", attribute.name)))
 }
 
-/// How the message of [`key_value`] begins.
+/// The start of the error message of [`key_value`].
 pub(super) const WRONG_KEY_TYPE: &str =
     "Key attribute's data type should match its data type in table's schema";
 
-/// The primary key that a clause fixes, and the rest of the clause. `None` if it fixes none.
+/// Splits a clause into the primary key that it fixes and the remaining conjuncts. Returns `None`
+/// if it does not fix the whole key.
 pub(super) fn split_key<'e>(
     clause: Option<&'e Expression>,
     layout: KeyLayout<'_>,

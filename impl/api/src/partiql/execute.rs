@@ -1,4 +1,4 @@
-//! Running statements on a [`Backend`], and printing their answers.
+//! Executes statements on a [`Backend`], and encodes their responses.
 
 use super::columns::Rows;
 use super::condition::WRONG_KEY_TYPE;
@@ -21,14 +21,14 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
-/// Reads of one page of a `SELECT`, at most.
+/// The maximum number of reads for one page of a `SELECT`.
 const PAGE_READS_MAX: usize = 100;
 
 impl Statements {
     /// Executes the statements, and returns the body of the answer.
     ///
     /// # Errors
-    /// The error to answer with.
+    /// When the request fails. The error is the response to send.
     pub async fn execute(self, backend: &impl Backend) -> Result<Vec<u8>, ApiError> {
         let Self { kind, capacity } = self;
         let body = match kind {
@@ -45,7 +45,7 @@ impl Statements {
     }
 }
 
-/// A statement on one item, compiled.
+/// A compiled statement that works on one item.
 enum Single {
     Read(Get, Rows),
     Write(TransactPart),
@@ -70,7 +70,7 @@ async fn compile(
     compiling.await
 }
 
-/// The tables of a request, each looked up once.
+/// A cache of the tables that a request uses, so that each is looked up only once.
 #[derive(Default)]
 struct Catalog(BTreeMap<TableName, Result<Arc<TableDetails>, ApiError>>);
 
@@ -88,7 +88,8 @@ impl Catalog {
     }
 }
 
-/// Whether a statement must be compiled for the table as it is now.
+/// Returns whether a statement must be compiled against the table's current schema rather than a
+/// cached one.
 fn needs_latest(bound: &Bound) -> bool {
     bound.consistent_read || !bound.statement.is_read()
 }
@@ -97,7 +98,7 @@ fn bytes_of<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
     items.into_iter().map(|item| item.as_bytes().len()).sum()
 }
 
-/// Adds to the account of each table what was consumed of it.
+/// Adds `consumed` to the running total for its table.
 fn add_up(sums: &mut Vec<Consumed>, consumed: Option<Consumed>) {
     let Some(consumed) = consumed else { return };
     match sums.iter_mut().find(|sum| sum.table == consumed.table) {
@@ -106,7 +107,8 @@ fn add_up(sums: &mut Vec<Consumed>, consumed: Option<Consumed>) {
     }
 }
 
-/// One page of a `SELECT`: its reads in order, until the limit or a megabyte is reached.
+/// Executes one page of a `SELECT`. It runs the statement's reads in order, until the limit or 1 MB
+/// is reached.
 async fn page(
     backend: &impl Backend,
     bound: Bound,
@@ -127,13 +129,16 @@ async fn page(
         planning.await
     };
     let (plan, rows) = match plan(bound.consistent_read).await {
-        // Only the current schema may refuse a statement.
+        // A cached schema may be stale, so plan again with the current one before refusing the
+        // statement.
         Err(error) if error.status() < 500 && !bound.consistent_read => plan(true).await?,
         planned => planned?,
     };
-    // Earlier releases count one read for each partition, so their tokens must not fit a divided plan.
+    // Earlier releases plan one read per partition. Change the checksum so that their tokens do not
+    // match a plan with several reads per partition.
     let checksum = if plan.is_divided { !checksum } else { checksum };
-    // They also read forward where this plan reads backward.
+    // Earlier releases also read forward where this plan reads backward, so their tokens must not
+    // match then either.
     let checksum = checksum ^ u32::from(plan.is_ordered_by_partition);
     let position = next_token.map(|token| Position::decode(&token, checksum, plan.len()));
     let mut position = position.transpose()?.unwrap_or_default();
@@ -143,7 +148,8 @@ async fn page(
     while position.read < end && limit != Some(0) && bytes < PAGE_SIZE_MAX {
         let request = plan.request(position.read, position.start.take(), limit);
         let answer = match backend.select(request, &named).await {
-            // This read is not the first of the page, so it began at its start.
+            // Return what has been read so far. Only the first read of a page can start midway, so
+            // the next page can simply start with this one.
             Err(error) if error.is_throttling() && position.read > first_read => break,
             answer => answer?,
         };
@@ -152,7 +158,8 @@ async fn page(
         };
         let page_bytes = bytes_of(page.items.iter().flatten());
         if bytes > 0 && bytes + page_bytes > PAGE_SIZE_MAX {
-            // This read began at its start, and the next page begins with it.
+            // Leave this read for the next page. It is not the first of this page, so it has no
+            // start key to preserve.
             break;
         }
         add_up(&mut sums, consumed);
@@ -167,7 +174,8 @@ async fn page(
         position.read += 1;
     }
     let next = (position.read < plan.len()).then_some(position);
-    // Each item is tested against the whole statement.
+    // The work grows with the statement's size, because each item is tested against the whole
+    // statement.
     let printing = backend.compute(bytes + items.len() * size / 8, move || {
         let mut out = String::new();
         push_object(&mut out, |members| {
@@ -185,7 +193,7 @@ async fn page(
     Ok(printing.await)
 }
 
-/// What a statement on one item returns, and what it cost.
+/// The item that a single-item statement returns, and its consumed capacity.
 type Outcome = Result<(Option<PackedItem>, Option<Consumed>), ApiError>;
 
 async fn run(backend: &impl Backend, single: Single) -> Outcome {
@@ -248,7 +256,8 @@ async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output>
     all.into_iter().filter_map(|(_, output)| output).collect()
 }
 
-/// What a write reports if its condition fails. The size of the stored item is not known here.
+/// Returns the capacity to report for a write whose condition fails. It ignores the size of the
+/// stored item, which is not known here.
 fn cost_of_failure(single: &Single) -> Option<Consumed> {
     let (table, size, capacity) = match single {
         Single::Write(TransactPart::Put(it)) => (&it.table, Some(it.item.size()), it.capacity),
@@ -275,7 +284,8 @@ async fn batch(
             let (name, operation) = (&bound.statement.table, "BatchExecuteStatement");
             if !consistent {
                 let table = catalog.table(backend, name, false).await?;
-                // Only the current schema may refuse a statement.
+                // A cached schema may be stale, so on an error fall through and compile with the
+                // current one.
                 if let Ok(single) =
                     compile(backend, bound.clone(), table, capacity, operation).await
                 {
@@ -292,7 +302,7 @@ async fn batch(
         {
             return Err(Refusal::DuplicateKeys.into());
         }
-        // Only a statement that has run names its table.
+        // The response names the table only for statements that were not refused as invalid.
         let is_refused = single.as_ref().is_err_and(ApiError::is_invalid_request);
         names.push(name.filter(|_| !is_refused));
         compiled.push(single);
@@ -307,7 +317,7 @@ async fn batch(
         .map(|it| it.as_ref().map_or_else(ApiError::size, |(item, _)| bytes_of(item)));
     let printing = backend.compute(bytes.sum(), move || {
         let (mut out, mut sums) = (String::new(), Vec::new());
-        // A batch in which no statement has succeeded reports nothing.
+        // A batch in which no statement has succeeded reports no consumed capacity.
         let is_reported = outcomes.iter().any(Result::is_ok);
         for (outcome, cost_of_failure) in outcomes.iter().zip(costs_of_failure) {
             let consumed = match outcome.as_ref().map_err(ApiError::kind) {
@@ -343,7 +353,8 @@ async fn batch(
     Ok(printing.await)
 }
 
-/// Why the key of an inserted item cancels its transaction. An empty key makes the request invalid instead.
+/// Returns the cancellation message if an inserted item has an invalid key. An empty key is left
+/// out, because it makes the whole request invalid instead.
 fn bad_key_of_insert(part: &TransactPart, table: &TableDetails) -> Option<String> {
     let TransactPart::Put(put) = part else { return None };
     let error = table.description().definition.key_schema.key_of_item(&put.item).err()?;

@@ -1,6 +1,7 @@
-//! The words that are names only in double quotes: the reserved words of SQL-92, and those that `PartiQL` adds.
+//! The keywords, which can be used as names only in double quotes. They are the reserved words of
+//! SQL-92 and those that `PartiQL` adds.
 //!
-//! The parts of a date are not among them. AWS's own examples use `year` without quotes.
+//! The names of date parts are not included, because AWS's own examples use `year` without quotes.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -23,7 +24,7 @@ const KEYWORDS: &str = "\
     TRANSLATION TRIM TRUE TUPLE UNION UNIQUE UNKNOWN UNPIVOT UPDATE UPPER USAGE USER USING VALUE VALUES VARCHAR \
     VARYING VIEW WHEN WHENEVER WHERE WITH WORK WRITE ZONE";
 
-/// The keywords that stand between two operands.
+/// The keywords that are infix operators.
 const OPERATORS: [&str; 10] =
     ["AND", "BETWEEN", "EXCEPT", "IN", "INTERSECT", "IS", "LIKE", "NOT", "OR", "UNION"];
 

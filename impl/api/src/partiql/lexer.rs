@@ -15,7 +15,8 @@ pub(super) enum Token<'t> {
     Sign(&'static str),
 }
 
-/// Longer signs come before their prefixes.
+/// The punctuation and operator tokens. Longer ones come before their prefixes, so that the longest
+/// match wins.
 const SIGNS: [&str; 23] = [
     "<<", ">>", "<>", "!=", "<=", ">=", "=", "<", ">", "(", ")", "[", "]", "{", "}", ",", ".", ":",
     "*", "+", "-", "?", ";",
@@ -63,7 +64,8 @@ fn is_word(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '_' | '$')
 }
 
-/// The content of the quotation that `text` starts with, and its length. A doubled quote is one quote.
+/// Reads the quoted string at the start of `text`. Returns its content and its length in the text.
+/// A doubled quote stands for one quote character.
 fn quoted(text: &str, quote: char) -> Result<(String, usize), ApiError> {
     let (mut content, mut rest) = (String::new(), &text[1..]);
     loop {

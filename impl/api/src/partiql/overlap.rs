@@ -14,17 +14,20 @@ use crate::ApiError;
 use ringleader_item::{AttributeValue, KeyAttribute};
 use std::collections::BTreeMap;
 
-/// A clause of more parts is not checked. Its reads are joined, so no item is found twice.
+/// A clause with more parts than this is not checked. Its overlapping reads are merged anyway, so
+/// no item is returned twice.
 const PARTS_MAX: usize = 5_000;
 
-/// What one part says about the keys.
+/// The constraints that one part puts on the keys.
 #[derive(Clone, Copy, Default)]
 struct Part<'e> {
     partition: Option<&'e AttributeValue>,
     test: Option<Test<'e>>,
-    /// Whether it has a second, different test of the sort key. The service then checks nothing in the whole clause.
+    /// Whether the part has a second, different test of the sort key. If so, `DynamoDB` skips the
+    /// check for the whole clause.
     has_two_tests: bool,
-    /// Whether it negates a test of the sort key. The service then leaves this part out.
+    /// Whether the part negates a test of the sort key. If so, `DynamoDB` leaves this part out of
+    /// the check.
     is_negated: bool,
 }
 
@@ -36,7 +39,7 @@ enum Test<'e> {
 }
 
 impl Part<'_> {
-    /// The part in which both hold, unless they name different partitions.
+    /// Returns the conjunction of two parts, or `None` if they name different partitions.
     fn and(self, other: Self) -> Option<Self> {
         if self.partition.zip(other.partition).is_some_and(|(one, two)| one != two) {
             return None;
@@ -59,7 +62,7 @@ pub(super) struct Keys<'k> {
 }
 
 impl Keys<'_> {
-    /// Refuses a clause that limits the partition key, and of which two parts may find the same item.
+    /// Refuses a clause in which two parts that fix the partition key may find the same item.
     pub(super) fn check_overlap(self, clause: &Expression) -> Result<(), ApiError> {
         let parts = self.parts(clause).filter(|all| all.iter().all(|it| !it.has_two_tests));
         let mut by_partition = BTreeMap::<_, Vec<Range>>::new();
@@ -82,7 +85,7 @@ impl Keys<'_> {
         Ok(())
     }
 
-    /// `None` if there are too many.
+    /// Splits an expression into parts. Returns `None` if there are more than `PARTS_MAX`.
     fn parts(self, expression: &Expression) -> Option<Vec<Part<'_>>> {
         let parts = match expression {
             Expression::And(all) => all.iter().try_fold(vec![Part::default()], |left, next| {
@@ -114,7 +117,7 @@ impl Keys<'_> {
         Some(parts)
     }
 
-    /// What an expression that does not split says about the keys.
+    /// Returns the key constraints of an expression that is not split further.
     fn part(self, expression: &Expression) -> Part<'_> {
         let part =
             Part { partition: equality(expression, &self.partition.name), ..Part::default() };
@@ -144,7 +147,7 @@ impl Keys<'_> {
     }
 }
 
-/// Whether an expression holds a path that `is_wanted`.
+/// Returns whether an expression contains a path for which `is_wanted` is true.
 fn names(expression: &Expression, is_wanted: &dyn Fn(&Expression) -> bool) -> bool {
     let any = |all: &[Expression]| all.iter().any(|it| names(it, is_wanted));
     match expression {

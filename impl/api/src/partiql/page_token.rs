@@ -1,10 +1,11 @@
-//! `NextToken`: where a `SELECT` goes on. It holds no state of a node, so any node accepts it.
+//! `NextToken`, the position at which a `SELECT` continues. It refers to no state on a node, so any
+//! node accepts it.
 //!
 //! | bytes, before base64 | content |
 //! |---|---|
 //! | 4 | checksum of the statement and its parameters |
-//! | 1 or 2 | position of the read among those of the statement; the high bit of the first byte announces a second |
-//! | .. | the packed key of the last item that was looked at, if that read has begun |
+//! | 1 or 2 | index of the read among the statement's reads; if the first byte's high bit is set, a second byte follows |
+//! | .. | the packed key of the last item examined, if that read has begun |
 
 use crate::ApiError;
 use base64::Engine as _;
@@ -31,7 +32,7 @@ impl Position {
         STANDARD.encode(bytes)
     }
 
-    /// The position that a token names in a statement of `reads` reads.
+    /// Decodes a token for a statement that has this checksum and `reads` reads.
     pub(super) fn decode(token: &str, checksum: u32, reads: usize) -> Result<Self, ApiError> {
         let invalid = || ApiError::validation("Invalid NextToken");
         let bytes = STANDARD.decode(token).map_err(|_| invalid())?;

@@ -1,4 +1,4 @@
-//! From tokens to a statement.
+//! Parses tokens into a statement.
 //!
 //! ```text
 //! statement = select | EXISTS ( select )
@@ -16,8 +16,8 @@
 //! term      = path | literal | ? | name ( or, .. ) | ( or )
 //! ```
 //!
-//! The parser is recursive. The limit on nesting bounds its stack and that of everything
-//! that walks the tree.
+//! The parser is recursive. The limit on nesting bounds its stack depth, and that of all code that
+//! walks the syntax tree.
 
 mod expression;
 
@@ -29,10 +29,10 @@ use crate::request::parameters::table_name;
 use ringleader_item::limits::PATH_LENGTH_MAX;
 use ringleader_item::{AttributeValue, IndexName, Path, PathElement, ReturnValues, allowance};
 
-/// Bytes of the memory budget for what is made of one token.
+/// The bytes charged to the memory budget for whatever is built from one token.
 const TOKEN_SIZE: usize = 512;
 
-/// The functions over many rows, which `PartiQL` has and `DynamoDB` lacks.
+/// The aggregate functions, which `PartiQL` has but `DynamoDB` does not support.
 const AGGREGATES: [&str; 5] = ["count", "sum", "avg", "min", "max"];
 
 const NO_INDEX: &str = "This operation is not supported on an index";
@@ -63,10 +63,10 @@ struct Parser<'t> {
     tokens: Vec<(usize, Token<'t>)>,
     next: usize,
     parameters: std::vec::IntoIter<AttributeValue>,
-    /// How many expressions the next one is inside.
+    /// The nesting depth of the expression that is parsed next.
     depth: usize,
     operators: usize,
-    /// Where the next literal stands in the lists and tuples around it.
+    /// The path of the next literal within its enclosing lists and tuples, for error messages.
     place: Vec<PathElement>,
 }
 
@@ -75,12 +75,13 @@ impl<'t> Parser<'t> {
         self.tokens.get(self.next).map(|(_, token)| token)
     }
 
-    /// The error that the next token is not what it must be.
+    /// Returns a syntax error saying that `what` was expected at the next token.
     fn expected(&self, what: &str) -> ApiError {
         self.wrong(&format!("Expected {what}"))
     }
 
-    /// An error of syntax at the next token. `fault` has `DynamoDB`'s words where they are known.
+    /// Returns a syntax error at the next token. `fault` uses `DynamoDB`'s wording where that is
+    /// known.
     fn wrong(&self, fault: &str) -> ApiError {
         let Some((offset, _)) = self.tokens.get(self.next) else {
             return malformed(format!("{fault} at the end of the statement"));
@@ -90,7 +91,7 @@ impl<'t> Parser<'t> {
         malformed(format!("{fault} at position {}, near: {near}", offset + 1))
     }
 
-    /// The error that no name or value comes next.
+    /// Returns the syntax error for a missing name or value at the next token.
     fn no_term(&self) -> ApiError {
         let before = self.next.checked_sub(1).map(|at| &self.tokens[at].1);
         let is_infix = |token: &Token<'_>| match token {
@@ -111,7 +112,7 @@ impl<'t> Parser<'t> {
         })
     }
 
-    /// `LINE:COLUMN:LENGTH` of a token that is a word.
+    /// Formats the position of a word token as `LINE:COLUMN:LENGTH`.
     fn span(&self, at: usize) -> String {
         let (offset, token) = &self.tokens[at];
         let lines = self.text[..*offset].split('\n');
@@ -141,7 +142,7 @@ impl<'t> Parser<'t> {
         if self.accept(keyword) { Ok(()) } else { Err(self.expected(keyword)) }
     }
 
-    /// One or more elements, separated by commas.
+    /// Parses one or more elements, separated by commas.
     fn separated<T>(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<T, ApiError>,
@@ -228,7 +229,8 @@ impl<'t> Parser<'t> {
     fn refuse_alias(&mut self) -> Result<(), ApiError> {
         let start = self.next;
         self.accept("AS");
-        // A misspelled keyword is followed by more than an alias is.
+        // Look at the token after the name, so that a misspelled keyword is not mistaken for an
+        // alias.
         let is_alias = self.name().is_ok()
             && match self.peek() {
                 None | Some(Token::Sign("," | ";" | ")")) => true,
@@ -239,7 +241,8 @@ impl<'t> Parser<'t> {
         if is_alias { Err(ApiError::validation("Aliasing is not supported")) } else { Ok(()) }
     }
 
-    /// The table of a write. `of_index` is the error if an index follows.
+    /// Parses the table of a write. `of_index` is the error message to use if an index name
+    /// follows.
     fn written_table(&mut self, of_index: &str) -> Result<ringleader_item::TableName, ApiError> {
         if self.peek().is_none() {
             return Err(self.expected("identifier for simple path"));

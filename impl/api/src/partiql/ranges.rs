@@ -1,7 +1,7 @@
 //! The ranges of a sort key that a `WHERE` clause allows within one partition.
 //!
-//! The result may allow more than the clause, which is applied again to the items. It never allows less, and no two of
-//! its reads find the same item.
+//! The ranges may cover more than the clause allows, because the clause is applied to the items
+//! again. They never cover less, and no two of the resulting reads find the same item.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "each function knows a few kinds of expression"
@@ -13,11 +13,11 @@ use crate::ApiError;
 use ringleader_item::limits::SORT_KEY_SIZE_MAX;
 use ringleader_item::{AttributeValue, Comparator, KeyAttribute, KeyTest};
 
-/// A place between sort keys. The order of the variants is that of the places.
+/// A position between sort keys. The variants are declared in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cut {
     First,
-    /// Beside the key that has this form.
+    /// Just before or just after the key with this encoding.
     At(Vec<u8>, Side),
     Last,
 }
@@ -28,7 +28,7 @@ enum Side {
     After,
 }
 
-/// One end of a range, with the key that it lies beside.
+/// One end of a range, with the key that it is next to.
 #[derive(Clone, Debug)]
 struct End {
     cut: Cut,
@@ -57,7 +57,8 @@ pub(super) fn overlap(ranges: Vec<Range>) -> bool {
 }
 
 impl Range {
-    /// The narrowest test of a query that covers this range, unless that is the whole partition.
+    /// Returns the narrowest sort key test that covers this range, or `None` if it takes the whole
+    /// partition.
     fn test(&self) -> Option<KeyTest> {
         let is_at = |end: &End, side| matches!(end.cut, Cut::At(_, it) if it == side);
         let (has_low, has_high) = (is_at(&self.low, Side::Before), is_at(&self.high, Side::After));
@@ -77,7 +78,8 @@ impl Range {
         })
     }
 
-    /// Where the read of [`Range::test`] begins and ends. A `BETWEEN` includes both of its bounds.
+    /// Returns the extent that a query with [`Range::test`] actually reads. It may be wider than
+    /// the range, because `BETWEEN` includes both bounds.
     fn read(&self) -> (Cut, Cut) {
         match (self.test(), self.low.cut.clone(), self.high.cut.clone()) {
             (Some(KeyTest::Between { .. }), Cut::At(low, _), Cut::At(high, _)) => {
@@ -88,7 +90,7 @@ impl Range {
     }
 }
 
-/// The first value above all that begin with a prefix, if there is one.
+/// Returns the smallest value above all values that start with `prefix`, if there is one.
 fn past_prefix(prefix: &AttributeValue) -> Option<AttributeValue> {
     match prefix {
         AttributeValue::S(text) => {
@@ -142,12 +144,13 @@ pub(super) struct Partition<'p> {
     /// The partition key and its value.
     pub(super) key: (&'p KeyAttribute, &'p AttributeValue),
     pub(super) sort: &'p KeyAttribute,
-    /// More ranges than this are read as one.
+    /// The maximum number of reads. If there are more ranges, they are read as a single range.
     pub(super) reads_max: usize,
 }
 
 impl Partition<'_> {
-    /// The test of the sort key for each read, in ascending order. There is at least one read.
+    /// Returns the sort key test for each read, in ascending order. There is always at least one
+    /// read.
     pub(super) fn reads(&self, clause: &Expression) -> Result<Vec<Option<KeyTest>>, ApiError> {
         let ranges = joined(self.ranges(clause)?, Range::read);
         if ranges.is_empty() {
@@ -223,9 +226,9 @@ impl Partition<'_> {
         let form = self.sort.form(key_value(self.sort, value)?);
         let form = match form.filter(|it| it.len() <= SORT_KEY_SIZE_MAX) {
             Some(form) => form,
-            // The query says why this value can be no key.
+            // Keep the invalid value, so that the query reports why it cannot be a key.
             None if comparator == Comparator::Equal => Vec::new(),
-            // A bound that can be no key does not narrow the read.
+            // A bound that is not a valid key does not narrow the read.
             None => return Ok(everything()),
         };
         let end = |side| End { cut: Cut::At(form.clone(), side), key: Some(value.clone()) };
@@ -239,7 +242,7 @@ impl Partition<'_> {
         Ok(vec![Range { low, high }])
     }
 
-    /// Joins those branches of an `OR` that may hold in this partition.
+    /// Returns the union of the ranges of those `OR` branches that can hold in this partition.
     fn of_branches(&self, branches: &[Expression]) -> Result<Ranges, ApiError> {
         let mut all = Vec::new();
         for branch in branches {

@@ -52,7 +52,8 @@ impl StatementText {
         let (checksum, size) = (crc32fast::hash(whole.as_bytes()), whole.len());
         drop(whole);
         let statement = parser::parse(&text, parameters)?;
-        // What is wrong with a clause for any table comes before a missing table.
+        // Validate the clause now, because errors that do not depend on the table are reported
+        // before a missing table.
         conjunction(statement.condition.as_ref().as_slice())?;
         Ok(Bound { statement, consistent_read, on_failure, checksum, size })
     }
@@ -107,7 +108,8 @@ pub(crate) fn batch(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     Ok(call(Kind::Batch(statements), capacity))
 }
 
-/// Says which statement of a transaction a validation error is about.
+/// Returns a function that prefixes a validation error with the position of its statement in the
+/// transaction.
 pub(super) fn in_transaction(at: usize) -> impl Fn(ApiError) -> ApiError {
     move |error| {
         if error.message().starts_with(NO_NUMBER) {

@@ -1,8 +1,8 @@
-//! `SELECT` as a query for each partition key and each range of sort keys that its `WHERE` clause allows, or else as a
-//! scan.
+//! Compiles a `SELECT` to one query for each partition key and sort key range that its `WHERE`
+//! clause allows, or else to a scan.
 //!
-//! The key conditions only narrow what is read. The whole clause is applied to what comes back, so it may
-//! test key attributes in ways that a query's filter must not.
+//! The key conditions only narrow what is read. The whole clause is then applied to the items that
+//! come back, so it may test key attributes in ways that a query's filter cannot.
 
 use super::Bound;
 use super::columns::Rows;
@@ -17,22 +17,23 @@ use ringleader_item::{
 };
 use std::collections::BTreeSet;
 
-/// Partition keys that one statement may read, at most.
+/// The maximum number of partition keys that one statement may read.
 const PARTITIONS_MAX: usize = 50;
 
-/// Reads of one statement, at most. Beyond its share of them, the ranges of a partition are read as one.
+/// The maximum number of reads for one statement. Each partition gets an equal share. If it has
+/// more ranges than that, they are read as one.
 const READS_MAX: usize = 5_000;
 
-/// What to read for a `SELECT`, and what to make of it.
+/// The reads that execute a `SELECT`.
 pub(super) struct Plan {
-    /// The key conditions of the queries, in order; none for a scan.
+    /// The key conditions of the queries, in order, or `None` for a scan.
     queries: Option<Vec<KeyCondition>>,
     forward: bool,
     /// Whether some partition has several reads.
     pub(super) is_divided: bool,
     /// Whether `ORDER BY` names the partition key alone.
     pub(super) is_ordered_by_partition: bool,
-    /// The scan, which also holds what the queries have in common.
+    /// The scan. For queries, it holds the parameters that they all share.
     scan: Scan,
 }
 
@@ -42,7 +43,7 @@ impl Plan {
         self.queries.as_ref().map_or(1, Vec::len)
     }
 
-    /// A page of the read at a position.
+    /// Builds the request for a page of the read with index `at`.
     pub(super) fn request(&self, at: usize, start: Option<Item>, limit: Option<u32>) -> Request {
         let scan = Scan { start, limit, ..self.scan.clone() };
         let Some(queries) = &self.queries else { return Request::Scan(scan) };
@@ -111,7 +112,8 @@ pub(super) fn plan(
     Ok((Plan { queries, forward, is_divided, is_ordered_by_partition, scan }, rows))
 }
 
-/// The read of one item that a `SELECT` of a batch or a transaction must be.
+/// Compiles a `SELECT` in a batch or a transaction, where it must read exactly one item by its
+/// primary key.
 pub(super) fn single_item(
     bound: &Bound,
     selection: &Selection,
@@ -140,7 +142,7 @@ pub(super) fn single_item(
     Ok((get, Rows::new(&rest, selection.columns.as_deref())?))
 }
 
-/// The partition keys that a clause allows, unless it allows any.
+/// Returns the partition keys that a clause allows, or `None` if it does not restrict them.
 fn partitions<'e>(
     clause: &'e Expression,
     key: &KeyAttribute,
@@ -160,7 +162,7 @@ fn partitions<'e>(
     Ok(Some(distinct))
 }
 
-/// The key conditions of the reads of some partitions, in the order of the result.
+/// Returns the key conditions for reading `partitions`, in the order of the result.
 fn queries(
     clause: &Expression,
     layout: KeyLayout<'_>,
@@ -224,7 +226,8 @@ fn order(
         }
     }
     match order.iter().filter(|(name, _)| *name != key.name).collect::<Vec<_>>()[..] {
-        // So it is on AWS, whichever way the partitions are ordered.
+        // If only the partition key is ordered, sort keys descend. AWS does the same, whichever way
+        // the partitions are ordered.
         [] => Ok(false),
         _ if by_partition.is_none() && partitions.len() > 1 => refused(
             "Must have hash key in ORDER BY clause when more than one hash key condition specified in \
@@ -235,12 +238,13 @@ fn order(
     }
 }
 
-/// Those of some attributes that an index does not hold, with commas.
+/// Returns those of `attributes` that the index does not hold, separated by commas.
 fn lacking(layout: KeyLayout<'_>, attributes: BTreeSet<&str>) -> String {
     attributes.into_iter().filter(|it| !layout.holds(it)).collect::<Vec<_>>().join(", ")
 }
 
-/// A filter beside the test of an index's key may use only what the index holds. One inside a branch may use anything.
+/// Checks that top-level filters next to the test of an index's key use only attributes that the
+/// index holds. A filter inside a branch may use any attribute.
 fn check_filter_is_projected(
     selection: &Selection,
     layout: KeyLayout<'_>,
@@ -258,7 +262,8 @@ fn check_filter_is_projected(
     )))
 }
 
-/// What to read of each item. A local index fetches from its table the columns that it does not hold.
+/// Chooses which attributes to read of each item. For a local index, columns that it does not hold
+/// are fetched from the table.
 fn select(
     selection: &Selection,
     layout: KeyLayout<'_>,

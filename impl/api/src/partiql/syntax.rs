@@ -1,4 +1,5 @@
-//! The syntax tree of a statement. Parameters and literal collections are values in it already.
+//! The syntax tree of a statement. Parameters and literal collections have already been converted
+//! to values.
 
 use crate::ApiError;
 use ringleader_item::{AttributeValue, Comparator, IndexName, Path, ReturnValues, TableName};
@@ -18,17 +19,17 @@ pub(super) enum Verb {
     /// `EXISTS(SELECT ..)`, a condition check in a transaction.
     Exists,
     Insert(AttributeValue),
-    /// Each path with its new value, or with none if it is removed.
+    /// Each path with its new value, or with `None` if it is removed.
     Update(Vec<(Path, Option<Expression>)>),
     Delete,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Selection {
-    /// None for `*`.
+    /// The selected columns, or `None` for `*`.
     pub(super) columns: Option<Vec<Expression>>,
     pub(super) index: Option<IndexName>,
-    /// Attributes, and whether each ascends.
+    /// The attributes in `ORDER BY`, each with whether it is ascending.
     pub(super) order: Vec<(String, bool)>,
 }
 
@@ -57,13 +58,14 @@ impl Statement {
 }
 
 impl Expression {
-    /// Whether it is a call of `attribute_exists` or `attribute_not_exists`, which fewer places take than other tests.
+    /// Returns whether this is a call of `attribute_exists` or `attribute_not_exists`. These are
+    /// allowed in fewer places than other tests.
     pub(super) fn tests_existence(&self) -> bool {
         matches!(self, Self::Call(name, _) if name == "attribute_exists" || name == "attribute_not_exists")
     }
 }
 
-/// A statement that does not follow the grammar.
+/// Returns the error for a statement that does not follow the grammar.
 pub(super) fn malformed(why: impl std::fmt::Display) -> ApiError {
     ApiError::validation(format!("Statement wasn't well formed, can't be processed: {why}"))
 }

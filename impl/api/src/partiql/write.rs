@@ -1,4 +1,4 @@
-//! `INSERT`, `UPDATE`, `DELETE` and `EXISTS` as the writes of the item API.
+//! Compiles `INSERT`, `UPDATE`, `DELETE` and `EXISTS` to writes of the item API.
 
 use super::Bound;
 use super::condition::{checked, conjunction, split_key, wrong_call, wrong_type};
@@ -13,8 +13,8 @@ use ringleader_item::{
     UpdateProgram, ValueStep,
 };
 
-/// The write that a statement other than `SELECT` stands for, and the key of its item. That key is empty if an
-/// inserted item lacks a part of it.
+/// Compiles a statement other than `SELECT` to a write, and returns it with its item's key. The key
+/// is empty if an inserted item lacks a key attribute.
 pub(super) fn compile(
     bound: Bound,
     table: &TableDetails,
@@ -165,7 +165,8 @@ fn push_value(steps: &mut Vec<ValueStep>, expression: Expression) -> Result<(), 
     Ok(())
 }
 
-/// The same for an operand of `name` that, if it is a value, must be of the type `wanted`.
+/// Appends the steps that compute an operand of `name`. If the operand is a literal value, it must
+/// have the type `wanted`.
 fn push_typed(
     steps: &mut Vec<ValueStep>,
     name: &str,

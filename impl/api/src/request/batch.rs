@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 const TYPES: &str = "com.amazonaws.dynamodb.v20120810";
 
-/// What a batch reads of one table, before it is checked.
+/// The keys and options that a batch reads from one table, before validation.
 struct KeysText<'a> {
     keys: Vec<Item>,
     consistent_read: bool,
@@ -71,7 +71,7 @@ pub(crate) fn get(fields: &mut Fields<'_>) -> Result<BatchGet, ApiError> {
     let capacity = capacity(fields)?;
     fields.check_constraints()?;
 
-    // The two styles cannot be mixed even across tables.
+    // Expressions and legacy parameters cannot be mixed, even across tables.
     let has_expression = texts.iter().any(|(_, text)| text.projection.expression.is_some());
     legacy.check_mixture(&[("ProjectionExpression", has_expression)])?;
     values.check()?;
@@ -167,7 +167,8 @@ pub(crate) fn write(fields: &mut Fields<'_>) -> Result<BatchWrite, ApiError> {
     Ok(BatchWrite { tables, capacity, metrics, called })
 }
 
-/// The table that a request calls so; the answer calls it the same.
+/// Parses a table's name or ARN. An ARN is recorded in `called`, so that the response identifies
+/// the table in the same way.
 fn table_of(text: &str, called: &mut Called) -> Result<TableName, ApiError> {
     let name = table_name(text)?;
     if name.as_str() != text {
@@ -180,7 +181,7 @@ fn too_many(operation: &str) -> ApiError {
     ApiError::validation(format!("Too many items requested for the {operation} call"))
 }
 
-/// Once by name and once by resource name.
+/// Returns the error for a table that a batch names twice, once by name and once by ARN.
 fn named_twice() -> ApiError {
     ApiError::validation("One or more parameter values were invalid: a table is named twice")
 }

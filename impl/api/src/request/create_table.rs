@@ -74,7 +74,7 @@ pub(crate) fn create(fields: &mut Fields<'_>) -> Result<(TableDefinition, TableO
     Ok((definition, settings))
 }
 
-/// Limits on the indexes of a table together.
+/// Checks the limits that apply to all indexes of a table together.
 fn check_indexes(table: &TableDefinition) -> Result<(), ApiError> {
     let counts = [
         ("LocalSecondaryIndex", table.local_indexes.len(), LOCAL_INDEXES_MAX),
@@ -112,7 +112,7 @@ fn check_indexes(table: &TableDefinition) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Whatever is defined must be part of some key.
+/// Checks that every attribute definition is used by the key of the table or of an index.
 fn check_all_used(
     table: &TableDefinition,
     options: &TableOptions,

@@ -1,6 +1,7 @@
-//! What requests used before there were expressions: `Expected`, `QueryFilter`, `ScanFilter`,
-//! `KeyConditions` with `ConditionalOperator`, `AttributeUpdates`. Each is translated into what the
-//! expressions become; the names are attributes, never paths.
+//! The legacy parameters that predate expressions: `Expected`, `QueryFilter`, `ScanFilter`,
+//! `KeyConditions` with `ConditionalOperator`, and `AttributeUpdates`. Each is translated to the
+//! same form as the equivalent expression. Names in them are always top-level attributes, never
+//! paths.
 //!
 //! Source: developer guide, "Legacy conditional parameters". Of the comparisons, only NE
 //! and NULL hold for an absent attribute.
@@ -36,14 +37,14 @@ pub(super) struct Legacy {
     values: ValueReader,
 }
 
-/// Attributes and what is asked of each.
+/// Attribute names, each with the comparison that applies to it.
 pub(super) type Comparisons = Vec<(String, Comparison)>;
 
-/// What is asked of an attribute.
+/// A legacy comparison on one attribute.
 pub(super) struct Comparison {
-    /// `Value`, only of `Expected`.
+    /// `Value`, which only `Expected` has.
     value: Option<AttributeValue>,
-    /// `Exists`, only of `Expected`.
+    /// `Exists`, which only `Expected` has.
     exists: Option<bool>,
     operator: Option<String>,
     values: Option<Vec<AttributeValue>>,
@@ -109,7 +110,8 @@ impl Legacy {
         Ok(Some(comparisons))
     }
 
-    /// `AttributeUpdates`, translated once the values are known to be valid.
+    /// Takes `AttributeUpdates`. They are translated later, once their values are known to be
+    /// valid.
     pub(super) fn updates(
         &mut self,
         fields: &mut Fields<'_>,
@@ -130,13 +132,13 @@ impl Legacy {
         Ok(Some(updates))
     }
 
-    /// Expressions and legacy parameters do not go together.
+    /// Checks that a request does not mix expressions with legacy parameters.
     pub(super) fn check_mixture(&self, expressions: &[(&str, bool)]) -> Result<(), ApiError> {
         let used: Vec<&str> =
             expressions.iter().filter(|(_, present)| *present).map(|(name, _)| *name).collect();
         let is_present = |name: &&str| match *name {
             "ConditionalOperator" => self.operator.is_some(),
-            // It clashes only with the expression that replaces it.
+            // `KeyConditions` conflicts only with the expression that replaces it.
             "KeyConditions" if !used.contains(&"KeyConditionExpression") => false,
             name => self.present.contains(&name),
         };
@@ -152,7 +154,7 @@ impl Legacy {
         )))
     }
 
-    /// A conditional operator needs conditions; the values must be valid.
+    /// Checks that a `ConditionalOperator` comes with conditions, and that all values are valid.
     pub(super) fn check_operator(&mut self, conditions: Option<usize>) -> Result<(), ApiError> {
         if self.operator.is_some() && conditions.unwrap_or(0) == 0 {
             return Err(ApiError::validation(format!(
@@ -162,13 +164,14 @@ impl Legacy {
         std::mem::take(&mut self.values).check()
     }
 
-    /// Whether one condition suffices.
+    /// Returns whether the conditions are combined with OR.
     pub(super) fn or(&self) -> bool {
         self.operator.as_deref() == Some("OR")
     }
 }
 
-/// The condition that all comparisons hold, or with `or` that one does; none without comparisons.
+/// Combines the comparisons into one condition, with OR if `or` is set and otherwise with AND.
+/// Returns `None` if there are no comparisons.
 pub(super) fn condition(comparisons: Comparisons, or: bool) -> Result<Option<Condition>, ApiError> {
     let mut steps = Vec::with_capacity(2 * comparisons.len());
     for (at, (name, comparison)) in comparisons.into_iter().enumerate() {
@@ -264,7 +267,7 @@ impl Comparison {
     }
 }
 
-/// The key condition of `KeyConditions`.
+/// Translates `KeyConditions` to a key condition.
 pub(super) fn key_condition(
     comparisons: Comparisons,
     table: &TableName,
@@ -289,7 +292,7 @@ fn comparator(operator: &str) -> Comparator {
     }
 }
 
-/// Number and types of the values that an operator takes.
+/// Checks the number and the types of an operator's values.
 fn check_values(
     operator: &str,
     values: Vec<AttributeValue>,
@@ -337,14 +340,14 @@ fn check_values(
     Ok(values)
 }
 
-/// What is to be done with an attribute.
+/// One entry of `AttributeUpdates`.
 pub(super) struct AttributeUpdate {
     name: String,
     action: Option<String>,
     value: Option<AttributeValue>,
 }
 
-/// The update of `AttributeUpdates`.
+/// Translates `AttributeUpdates` to an update program.
 pub(super) fn update(updates: Vec<AttributeUpdate>) -> Result<UpdateProgram, ApiError> {
     let actions = updates.into_iter().map(AttributeUpdate::action);
     let too_long = |error| ApiError::validation(format!("{INVALID}{error}"));

@@ -14,8 +14,8 @@ use ringleader_item::{
 };
 use std::borrow::Cow;
 
-/// `TableName` before it is checked: a name, or a resource name that ends in one. The service model
-/// allows the length of a resource name, not only of a table's name.
+/// `TableName` before validation. It is either a table name or a table's ARN, so the service model
+/// allows it to be as long as an ARN.
 pub(super) struct TableNameText<'a>(Option<Cow<'a, str>>);
 
 impl<'a> TableNameText<'a> {
@@ -28,7 +28,7 @@ impl<'a> TableNameText<'a> {
     }
 }
 
-/// A table's name from itself or from its resource name.
+/// Parses a table name that is given either directly or as an ARN.
 pub(crate) fn table_name(text: &str) -> Result<TableName, ApiError> {
     let name = of_resource(text).map_or_else(
         || {
@@ -58,7 +58,7 @@ pub(crate) fn check_named(attribute: &str) -> Result<(), ApiError> {
     crate::rules::check_name(attribute.as_bytes(), 0)
 }
 
-/// `IndexName`, which was constrained.
+/// Converts an `IndexName` parameter whose constraints have already been checked.
 pub(super) fn index_name(text: Option<&str>) -> Result<Option<IndexName>, ApiError> {
     text.map(|text| IndexName::new(text).map_err(ApiError::invalid)).transpose()
 }
@@ -95,7 +95,7 @@ fn return_values(fields: &mut Fields<'_>) -> Result<ReturnValues, ApiError> {
     })
 }
 
-/// What a write returns and on which condition it depends.
+/// The parameters that all single-item writes share: what they return, and their condition.
 pub(super) struct WriteParameters<'a> {
     pub(super) return_values: ReturnValues,
     pub(super) on_failure: ReturnOld,
@@ -122,7 +122,7 @@ impl<'a> WriteParameters<'a> {
         })
     }
 
-    /// Rules that do not depend on what the values are, for writes that can only return what was.
+    /// Checks `ReturnValues` for writes that can return only the old item.
     pub(super) fn check_returns_old(&self) -> Result<ReturnOld, ApiError> {
         match self.return_values {
             ReturnValues::None => Ok(ReturnOld::None),
@@ -133,8 +133,9 @@ impl<'a> WriteParameters<'a> {
         }
     }
 
-    /// Expressions and what came before them cannot be mixed; placeholders need expressions. `also`
-    /// is another expression that the operation knows.
+    /// Checks that expressions are not mixed with legacy parameters, and that placeholders are
+    /// given only with expressions. `also` lists the operation's other expression parameters, each
+    /// with whether it is present.
     pub(super) fn check_rules(&mut self, also: &[(&str, bool)]) -> Result<(), ApiError> {
         let mut expressions = also.to_vec();
         expressions.push(("ConditionExpression", self.condition.is_some()));
@@ -144,7 +145,7 @@ impl<'a> WriteParameters<'a> {
         self.placeholders.check_needed(any, &expressions)
     }
 
-    /// The condition. The caller checks the use of placeholders afterwards.
+    /// Parses the condition. The caller must check afterwards that all placeholders were used.
     pub(super) fn condition(&mut self) -> Result<Option<Condition>, ApiError> {
         self.placeholders.check_contents()?;
         if let Some(expected) = self.expected.take() {

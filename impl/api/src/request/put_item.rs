@@ -33,7 +33,7 @@ pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Put, ApiError> {
     })
 }
 
-/// An item to store, if a table may store it.
+/// Validates an item against the rules that hold for every table, and packs it.
 pub(crate) fn pack(item: &Item) -> Result<PackedItem, ApiError> {
     if item.size() > ITEM_SIZE_MAX {
         return Err(ApiError::item_too_large());

@@ -11,7 +11,7 @@ use ringleader_item::limits::KEY_ATTRIBUTES_MAX;
 use ringleader_item::{Condition, IndexName, Projection, Query, Scan, Segment, Select};
 use std::borrow::Cow;
 
-/// What queries and scans have in common.
+/// The parameters that queries and scans have in common.
 struct Reading<'a> {
     values: ValueReader,
     table: TableNameText<'a>,
@@ -49,7 +49,8 @@ impl<'a> Reading<'a> {
         })
     }
 
-    /// Rules between parameters; `keys` is the key condition of a query.
+    /// Checks the rules between parameters. For a query, `keys` says whether it has a
+    /// `KeyConditionExpression`. For a scan it is `None`.
     fn check_rules(&mut self, keys: Option<bool>) -> Result<(), ApiError> {
         let mut with_values = vec![("FilterExpression", self.filter.is_some())];
         with_values.extend(keys.map(|present| ("KeyConditionExpression", present)));
@@ -139,7 +140,8 @@ pub(crate) fn query(fields: &mut Fields<'_>, wording: Wording) -> Result<Query, 
             ));
         }
     };
-    // Only an index can have a key of more than two attributes; its table will know.
+    // Only an index can have a key with more than two attributes, and only the table can check
+    // that.
     let is_left_to_table = index.is_some() || keys.is_some() && wording == Wording::Latest;
     let most = if is_left_to_table { 2 * KEY_ATTRIBUTES_MAX } else { 2 };
     if !(1..=most).contains(&condition.tests.len()) {

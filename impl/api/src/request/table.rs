@@ -1,4 +1,4 @@
-//! Operations on tables as a whole, creation and change aside.
+//! Operations on whole tables, other than creating and updating them.
 
 use super::parameters::{TableNameText, of_resource};
 use crate::fields::Fields;
@@ -8,7 +8,7 @@ use ringleader_item::limits::TAGS_MAX;
 use ringleader_item::{ListTables, TableName, TagTable, UntagTable, UpdateTimeToLive};
 use std::collections::BTreeMap;
 
-/// Operations with a table's name and nothing else.
+/// Parses an operation whose only parameter is a table's name.
 pub(crate) fn name(fields: &mut Fields<'_>) -> Result<TableName, ApiError> {
     let table = TableNameText::take(fields)?;
     fields.check_constraints()?;
@@ -27,7 +27,7 @@ pub(crate) fn list(fields: &mut Fields<'_>) -> Result<ListTables, ApiError> {
 
 const SPECIFICATION: &str = "TimeToLiveSpecification";
 
-/// A list of tags, which a table may have.
+/// Parses a list of tags, without validating them.
 pub(super) fn tags(tags: Vec<Json<'_>>) -> Result<Vec<(String, String)>, ApiError> {
     let read = |json| {
         let mut fields = Fields::of(json, "Tag")?;
@@ -38,7 +38,8 @@ pub(super) fn tags(tags: Vec<Json<'_>>) -> Result<Vec<(String, String)>, ApiErro
     tags.into_iter().map(read).collect()
 }
 
-/// Tags whose keys are distinct.
+/// Validates a list of tags: their number, their characters, and that their keys are distinct and
+/// not reserved.
 pub(super) fn checked_tags(
     tags: Vec<(String, String)>,
 ) -> Result<BTreeMap<String, String>, ApiError> {
@@ -71,7 +72,8 @@ pub(super) fn checked_tags(
     Ok(checked)
 }
 
-/// The call that `on` makes of the table of a `ResourceArn`, if the account is ours.
+/// Parses a `ResourceArn`, and builds the call for its table with `on`. The server runs that call
+/// only if the ARN's account is its own.
 pub(crate) fn on_resource(
     arn: Option<&str>,
     on: impl FnOnce(TableName) -> Result<Call, ApiError>,
@@ -119,7 +121,7 @@ pub(crate) fn list_tags(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     let token = fields.text("NextToken")?;
     fields.check_constraints()?;
     on_resource(arn.as_deref(), |table| match token {
-        // All tags of a table fit one answer, so we never gave a token.
+        // All tags of a table fit in one response, so this server never issues a token.
         Some(_) => Err(ApiError::validation("Invalid NextToken")),
         None => Ok(Request::ListTagsOfResource(table).into()),
     })

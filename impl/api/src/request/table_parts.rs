@@ -13,10 +13,11 @@ use ringleader_item::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The largest throughput that can be asked for.
+/// The largest throughput that a request may specify.
 const UNITS_MAX: i64 = 1_000_000_000_000;
 
-/// A list element of a name and a word: an attribute's type, or its role in a key.
+/// A list element that pairs an attribute name with a keyword: the attribute's type, or its role in
+/// a key.
 struct NameAndWord {
     name: String,
     word: String,
@@ -39,10 +40,10 @@ impl NameAndWord {
     }
 }
 
-/// The attributes that a request gives types to.
+/// A request's `AttributeDefinitions`.
 #[derive(Default)]
 pub(super) struct Definitions {
-    /// In the order of the request.
+    /// The definitions, in the order of the request.
     pub(super) all: Vec<KeyAttribute>,
     kinds: BTreeMap<String, KeyKind>,
 }
@@ -76,7 +77,7 @@ impl Definitions {
     }
 }
 
-/// The first name that comes a second time.
+/// Returns the first name that occurs a second time.
 pub(super) fn repeated<'n>(mut names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
     let mut seen = BTreeSet::new();
     names.find(|name| !seen.insert(*name))
@@ -91,7 +92,8 @@ impl KeyText {
         Ok(taken?.map(Self))
     }
 
-    /// The key of a table or a local index: a partition attribute, and maybe a sort attribute.
+    /// Validates the key of a table or a local index, which has a partition attribute and
+    /// optionally a sort attribute.
     pub(super) fn simple(&self, definitions: &Definitions) -> Result<KeySchema, ApiError> {
         if self.0.len() > 2 {
             let shown = self.0.iter().take(10).map(|NameAndWord { name, word }| {
@@ -109,9 +111,11 @@ impl KeyText {
         self.composite(definitions, true).map(|(schema, _)| schema)
     }
 
-    /// The key of a global index: its first attribute of each kind, and options with the others.
+    /// Validates the key of a global index. Returns a schema with its first partition and sort
+    /// attributes, and options that hold the others.
     ///
-    /// If `is_counted`, too few definitions are an error of their own.
+    /// If `is_counted` is set, having fewer definitions than key attributes is reported as a
+    /// separate error.
     fn composite(
         &self,
         definitions: &Definitions,
@@ -189,12 +193,13 @@ impl CapacityText {
         Ok(Self { on_demand: rates(Self::ON_DEMAND)?, warm: rates(Self::WARM)? })
     }
 
-    /// The settings of a new table or index, for which on-demand limits without members mean none.
+    /// Validates the settings of a new table or index. For these, an empty `OnDemandThroughput`
+    /// means no limits.
     pub(super) fn check_initial(&self) -> Result<Capacity, ApiError> {
         Self { on_demand: self.on_demand.filter(|it| !it.is_unset()), warm: self.warm }.check()
     }
 
-    /// The settings, where -1 removes a maximum.
+    /// Validates the settings. An on-demand maximum of -1 removes that maximum.
     pub(super) fn check(&self) -> Result<Capacity, ApiError> {
         let check = |rates: Option<Rates>, [name, read, write]: [&str; 3], removable: bool| {
             let Some(rates) = rates else { return Ok(Rates::default()) };
@@ -220,7 +225,8 @@ impl CapacityText {
     }
 }
 
-/// The settings that a new table or index starts with, given its provisioned throughput.
+/// Validates and returns the initial settings of a new table or index, given its provisioned
+/// throughput.
 pub(super) fn initial_capacity(
     mut capacity: Capacity,
     provisioned: Option<Throughput>,
@@ -412,7 +418,7 @@ impl IndexText {
     }
 }
 
-/// Options that tables of both operations have.
+/// The table options that `CreateTable` and `UpdateTable` share.
 pub(super) struct Options {
     pub(super) class: Option<TableClass>,
     pub(super) deletion_protection: Option<bool>,
@@ -420,12 +426,14 @@ pub(super) struct Options {
     pub(super) stream: Option<StreamChange>,
     /// Whether the request switches encryption on or off.
     pub(super) encryption: Option<bool>,
-    /// Why the options are refused: they contradict each other, or ask for what this server lacks.
+    /// The error to report if the options contradict each other or ask for something that this
+    /// server lacks.
     refusal: Option<ApiError>,
 }
 
 impl Options {
-    /// Options that switch a feature off are accepted; `lacking` are parameters that we never accept.
+    /// Takes the options from a request. Options that switch a feature off are accepted. The
+    /// parameters in `lacking` are always refused.
     pub(super) fn take(
         fields: &mut Fields<'_>,
         lacking: &[&'static str],

@@ -16,7 +16,7 @@ use ringleader_item::{
 };
 use std::borrow::Cow;
 
-/// The operation that a part of a write names.
+/// The kind of operation in one part of a write transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verb {
     Check,
@@ -32,12 +32,12 @@ const VERBS: [(&str, Verb); 4] = [
     ("Update", Verb::Update),
 ];
 
-/// A part of a write, before it is checked.
+/// One part of a write transaction, before validation.
 struct PartText<'a> {
     verb: Verb,
     table: TableNameText<'a>,
     attributes: Item,
-    /// What is wrong with `attributes`.
+    /// The reader of `attributes`, which remembers the first invalid value.
     values: ValueReader,
     condition: Option<Cow<'a, str>>,
     update: Option<Cow<'a, str>>,
@@ -46,7 +46,8 @@ struct PartText<'a> {
 }
 
 impl<'a> PartText<'a> {
-    /// `None` for an element that does not name exactly one operation.
+    /// Takes one element of `TransactItems`. Returns `None` unless it contains exactly one
+    /// operation.
     fn take(json: Json<'a>) -> Result<Option<Self>, ApiError> {
         let mut element = Fields::of(json, "TransactWriteItem")?;
         let mut found = Vec::new();
@@ -77,7 +78,7 @@ impl<'a> PartText<'a> {
             expressions.insert(0, ("UpdateExpression", self.update.is_some()));
         }
         let any = expressions.iter().any(|(_, present)| *present);
-        // The service lets a put or a delete without a condition carry placeholders.
+        // `DynamoDB` allows unused placeholders in a put or a delete that has no condition.
         let has_uses = any || matches!(self.verb, Verb::Update | Verb::Check);
         if has_uses {
             self.placeholders.check_needed(any, &expressions)?;
@@ -144,7 +145,8 @@ pub(crate) fn write(fields: &mut Fields<'_>) -> Result<TransactWrite, ApiError> 
     let metrics = metrics(fields)?;
     fields.check_constraints()?;
 
-    // What is stored already counts as well; that is the table's to say.
+    // This is only the size in the request. Items that are already stored count too, but only the
+    // table can check those.
     let size: usize = texts.iter().flatten().map(|part| part.attributes.size()).sum();
     let one_verb = || {
         ApiError::validation("TransactItems can only contain one of Check, Put, Update or Delete")
@@ -155,7 +157,8 @@ pub(crate) fn write(fields: &mut Fields<'_>) -> Result<TransactWrite, ApiError> 
         let (verb, too_deep) = (text.verb, UpdateError::TooDeep.to_string());
         match text.check() {
             Ok(part) => parts.push(part),
-            // The service finds this fault of an update only when it executes the update.
+            // `DynamoDB` detects excessive nesting only when it executes an update, so this cancels
+            // the transaction.
             Err(error) if verb == Verb::Update && error.message().contains(&too_deep) => {
                 reasons[at] = CancellationReason::ValidationError(too_deep);
                 return Err(Refusal::TransactionCancelled(reasons).into());
@@ -191,7 +194,7 @@ pub(crate) fn get(fields: &mut Fields<'_>) -> Result<TransactGet, ApiError> {
     let check =
         |(table, key, text, mut placeholders): (TableNameText<'_>, _, ProjectionText<'_>, _)| {
             let placeholders: &mut Placeholders<'_> = &mut placeholders;
-            // The service lets a read without a projection carry placeholders.
+            // `DynamoDB` allows unused placeholders in a read that has no projection.
             let has_uses = text.expression.is_some();
             if has_uses {
                 placeholders.check_needed(true, &[])?;

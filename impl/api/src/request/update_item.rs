@@ -44,7 +44,8 @@ pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     Ok(if is_legacy { Call::LegacyUpdate(update) } else { Request::UpdateItem(update).into() })
 }
 
-/// Refuses an update whose `SET` clauses give more than an item holds, also if `if_not_exists` would drop the values.
+/// Refuses an update whose `SET` clauses assign more bytes than an item can hold, even if
+/// `if_not_exists` would discard the values.
 pub(crate) fn check_assigned_size(update: &UpdateProgram) -> Result<(), ApiError> {
     let given =
         |step: &ValueStep| if let ValueStep::Value(value) = step { value.size() } else { 0 };

@@ -16,7 +16,8 @@ enum Verb {
     Delete,
 }
 
-/// The actions of one element of `GlobalSecondaryIndexUpdates`, which must be exactly one.
+/// Takes the actions in one element of `GlobalSecondaryIndexUpdates`. The caller checks that there
+/// is exactly one.
 fn take_actions(json: Json<'_>) -> Result<Vec<(Verb, IndexText)>, ApiError> {
     let mut fields = Fields::of(json, "GlobalSecondaryIndexUpdate")?;
     let mut found = Vec::new();
@@ -79,7 +80,8 @@ fn add_action(
     Ok(())
 }
 
-/// A change of the table's throughput does not go together with one of its stream or of its set of indexes.
+/// Checks that a change of the table's throughput is not combined with changing its stream, or with
+/// creating or deleting an index.
 fn check_alone_with_throughput(change: &TableChange) -> Result<(), ApiError> {
     let begins_or_ends = |it: &IndexUpdate| !matches!(it, IndexUpdate::Update { .. });
     let other = if change.update.indexes.iter().any(begins_or_ends) {

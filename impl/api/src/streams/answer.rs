@@ -9,13 +9,13 @@ use ringleader_core::changes::{Shard, ShardId};
 use ringleader_item::{Cause, ChangeRecord, Item, PackedItem, StreamDetails};
 
 impl ApiError {
-    /// A shard that its stream does not have, or no longer.
+    /// Returns the error for a shard that does not exist in its stream, or no longer does.
     #[must_use]
     pub fn shard_not_found() -> Self {
         Self::new(ErrorKind::ResourceNotFound, "Requested resource not found: Shard does not exist")
     }
 
-    /// A position whose record is past its retention.
+    /// Returns the error for a position whose record is past its retention period.
     #[must_use]
     pub fn trimmed() -> Self {
         let message = "The operation attempted to read past the oldest stream record in a shard.";
@@ -35,7 +35,7 @@ fn push_name(members: &mut Members<'_>, name: &StreamName, place: &Place) {
     members.text("TableName", name.table.as_str());
 }
 
-/// The body of the answer to `ListStreams`: the first `limit` of these streams, which are in order.
+/// Encodes the response to `ListStreams` with the first `limit` of `streams`, which must be sorted.
 #[must_use]
 pub fn encode_streams(streams: &[StreamName], limit: usize, place: &Place) -> Vec<u8> {
     let (shown, rest) = streams.split_at(limit.min(streams.len()));
@@ -49,7 +49,7 @@ pub fn encode_streams(streams: &[StreamName], limit: usize, place: &Place) -> Ve
     })
 }
 
-/// The body of the answer to `DescribeStream`, given all shards of the stream in any order.
+/// Encodes the response to `DescribeStream`, given all shards of the stream in any order.
 #[must_use]
 pub fn encode_stream(
     details: &StreamDetails,
@@ -114,7 +114,7 @@ pub fn encode_iterator(iterator: &ShardIterator) -> Vec<u8> {
     body(|members| members.text("ShardIterator", &iterator.text()))
 }
 
-/// The body of the answer to `GetRecords`. There is no `next` at the end of a closed shard.
+/// Encodes the response to `GetRecords`. `next` is `None` at the end of a closed shard.
 #[must_use]
 pub fn encode_records(
     details: &StreamDetails,
@@ -140,7 +140,7 @@ fn push_record(
     record: &ChangeRecord,
     place: &Place,
 ) {
-    // Different for every record of a partition, and the same whenever the record is read.
+    // The id is unique among a partition's records, and is the same every time the record is read.
     let event_id = (details.table_id.0 ^ shard.first.0).wrapping_add(record.sequence.into());
     members.text("eventID", &format!("{event_id:032x}"));
     let name = match (&record.old, &record.new) {

@@ -1,4 +1,4 @@
-//! The texts by which clients name streams, shards, records and positions.
+//! The strings by which clients identify streams, shards, records and positions.
 
 use crate::{ApiError, ErrorKind, Place};
 use base64::Engine as _;
@@ -13,13 +13,14 @@ pub const ITERATOR_LIFETIME_MS: u64 = 15 * 60_000;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// A stream as its resource name identifies it. Streams are listed in this order.
+/// A stream, identified by the parts of its ARN. The ordering of this type is the order in which
+/// streams are listed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct StreamName {
-    /// The name of its table.
+    /// The name of the stream's table.
     pub table: TableName,
-    /// Its label.
+    /// The stream's label.
     pub label: u64,
 }
 
@@ -30,19 +31,19 @@ impl From<&StreamDetails> for StreamName {
 }
 
 impl StreamName {
-    /// Its resource name.
+    /// Returns the stream's ARN.
     #[must_use]
     pub fn arn(&self, place: &Place) -> String {
         format!("{}/stream/{}", place.table(&self.table), label_text(self.label))
     }
 
-    /// The error for a stream that does not exist, or no longer.
+    /// Returns the error for a stream that does not exist, or no longer does.
     #[must_use]
     pub fn not_found(&self, place: &Place) -> ApiError {
         stream_not_found(&self.arn(place))
     }
 
-    /// The account and the stream that a resource name names.
+    /// Parses a stream's ARN into its account and the stream's name.
     pub(super) fn parse(arn: &str) -> Result<(&str, Self), ApiError> {
         let invalid = || ApiError::validation("Invalid StreamArn");
         let (account, resource) =
@@ -68,13 +69,13 @@ fn days_in_month(year: u64, month: u64) -> u64 {
     }
 }
 
-/// The months that four digits can name from 1970 on: year, month and number of days.
+/// Iterates over the months from 1970 through 9999, as year, month and number of days.
 fn months() -> impl Iterator<Item = (u64, u64, u64)> {
     let of_year = |year| (1..=12).map(move |month| (year, month, days_in_month(year, month)));
     (1970..=9999).flat_map(of_year)
 }
 
-/// A label like `2026-05-11T21:21:33.291`.
+/// Formats a label, such as `2026-05-11T21:21:33.291`.
 pub(crate) fn label_text(unix_ms: u64) -> String {
     let (mut day, ms) = (unix_ms / DAY_MS, unix_ms % DAY_MS);
     let found = months().find(|(_, _, days)| day.checked_sub(*days).map(|it| day = it).is_none());
@@ -93,7 +94,7 @@ fn parse_label(text: &str) -> Option<u64> {
     (label_text(unix_ms) == text).then_some(unix_ms)
 }
 
-/// The `ShardId` of a shard. Ids sort alike as values and as text.
+/// Formats a shard's `ShardId`. The strings sort in the same order as the ids.
 #[must_use]
 pub fn shard_text(id: ShardId) -> String {
     format!("shardId-{:020}-{:032x}", id.opened_unix_ms, id.first.0)
@@ -105,18 +106,20 @@ pub(super) fn parse_shard(text: &str) -> Option<ShardId> {
     (shard_text(id) == text).then_some(id)
 }
 
-/// The greatest id whose text does not sort after `text`, which may be anything.
+/// Returns the greatest shard id whose string does not sort after `text`, which may be any string.
 pub(super) fn last_shard_up_to(text: &str) -> Option<ShardId> {
     let fits = |opened, first| *shard_text(ShardId::new(opened, Token(first))) <= *text;
-    // Each bit, from the highest, is set if the id still fits.
+    // Binary search: from the highest bit down, set each bit if the id still does not sort after
+    // `text`.
     let opened = (0..64).rev().fold(0, |it, bit| it | u64::from(fits(it | 1 << bit, 0)) << bit);
     let first =
         (0..128).rev().fold(0, |it, bit| it | u128::from(fits(opened, it | 1 << bit)) << bit);
     fits(opened, first).then(|| ShardId::new(opened, Token(first)))
 }
 
-/// A sequence number as clients see it: `1`, 20 digits of the record's number in its partition, and 12
-/// digits that tell partitions apart. The fixed length lets clients compare it as text or as a number.
+/// A sequence number as clients see it: the digit `1`, then 20 digits for the record's number in
+/// its partition, then 12 digits that distinguish partitions. The fixed length lets clients compare
+/// it either as a string or as a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceNumber {
     sequence: u64,
@@ -140,7 +143,7 @@ impl SequenceNumber {
         number.ok_or_else(|| ApiError::validation(format!("Invalid SequenceNumber: {text}")))
     }
 
-    /// The number within a shard whose records so far end before `end`.
+    /// Returns the record's number within a shard, whose records so far end before `end`.
     ///
     /// # Errors
     /// If it is not a number of this shard.
@@ -160,26 +163,27 @@ impl fmt::Display for SequenceNumber {
     }
 }
 
-/// A position in a shard. The server keeps nothing for it, so it works on every node.
+/// A position in a shard. The server keeps no state for an iterator, so it works on every node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShardIterator {
     /// The stream.
     pub stream: StreamName,
-    /// The id of its table.
+    /// The id of the stream's table.
     pub table_id: TableId,
     /// The shard.
     pub shard: ShardId,
-    /// The sequence number at which to read on; none for the oldest record that is left by then.
+    /// The sequence number at which to continue reading, or `None` for the oldest record that
+    /// remains at the time of the read.
     pub position: Option<u64>,
-    /// When it was given out, in milliseconds since 1970.
+    /// When the iterator was issued, in milliseconds since 1970.
     pub issued_unix_ms: u64,
     /// The resource name of the stream, if the iterator's text begins with it.
     arn: Option<String>,
 }
 
 impl ShardIterator {
-    /// An iterator that is given out at `now_unix_ms`.
+    /// Creates an iterator that is issued at `now_unix_ms`.
     #[must_use]
     pub fn new(
         stream: &StreamDetails,
@@ -206,7 +210,7 @@ impl ShardIterator {
         }
     }
 
-    /// Its fields and their checksum, in base 64.
+    /// Encodes the iterator's fields and their checksum in base64.
     fn encoded_fields(&self) -> String {
         let Self { stream: StreamName { table, label }, table_id, issued_unix_ms, .. } = self;
         let position = self.position.map(|it| it.to_string()).unwrap_or_default();
@@ -216,7 +220,8 @@ impl ShardIterator {
         URL_SAFE_NO_PAD.encode([&checksum, fields.as_bytes()].concat())
     }
 
-    /// Either form, and the account that it names, if any.
+    /// Parses an iterator with or without the ARN prefix. Also returns the ARN's account, if there
+    /// is one.
     pub(super) fn parse_any(text: &str) -> Option<(Option<&str>, Self)> {
         let Some((arn, rest)) = text.split_once("|1|") else {
             return Some((None, Self::parse(text)?));

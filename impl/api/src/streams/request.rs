@@ -8,13 +8,14 @@ use crate::request::parameters::table_name;
 use crate::{ApiError, Call};
 use ringleader_core::changes::ShardId;
 
-/// Streams or shards in one answer. `DescribeStream` takes a larger `Limit` for this.
+/// The maximum number of streams or shards in one response. `DescribeStream` accepts a larger
+/// `Limit`, and caps it at this value.
 const PAGE_MAX: usize = 100;
 
-/// Records in one answer. A larger `Limit` is refused.
+/// The maximum number of records in one response. A larger `Limit` is refused.
 const RECORDS_MAX: u32 = 1_000;
 
-/// Translates a request; none if there is no such operation.
+/// Translates a request, or returns `None` if there is no such Streams operation.
 pub(crate) fn translate(operation: &str, body: &[u8]) -> Option<Result<Call, ApiError>> {
     let read = match operation {
         "ListStreams" => list,
@@ -72,7 +73,8 @@ fn describe(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     Ok(in_account(account, StreamRequest::Describe { stream, shards }))
 }
 
-/// The error for a parameter that a type of iterator needs, or must not have.
+/// Returns the error for a parameter that an iterator type requires but is missing, or forbids but
+/// is given.
 fn misplaced(parameter: &str, is_given: bool, kind: &str) -> ApiError {
     let rule = if is_given { "must not" } else { "must" };
     ApiError::validation(format!(

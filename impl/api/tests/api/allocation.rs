@@ -1,10 +1,14 @@
-//! What reading the JSON of a request allocates; see
+//! Tests how much memory parsing the JSON of a request allocates. See
 //! `docs/internals/decisions/storage.md`.
 
 use ringleader_api::native::parse_json;
 
-/// An operation and its parameters on each line. What stands in `«»` is repeated with commas, `%`
-/// counting; what stands in `‹›` is repeated 300 times, and what stands in `⟦⟧` is repeated as it is.
+/// Request templates, one per line: an operation followed by its parameters. Three kinds of
+/// brackets repeat their content, with `%` replaced by the number of the copy:
+///
+/// - `«»` repeats it a variable number of times, separated by commas.
+/// - `‹›` repeats it 300 times, separated by commas.
+/// - `⟦⟧` repeats it a variable number of times, without a separator.
 const HOSTILE: &str = r##"
 Scan "x":[«0»]
 Scan "x":[«[0]»]
@@ -45,7 +49,7 @@ TransactWriteItems "TransactItems":[«{"Update":{"TableName":"abc","Key":{},"Upd
 CreateTable "GlobalSecondaryIndexes":[«{}»]
 "##;
 
-/// The operation and the body that a line stands for.
+/// Expands a template line into an operation and a body.
 fn request(line: &str, count: usize) -> (&str, String) {
     let (operation, parameters) = line.split_once(' ').unwrap();
     let mut body = format!(r#"{{"TableName":"abc",{parameters}}}"#);
@@ -64,12 +68,12 @@ fn request(line: &str, count: usize) -> (&str, String) {
 fn json_in_a_frame_allocates_a_mebibyte_and_sixteen_times_its_length() {
     let mut beyond = Vec::new();
     for line in HOSTILE.trim().lines() {
-        // Vectors are emptiest just after they have doubled.
+        // Choose counts just after a vector doubles, when it has the most unused capacity.
         for count in (0..19).flat_map(|it| [(1 << it) + 1, 3 << it >> 1]) {
             let (operation, body) = request(line, count);
             let read = || drop(parse_json(operation, body.as_bytes()).map_err(|it| it.encode()));
             let length = body.len() as u64;
-            // The frame and the body that is decoded from it are there, too.
+            // Also count the frame, and the body that is decoded from it.
             let peak = 3 * length + allocation_counter::measure(read).bytes_max;
             if peak > (1 << 20) + 16 * length {
                 beyond.push(format!("{peak} for {length} bytes, {count} times: {line}"));

@@ -449,7 +449,8 @@ fn placeholders_must_be_used_and_well_formed() {
     );
 }
 
-/// The longest accepted expression is the deepest: it must cost neither the stack nor much time.
+/// The longest valid expression is also the most deeply nested. It must not overflow the stack or
+/// take much time.
 #[test]
 fn deep_and_long_conditions_are_bounded() {
     let deep =
@@ -539,7 +540,7 @@ fn wrong_json_types_come_before_wrong_values() {
         (r#""x""#, "Unexpected value type in payload"),
     ];
     for (value, expected) in cases {
-        // The first attribute's value is wrong too, and is not what is complained about.
+        // The first attribute's value is invalid too, but the wrong JSON type is reported first.
         let body = format!(r#"{{"TableName":"x","Item":{{"a":{{"N":"x"}},"v":{value}}}}}"#);
         assert_eq!(
             error("PutItem", &body),

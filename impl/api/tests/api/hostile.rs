@@ -1,6 +1,6 @@
-//! Bytes that no client should send: an answer to each, never a panic, and what is accepted can be
-//! passed on and carried out. `PROPTEST_CASES=1000000 cargo test -p ringleader-api --test api hostile`
-//! asks as often as one likes.
+//! Tests with malformed requests. Each must get a response and never cause a panic, and any request
+//! that is accepted must be possible to forward and execute. To run more cases, use
+//! `PROPTEST_CASES=1000000 cargo test -p ringleader-api --test api hostile`.
 #![allow(clippy::wildcard_enum_match_arm, reason = "most kinds have nothing to be carried out")]
 
 mod statements;
@@ -83,7 +83,7 @@ const ACCEPTED: &[(&str, &str)] = &[
     ("ListTables", r#"{"ExclusiveStartTableName":"abc","Limit":3}"#),
 ];
 
-/// What is put in place of something else: pieces of JSON and of expressions.
+/// Fragments of JSON and of expressions that are substituted into valid requests.
 const PIECES: &[&str] = &[
     "null",
     "true",
@@ -212,7 +212,7 @@ fn transact(transaction: &TransactWrite) {
     }
 }
 
-/// Does what can be done with a request without a table behind it.
+/// Executes as much of a request as is possible without a real table.
 fn carry_out(request: &Request) {
     let key = |key: &Item| drop(table().key_schema.key_of_attributes(key));
     match request {
@@ -252,7 +252,7 @@ fn the_requests_to_start_from_are_accepted() {
     }
 }
 
-/// A request with some stretches replaced by pieces.
+/// Generates a request in which some spans of text are replaced with fragments.
 fn damaged() -> impl Strategy<Value = (&'static str, String)> {
     let edits = prop::collection::vec(
         (any::<prop::sample::Index>(), 0_usize..12, prop::sample::select(PIECES)),
@@ -269,7 +269,7 @@ fn damaged() -> impl Strategy<Value = (&'static str, String)> {
     })
 }
 
-/// A request whose JSON is whole, with some values replaced.
+/// Generates a request that is valid JSON, but has some values replaced.
 fn misshapen() -> impl Strategy<Value = (&'static str, String)> {
     fn places(json: &serde_json::Value, at: &str, out: &mut Vec<String>) {
         out.push(at.to_owned());
@@ -302,7 +302,7 @@ fn misshapen() -> impl Strategy<Value = (&'static str, String)> {
     })
 }
 
-/// As many cases as the environment says, and not few.
+/// Returns a configuration with the number of cases from the environment, but at least 2,000.
 fn cases() -> ProptestConfig {
     let default = ProptestConfig::default();
     ProptestConfig { cases: default.cases.max(2_000), ..default }
@@ -328,7 +328,7 @@ proptest! {
         ask(operation, &body);
     }
 
-    /// Expressions of any words, in every parameter that takes one.
+    /// Tries expressions made of arbitrary fragments, in every parameter that takes an expression.
     #[test]
     fn expressions_get_an_answer(words in prop::collection::vec(prop::sample::select(PIECES), 0..16)) {
         let text = serde_json::Value::from(words.concat());

@@ -1,9 +1,10 @@
-//! Every constraint of the service model is enforced, in the words of the service: for each there is
-//! a request that violates it, made from the model by `model/violations.py`.
+//! Tests that every constraint of the service model is enforced with `DynamoDB`'s message. For each
+//! constraint, `model/violations.py` generates a request that violates it.
 
 use ringleader_api::{ErrorKind, parse};
 
-/// A body with its repetitions written out: `<<N*TEXT>>` is N times TEXT, `#` in it the copy's number.
+/// Expands the repetitions in a body. `<<N*TEXT>>` becomes N copies of TEXT, with each `#` replaced
+/// by the number of the copy.
 fn expanded(body: &str) -> String {
     let Some((before, rest)) = body.split_once("<<") else { return body.to_owned() };
     let (count, rest) = rest.split_once('*').expect("a count ends with *");
@@ -13,7 +14,7 @@ fn expanded(body: &str) -> String {
     before.to_owned() + &copies.collect::<String>() + &expanded(after)
 }
 
-/// Whether a message tells the violation that a line of the table describes.
+/// Returns whether a message reports the violation that a line of the table describes.
 fn tells(message: &str, rule: &str) -> bool {
     let all: Vec<&str> = message
         .split_once(" detected: ")
@@ -21,7 +22,7 @@ fn tells(message: &str, rule: &str) -> bool {
         .unwrap_or_default();
     all.iter().any(|violation| {
         let Some((at, rule)) = rule.split_once('=') else {
-            // A rule of elements, keys or values is one of a list.
+            // A rule for elements, keys or values appears in the message as one item of a list.
             let mut parts = rule.split(" [ ").map(|part| part.trim_end_matches('['));
             return parts.all(|part| violation.contains(part));
         };
@@ -34,7 +35,7 @@ fn tells(message: &str, rule: &str) -> bool {
     })
 }
 
-/// The words of the service for the few violations that it does not report in the general form.
+/// Returns `DynamoDB`'s message for the few violations that it does not report in the general form.
 fn restated(operation: &str, body: &str, rule: &str) -> Option<&'static str> {
     let is_about = |member: &str, part: &str| {
         rule.starts_with(&format!("at '{member}'")) && rule.contains(part)

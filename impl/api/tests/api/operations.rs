@@ -1,4 +1,4 @@
-//! Requests on items and what they become; their answers and the bytes of these.
+//! Tests the parsing of requests on items, and the encoding of their responses.
 
 use crate::dialogue::{self, body, index, name, read, refused, request};
 use ringleader_api::{Answer, ApiError, Place, Request, Written};
@@ -24,7 +24,7 @@ fn update(rest: &str) -> String {
 const VALUES: &str =
     r#","ExpressionAttributeValues":{":n":{"N":"5"},":l":{"L":[]},":s":{"SS":["x"]}}"#;
 
-/// An update by its expression, with values that are all used.
+/// Parses an update expression, defining exactly the values that it uses.
 fn actions(expression: &str) -> Vec<Action> {
     let used: Vec<&str> = [r#"":n":{"N":"5"}"#, r#"":l":{"L":[]}"#, r#"":s":{"SS":["x"]}"#]
         .into_iter()
@@ -297,7 +297,8 @@ fn query(rest: &str) -> String {
     format!(r#"{{"TableName":"orders"{rest}}}"#)
 }
 
-/// A query by its key condition, with the value `:v` of 5 and `:w` of 6.
+/// Builds a query with this key condition and these values. `V` defines `:v` as 5, and `VW` also
+/// defines `:w` as 6.
 fn by(condition: &str, values: &str) -> String {
     query(&format!(
         r#","KeyConditionExpression":"{condition}","ExpressionAttributeValues":{{{values}}}"#
@@ -454,7 +455,7 @@ fn batches_and_what_they_leave_undone() {
         consumed: Vec::new(),
         called: request.called.clone(),
     };
-    // What was not read comes back as a request that asks for it again.
+    // The unprocessed keys can be sent back unchanged as a new request.
     let answer: serde_json::Value = serde_json::from_str(&body(&answer)).unwrap();
     let again = serde_json::json!({"RequestItems": answer["UnprocessedKeys"]}).to_string();
     assert_eq!(read!(BatchGetItem, &again), request);
@@ -526,7 +527,7 @@ fn wrong_batches_are_refused() {
     }
 }
 
-/// The limit counts what items count, to the byte: 4 MB fit, one byte more does not.
+/// The limit applies to item sizes and is exact: 4 MB fits, and one more byte does not.
 #[test]
 fn a_transaction_of_four_megabytes_fits() {
     let items = |last: usize| {

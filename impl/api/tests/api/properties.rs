@@ -1,5 +1,5 @@
-//! Properties of translation: no body panics, no condition means something else than it says, and
-//! items survive the way out and in again.
+//! Property tests of the translation: no body causes a panic, every condition is parsed with the
+//! right meaning, and items survive a round trip through JSON.
 
 use proptest::prelude::*;
 use ringleader_api::answer::encode_stored;
@@ -29,8 +29,8 @@ fn value() -> impl Strategy<Value = AttributeValue> {
     })
 }
 
-/// A boolean expression over the attributes `a` and `b`, and its meaning for an item that has `a`
-/// and not `b`.
+/// Generates a boolean expression over the attributes `a` and `b`, with its value for an item that
+/// has `a` but not `b`.
 fn expression() -> impl Strategy<Value = (String, bool)> {
     let leaf = prop_oneof![
         Just(("attribute_exists(a)".to_owned(), true)),
@@ -49,8 +49,8 @@ fn expression() -> impl Strategy<Value = (String, bool)> {
     })
 }
 
-/// A disjunction of conjunctions of negated or plain tests, without any parentheses: what the
-/// precedence of operators decides.
+/// Generates a disjunction of conjunctions of plain or negated tests, without parentheses, to test
+/// operator precedence.
 fn flat_expression() -> impl Strategy<Value = (String, bool)> {
     let test = (any::<bool>(), any::<bool>()).prop_map(|(present, negated)| {
         let attribute = if present { "a" } else { "b" };
@@ -96,7 +96,7 @@ proptest! {
         prop_assert_eq!(put.item.unpack(), item);
     }
 
-    /// Bytes from a damaged tree are an error or some item, never a panic.
+    /// Bytes from a damaged tree give either an error or some item, never a panic.
     #[test]
     fn damaged_items_are_no_panic(
         attributes in prop::collection::btree_map(any::<String>(), value(), 0..5),
@@ -141,7 +141,7 @@ proptest! {
         let _ = parse(&format!("DynamoDB_20120810.{operation}"), &body);
     }
 
-    /// Any JSON under any member name: an answer, never a panic.
+    /// Any JSON under any member name gets a response, and never causes a panic.
     #[test]
     fn no_request_panics(
         operation in prop::sample::select(&OPERATIONS[..]),

@@ -1,4 +1,4 @@
-//! Requests on tables and what they become; their answers and the bytes of these.
+//! Tests the parsing of requests on tables, and the encoding of their responses.
 
 use crate::dialogue::{body, index, name, read, refused, request};
 use ringleader_api::{Answer, Request};
@@ -36,7 +36,7 @@ fn tables_with_indexes_and_options() {
         created_unix_ms: 2_000,
         expiry_attribute: None,
     };
-    // An index that comes with its table is made like it, and is not filled from anything.
+    // An index that is created with its table is `CREATING` like the table, and has no backfill.
     let created = body(&Answer::CreateTable(TableReport::creating(description)));
     assert!(created.contains(r#""TableName":"orders","TableStatus":"CREATING""#), "{created}");
     assert!(created.contains(r#""IndexStatus":"CREATING","ProvisionedThroughput""#), "{created}");

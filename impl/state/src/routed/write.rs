@@ -110,7 +110,7 @@ impl Transaction {
     /// Runs the attempt of `write` until its client can be answered. Call [`Transaction::forget`] afterwards.
     ///
     /// # Errors
-    /// When it is cancelled or refused, or its outcome is unknown.
+    /// When the transaction is canceled or refused, or its outcome is unknown.
     pub async fn run<R: Routing>(
         &mut self,
         router: &R,

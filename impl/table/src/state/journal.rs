@@ -26,30 +26,30 @@ const JOURNALS: u8 = 0x15;
 const RECORDS: u8 = 0x16;
 pub(crate) const DOCUMENTS: u8 = 0x17;
 
-/// What follows the id of a table in the key that says that it freezes.
+/// The suffix, after the table id, of the key that marks a table as freezing on deletion.
 const FREEZES: [u8; 1] = [0];
 
 pub(crate) fn record_key(table: TableId, sequence: u64) -> Vec<u8> {
     key(RECORDS, table, &sequence.to_be_bytes())
 }
 
-/// The clock and the journals of a group, as in the engine.
+/// The in-memory copy of a group's clock and journals.
 #[derive(Debug, Default)]
 pub(crate) struct Journals {
     pub(crate) clock: Clock,
     tables: BTreeMap<TableId, Journal>,
-    /// The tables that refuse writes while they wait for their deletion.
+    /// The tables that refuse writes while they are waiting to be deleted.
     freezing: BTreeSet<TableId>,
 }
 
-/// What one log entry changes in [`Journals`]. `None` removes a journal.
+/// The changes that one log entry makes to [`Journals`]. A value of `None` removes a journal.
 #[derive(Debug, Default)]
 pub(crate) struct JournalsBatch {
     pub(crate) clock: Option<Clock>,
-    /// Whether the clock goes back on purpose.
+    /// Whether the clock is deliberately being set back.
     is_reset: bool,
     tables: BTreeMap<TableId, Option<Journal>>,
-    /// A table that joins the freezing ones, or leaves them.
+    /// The tables that join (true) or leave (false) the set of freezing tables.
     freezing: BTreeMap<TableId, bool>,
 }
 
@@ -72,12 +72,14 @@ impl Journals {
         batch.journals.freezing.insert(table, true);
     }
 
-    /// A journal as a log entry has left it so far, to be stored with the entry.
+    /// Returns a table's journal for modification, including the log entry's changes so far. The
+    /// result is stored with the entry.
     pub(crate) fn get_mut<'b>(&self, batch: &'b mut WriteBatch, table: TableId) -> &'b mut Journal {
         batch.journals.tables.entry(table).or_default().get_or_insert_with(|| self.get(table))
     }
 
-    /// The same for the clock.
+    /// Returns the clock for modification, including the log entry's changes so far. The result is
+    /// stored with the entry.
     pub(crate) fn clock_mut<'b>(&self, batch: &'b mut WriteBatch) -> &'b mut Clock {
         batch.journals.clock.get_or_insert(self.clock)
     }
@@ -91,7 +93,8 @@ impl Journals {
         }
     }
 
-    /// Records a write, if the table has a journal. A full journal breaks off, and the write goes on.
+    /// Records a write, if the table has an open journal. A full journal is marked as overflowed
+    /// instead, and the write still succeeds.
     pub(crate) fn append(
         &self,
         batch: &mut WriteBatch,
@@ -120,7 +123,8 @@ impl Journals {
         batch.put(record_key(table, sequence), bytes);
     }
 
-    /// Takes the clock back to the time of a log entry. That ends every journal, whose times must never fall.
+    /// Sets the clock back to the log entry's time. This ends every open journal, because a
+    /// journal's times must never decrease.
     pub(crate) fn reset_clock(&self, batch: &mut WriteBatch) {
         (batch.journals.clock, batch.journals.is_reset) =
             (Some(Clock(batch.context.now_unix_ms)), true);
@@ -141,7 +145,7 @@ impl Journals {
         }
     }
 
-    /// Keeps in memory what the engine now holds.
+    /// Updates the in-memory state after `batch` has been written to the engine.
     pub(crate) fn update(&mut self, batch: &mut JournalsBatch) {
         if let Some(clock) = batch.clock.take() {
             assert!(
@@ -167,7 +171,7 @@ impl Journals {
 }
 
 impl WriteBatch {
-    /// Adds the engine's form of [`JournalsBatch`] to the changes.
+    /// Encodes the pending [`JournalsBatch`] and adds it to the engine changes.
     pub(crate) fn store_journals(&mut self) {
         if let Some(clock) = self.journals.clock {
             self.put(vec![JOURNALS], record::encode(&clock.0));

@@ -1,4 +1,4 @@
-//! Where things are in the engine.
+//! The layout of keys and values in the engine.
 //!
 //! | key | value |
 //! |---|---|
@@ -27,7 +27,7 @@
 //! | `fd`, any key | a record of the control plane |
 //! | `fe` | the cluster id and the feature level |
 //!
-//! Integers are big-endian, so that the order of keys is that of numbers.
+//! Integers are big-endian, so that keys sort in numeric order.
 
 use super::Table;
 use super::counts::Counted;
@@ -111,7 +111,8 @@ pub(crate) fn entries(source: &Source) -> Vec<u8> {
     source.index.as_ref().map_or_else(|| items(source.table), |name| index(source.table, name))
 }
 
-/// The prefixes of a source that a token follows. Their keys go with their token at a fork.
+/// Returns the key prefixes of a source that are followed by a token. In a fork, keys under these
+/// prefixes move with their token.
 pub(crate) fn by_token(table: &Table, source: &Source) -> Vec<Vec<u8>> {
     let mut prefixes = vec![entries(source)];
     if source.index.is_none() {
@@ -136,7 +137,7 @@ pub(crate) fn token_range(prefix: &[u8], tokens: KeyRange) -> (Vec<u8>, Vec<u8>)
     (if first == 0 { start } else { at(first) }, tokens.last().0.checked_add(1).map_or(end, at))
 }
 
-/// What all keys of one kind and table begin with.
+/// Returns the common prefix of a table's keys of one kind.
 fn of_table(kind: u8, table: TableId) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(64);
     bytes.push(kind);
@@ -144,9 +145,10 @@ fn of_table(kind: u8, table: TableId) -> Vec<u8> {
     bytes
 }
 
-/// Everything that a table has beside its record: items, indexes, expiries, collections.
+/// Returns the prefixes of a table's data other than its catalog record, such as items, indexes,
+/// expiries and collections.
 pub(crate) fn everything(table: TableId) -> Vec<Vec<u8>> {
-    // Commit records stay: parts in other tables may need them.
+    // Leave out the commit records, because parts of a transaction in other tables may need them.
     let [locks, tokens, _] = super::locks::prefixes(table);
     let own = [ITEMS, INDEXES, EXPIRIES, COLLECTIONS].map(|kind| of_table(kind, table));
     let global = [super::outboxes::STAMPS, super::outboxes::LOG, super::outboxes::PEERS]
@@ -176,12 +178,13 @@ pub(crate) fn item_at(table: TableId, key: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The key inside its table of an item's engine key.
+/// Returns an item's key within its table, by stripping the kind and the table id from its engine
+/// key.
 pub(crate) fn key_of(engine_key: &[u8]) -> &[u8] {
     engine_key.get(17..).unwrap_or_default()
 }
 
-/// What the keys of all index entries of a table begin with.
+/// Returns the common key prefix of all index entries of a table.
 pub(crate) fn indexes(table: TableId) -> Vec<u8> {
     of_table(INDEXES, table)
 }
@@ -219,13 +222,14 @@ pub(crate) fn expiry(table: TableId, seconds: u64, key: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// When, and the key of what expires then, from an engine key.
+/// Decodes the key of an expiry record into the expiry time and the item's key.
 pub(crate) fn expiry_of(engine_key: &[u8]) -> Option<(u64, Vec<u8>)> {
     let (seconds, key) = key_of(engine_key).split_first_chunk::<8>()?;
     Some((u64::from_be_bytes(*seconds), key.to_vec()))
 }
 
-/// The queue that a key is in, of those to whose front keys can be added.
+/// Returns the queue that a key belongs to, if it is a queue in which new keys can appear at the
+/// front.
 pub(crate) fn queue_of(engine_key: &[u8]) -> Option<Queue> {
     match engine_key.split_first()? {
         (&TOKEN_TIMES, _) => Some(Queue::TokenTimes),
@@ -248,13 +252,14 @@ pub(crate) fn token_time(unix_ms: u64, token: &[u8]) -> Vec<u8> {
     [&[TOKEN_TIMES], &unix_ms.to_be_bytes()[..], token].concat()
 }
 
-/// When a token came, and the token, from an engine key.
+/// Decodes the engine key of a token-time record into the request token's time and the token.
 pub(crate) fn token_time_of(engine_key: &[u8]) -> Option<(u64, &[u8])> {
     let (unix_ms, token) = engine_key.get(1..)?.split_first_chunk::<8>()?;
     Some((u64::from_be_bytes(*unix_ms), token))
 }
 
-/// The collection of an item: all of its key but the sort key's form.
+/// Returns the engine key of an item's collection, which is built from the item's key without the
+/// sort key.
 pub(crate) fn collection(table: TableId, key: &Key) -> Vec<u8> {
     let mut bytes = of_table(COLLECTIONS, table);
     bytes.extend_from_slice(partition_of(key.as_bytes()));
@@ -274,8 +279,9 @@ pub(crate) fn count(counted: &Counted) -> Vec<u8> {
     bytes
 }
 
-/// Token and partition key of an item's key: up to the first two zeros that no `FF` follows. They
-/// stand behind the token, which may hold zeros itself.
+/// Returns the token and the partition key of an item's key, up to and including the `00 00`
+/// terminator. The search for the terminator skips escaped zeros (`00 FF`), and starts after the
+/// token, which may itself contain zeros.
 fn partition_of(key: &[u8]) -> &[u8] {
     let (mut at, length) = (16, key.len());
     while at + 1 < length {
@@ -288,12 +294,13 @@ fn partition_of(key: &[u8]) -> &[u8] {
     key
 }
 
-/// The bounds of all keys that begin with a prefix. No prefix here ends in `FF`s only.
+/// Returns the bounds of all keys that start with `prefix`. No prefix used here consists only of
+/// `FF` bytes.
 pub(crate) fn under(prefix: &[u8]) -> Range {
     (Bound::Included(prefix.to_vec()), after(prefix))
 }
 
-/// The end of all keys that begin with a prefix.
+/// Returns the upper bound of all keys that start with `prefix`.
 pub(crate) fn after(prefix: &[u8]) -> Bound<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte != 0xFF);
     last.map_or(Bound::Unbounded, |at| {
@@ -303,7 +310,7 @@ pub(crate) fn after(prefix: &[u8]) -> Bound<Vec<u8>> {
     })
 }
 
-/// A range inside what a prefix names.
+/// Converts a range that is relative to `prefix` to a range of engine keys.
 pub(crate) fn within(prefix: &[u8], range: &Range) -> Range {
     let at = |rest: &[u8]| [prefix, rest].concat();
     let low = match &range.0 {
@@ -319,7 +326,7 @@ pub(crate) fn within(prefix: &[u8], range: &Range) -> Range {
     (low, high)
 }
 
-/// Bounds as an engine wants them.
+/// Borrows the bounds of a range in the form that the engine takes.
 pub(crate) fn borrowed(range: &Range) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (range.0.as_ref().map(Vec::as_slice), range.1.as_ref().map(Vec::as_slice))
 }

@@ -1,5 +1,5 @@
-//! The locks and commit records of a group. Memory holds all of them, so that no request reads the disk to
-//! learn that its item is not locked.
+//! The locks and commit records of a group. All of them are also kept in memory, so that no request
+//! has to read the disk to learn that its item is not locked.
 //!
 //! | key | value |
 //! |---|---|
@@ -23,7 +23,8 @@ const COMMITS: u8 = 0x19;
 pub(crate) const TOKENS: u8 = 0x1a;
 pub(crate) const FLOOR: u8 = 0x1b;
 
-/// What the keys begin with that follow a table's items at a fork: locks, request tokens and commit records.
+/// Returns the key prefixes of the records that move with a table's items in a fork: locks, request
+/// tokens and commit records.
 pub(crate) fn prefixes(table: TableId) -> [Vec<u8>; 3] {
     [LOCKS, TOKENS, COMMITS].map(|kind| key(kind, table, &[]))
 }
@@ -58,7 +59,7 @@ pub(crate) struct Prepared {
     pub(crate) new: Option<PackedItem>,
 }
 
-/// A committed transaction that may have parts which are not finished.
+/// A committed transaction, some of whose parts may not be finished yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Committed {
     pub(crate) transaction: TransactionId,
@@ -67,25 +68,27 @@ pub(crate) struct Committed {
     pub(crate) unix_ms: u64,
 }
 
-/// The records of the engine, each with its stored length.
+/// The in-memory copy of a group's locks and commit records, each with its stored length.
 #[derive(Debug, Default)]
 pub(crate) struct Open {
-    /// By their keys without the first byte.
+    /// The locks, by engine key without the first byte.
     locks: BTreeMap<Vec<u8>, (Prepared, usize)>,
     commits: BTreeMap<Vec<u8>, (Committed, usize)>,
-    /// The sum of those lengths.
+    /// The total stored length of the locks and commit records.
     pub(crate) bytes: usize,
     pub(crate) floor: Floor,
     pub(crate) writes: Writes,
 }
 
 impl Open {
-    /// The part that has locked an item, by the item's key or the lock's.
+    /// Returns the prepared part that has locked an item. `engine_key` may be the key of the item
+    /// or of its lock.
     pub(crate) fn prepared(&self, engine_key: &[u8]) -> Option<&Prepared> {
         self.locks.get(engine_key.get(1..)?).map(|(prepared, _)| prepared)
     }
 
-    /// Whether an item may be written after these changes of its log entry: it has no lock, or they release it.
+    /// Returns whether an item may be written, because it has no lock or the log entry's `changes`
+    /// so far release the lock.
     pub(crate) fn admits_write(&self, engine_key: &[u8], changes: &[Change]) -> bool {
         self.prepared(engine_key).is_none_or(|prepared| {
             changes.contains(&Change::Delete { key: prepared.item.lock_key() })
@@ -109,7 +112,8 @@ impl Open {
         self.commits.range(prefix.clone()..).next().is_some_and(|(key, _)| key.starts_with(&prefix))
     }
 
-    /// Takes in a record of the engine, or its deletion. `None` if it is damaged.
+    /// Applies a written or deleted engine record to the in-memory copy. Returns `None` if the
+    /// record is damaged.
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<()> {
         let length = value.map_or(0, <[u8]>::len);
         let replaced = match (key.split_first()?, value) {
@@ -128,7 +132,7 @@ impl Open {
         Some(())
     }
 
-    /// Follows the changes of the log entry `index`.
+    /// Applies the changes of the log entry at `index` to the in-memory copy.
     pub(crate) fn update(&mut self, index: u64, changes: &[Change]) {
         self.writes.note(index, changes);
         for change in changes.iter().filter(|it| (LOCKS..=FLOOR).contains(&it.key()[0])) {
@@ -138,7 +142,7 @@ impl Open {
         }
     }
 
-    /// Forgets what a fork has handed over.
+    /// Drops the locks and commit records in the ranges that a fork has handed over.
     pub(crate) fn hand_over(&mut self, moved: &[(Vec<u8>, Vec<u8>)]) {
         let locks = self.locks.keys().map(|rest| [&[LOCKS][..], rest].concat());
         let is_moved = |key: &Vec<u8>| moved.iter().any(|(start, end)| start <= key && key < end);
@@ -173,7 +177,7 @@ impl<E: Engine> Tables<E> {
         self.check_unlocked(engine_key, Access::StrongRead)
     }
 
-    /// The transaction whose lock refuses a strong read of the item.
+    /// Returns the transaction whose lock blocks a strong read of the item, if there is one.
     pub(crate) fn writer_of(&self, engine_key: &[u8]) -> Option<TransactionId> {
         let lock = self.open.prepared(engine_key)?.lock;
         lock.blocks(Access::StrongRead).then_some(lock.transaction)

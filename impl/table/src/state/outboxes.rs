@@ -36,20 +36,20 @@ pub(crate) fn log_key(table: TableId, position: u64) -> Vec<u8> {
     key(LOG, table, &position.to_be_bytes())
 }
 
-/// An outbox, and what is left to delete.
+/// A stored outbox, together with the progress of its garbage collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) outbox: Outbox,
     /// The position of the oldest record.
     pub(crate) first: u64,
-    /// No stamp has a later time.
+    /// An upper bound on the times of all stamps.
     pub(crate) latest: u64,
-    /// The key at which the deletion of obsolete stamps goes on.
+    /// The key at which the deletion of obsolete stamps continues.
     pub(crate) sweep: Option<Vec<u8>>,
 }
 
 impl WriteBatch {
-    /// Adds the engine's form of the changed outboxes to the changes.
+    /// Encodes the changed outboxes and adds them to the engine changes.
     pub(crate) fn store_outboxes(&mut self) {
         for (table, stored) in &self.outboxes {
             let key = key(OUTBOXES, *table, &[]);
@@ -71,7 +71,8 @@ impl<E: Engine> Tables<E> {
         self.records(&layout::under(&[OUTBOXES]))?.into_iter().map(read).collect()
     }
 
-    /// An outbox as a log entry has left it so far, to be stored with the entry.
+    /// Returns a table's outbox for modification, including the log entry's changes so far. The
+    /// result is stored with the entry.
     pub(crate) fn outbox_mut<'b>(
         &self,
         batch: &'b mut WriteBatch,
@@ -149,7 +150,8 @@ impl<E: Engine> Tables<E> {
                 }
                 (Some(_) | None, _) => {}
             }
-            // The leader looks for work after every change of the view, also if the outbox is the same.
+            // Store the outbox even if it is unchanged, so that the leader looks for work after
+            // every change of the view.
             if stored.is_some() || known.is_some() {
                 batch.outboxes.insert(table.id, stored);
             }

@@ -10,20 +10,24 @@ use ringleader_storage::engine::Engine;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The record that a group keeps of a table of which anything was detached. Other tables have none.
+/// A group's record of how a table is partitioned. It exists only if the table or one of its
+/// indexes was detached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Partitioning {
     pub(crate) name: TableName,
-    /// Otherwise the group is a partition, and its catalog holds a copy of the schema.
+    /// Whether this is the table's home group. If not, the group is a partition, and its catalog
+    /// holds a copy of the schema.
     pub(crate) is_home: bool,
     /// The version of the schema in the catalog.
     pub(crate) version: u64,
     /// In the home group: the version that every partition has.
     pub(crate) confirmed: u64,
-    /// In the home group: the deletion is not confirmed yet, or the table's streams are still kept. In a partition:
-    /// it holds no items any more.
+    /// Whether the table is deleted. A home group keeps such a record until the deletion is
+    /// confirmed and the table's streams are gone. A partition with such a record no longer holds
+    /// items.
     pub(crate) is_deleted: bool,
-    /// By global index, and `None` for the table. A home group owns whatever has no placement.
+    /// The placement of each global index, and of the table itself under `None`. A home group owns
+    /// every source that has no placement.
     pub(crate) placements: BTreeMap<Option<IndexName>, Placement>,
 }
 
@@ -33,7 +37,8 @@ impl Partitioning {
         self.placements.values().flat_map(|placement| placement.children.clone()).collect()
     }
 
-    /// Whether this is a home group's record, and some partition may lack its schema.
+    /// Returns whether this is a home group's record whose latest schema some partition may not
+    /// have yet.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.is_home && self.confirmed < self.version
     }
@@ -50,7 +55,8 @@ impl WriteBatch {
 }
 
 impl<E: Engine> Tables<E> {
-    /// The tokens of a source that this group owns, provided that it has the table.
+    /// Returns the tokens of a source that this group owns. The caller must know that the group has
+    /// the table.
     pub(crate) fn owned(&self, source: &Source) -> Option<Descriptor> {
         let whole = Descriptor::new(KeyRange::EVERYTHING, Epoch(0));
         let Some(partitioning) = self.partitionings.get(&source.table) else { return Some(whole) };
@@ -92,20 +98,23 @@ impl<E: Engine> Tables<E> {
         }))
     }
 
-    /// Whether anything of a table was detached, from this group or into it.
+    /// Returns whether the table or one of its indexes was detached, either from this group or into
+    /// it.
     #[must_use]
     pub fn is_partitioned(&self, table: TableId) -> bool {
         self.partitionings.contains_key(&table)
     }
 
-    /// The deleted tables of this home group whose partitions are kept for the records of their streams.
+    /// Returns this home group's deleted tables whose partitions are kept because they still hold
+    /// stream records.
     pub(crate) fn deleted_with_streams(&self) -> impl Iterator<Item = (TableId, &TableName)> {
         let all = self.partitionings.iter();
         let deleted = all.filter(|(_, it)| it.is_home && it.is_deleted && !it.is_unconfirmed());
         deleted.map(|(table, it)| (*table, &it.name))
     }
 
-    /// Refuses a request from a router whose map is stale, if this partition's table or index is deleted.
+    /// Refuses a request if this partition's table or index is deleted. Such a request comes from a
+    /// router whose map is stale.
     pub(crate) fn check_not_deleted(&self, table: TableId) -> Result<(), Refusal> {
         let deleted = self.partitionings.get(&table).filter(|it| it.is_deleted);
         deleted.map_or(Ok(()), |it| Err(Refusal::TableNotFound(it.name.clone())))

@@ -1,11 +1,11 @@
-//! Records of version 3 as bytes. They have the wire form of their types: `bincode` with integers of
-//! fixed width. The order of fields and variants is therefore part of the storage format.
+//! The encoding of version 3 records. It is the wire form of their types: `bincode` with
+//! fixed-width integers. The order of fields and variants is therefore part of the storage format.
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Damaged bytes cannot make decoding allocate more than this.
+/// A limit on the memory that decoding may allocate, as a guard against damaged bytes.
 const DECODED_BYTES_MAX: usize = 256 << 20;
 
 const CONFIG: Configuration<LittleEndian, Fixint, Limit<DECODED_BYTES_MAX>> =
@@ -18,7 +18,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// `None` if the bytes are not exactly one such record.
+/// Decodes a record. Returns `None` unless the bytes are exactly one record of this type.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (value, length) = bincode::serde::decode_from_slice(bytes, CONFIG).ok()?;
     (length == bytes.len()).then_some(value)

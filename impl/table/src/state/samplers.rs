@@ -12,16 +12,18 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,
-    /// Also a write whose condition fails, and the condition check of a transaction.
+    /// A write. This includes a write whose condition fails, and a transaction's condition check.
     Write,
 }
 
-/// What the buffers for a call's accesses keep between calls. A node has thousands of replicas.
+/// The capacity that the access buffers keep between calls. It is small because a node has
+/// thousands of replicas.
 const KEPT_KEY_BYTES_MAX: usize = 1024;
 
 const KEPT_ACCESSES_MAX: usize = 8;
 
-/// The load of each source that has had a request. Reads record through `&self`.
+/// The load on each source that has had a request. The mutex lets reads record their load through
+/// `&self`.
 #[derive(Debug, Default)]
 pub(crate) struct Samplers(Mutex<Sources>);
 
@@ -38,7 +40,7 @@ struct Sources {
 struct Load {
     reads: u64,
     writes: u64,
-    /// Present once the leader has asked for advice about load.
+    /// The key sampler, which is created when the leader first asks for advice about load.
     sampler: Option<Sampler>,
 }
 
@@ -47,14 +49,16 @@ impl Samplers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes a request for a key or place. [`Samplers::settle`] must follow.
+    /// Notes an access to the key of an item or index entry. A call to [`Samplers::settle`] must
+    /// follow.
     pub(crate) fn record(&self, source: &Source, key: &[u8], access: Access) {
         let mut all = self.lock();
         all.accesses.push((source.clone(), access, key.len()));
         all.keys.extend_from_slice(key);
     }
 
-    /// Ends a command or a read. Its accesses count unless it will be repeated.
+    /// Ends a command or a read. Its accesses are counted only if `is_final`, that is, if it will
+    /// not be repeated.
     pub(crate) fn settle(&self, is_final: bool) {
         let Sources { loads, accesses, keys } = &mut *self.lock();
         let mut rest = &keys[..];
@@ -74,7 +78,7 @@ impl Samplers {
         accesses.shrink_to(KEPT_ACCESSES_MAX);
     }
 
-    /// Where to split a source, if it is too busy. Sampling begins with the first call.
+    /// Returns where to split a source, if it is too busy. Sampling starts with the first call.
     pub(crate) fn assess(
         &self,
         source: &Source,

@@ -7,13 +7,14 @@ use crate::wire::v3;
 use ringleader_core::resend::{self, Verdict};
 use ringleader_storage::engine::Engine;
 
-/// Sessions that a group remembers. Part of the semantics of version 3.
+/// The maximum number of sessions that a group remembers. It is part of the semantics of version 3.
 const SESSIONS_MAX: usize = 4_096;
 
-/// The answer of a longer record has a key of its own, so that opening a group reads little.
+/// The maximum length of a session record that includes its answer. A longer answer is stored under
+/// a separate key, so that opening a group reads little.
 const INLINE_BYTES_MAX: usize = 128;
 
-/// Where the answer of a session is.
+/// Where a session's last answer is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stored {
     Inline,
@@ -31,7 +32,7 @@ impl Default for Sessions {
 }
 
 impl Sessions {
-    /// Takes in the next record under [`layout::sessions`]. The floor sorts first.
+    /// Loads the next record under [`layout::sessions`]. The floor's record sorts first.
     pub(crate) fn load(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         let (number, answer) = value.split_first_chunk()?;
         let number = u64::from_be_bytes(*number);
@@ -45,12 +46,13 @@ impl Sessions {
         Some(())
     }
 
-    /// Takes in what an applied entry has stored.
+    /// Records in memory the session that an applied entry has stored.
     pub(crate) fn update(&mut self, (session, stored): (Session, Stored)) {
         self.0.record(session.id, session.sequence, stored);
     }
 
-    /// Adds the answer of a new command to its log entry, in the form of version 3, and returns it.
+    /// Stores the answer of a new command in its log entry's batch, encoded as version 3, and
+    /// returns the answer.
     pub(crate) fn remember(
         &self,
         batch: &mut WriteBatch,
@@ -67,7 +69,7 @@ impl Sessions {
         if self.0.answer(replaced) == Some(&Stored::Apart) {
             batch.delete(layout::session_answer(replaced));
         }
-        // The number, and then the answer.
+        // The value is the sequence number followed by the answer.
         let mut value = record::encode(&(session.sequence.to_be_bytes(), &answer));
         let mut stored = Stored::Inline;
         if value.len() > INLINE_BYTES_MAX {
@@ -82,7 +84,8 @@ impl Sessions {
 }
 
 impl<E: Engine> Tables<E> {
-    /// The answer to a command that must not be evaluated, because it was or may have been before.
+    /// Returns the answer for a command that must not be evaluated, because it has been or may have
+    /// been evaluated before. Returns `None` for a new command.
     pub(crate) fn repeated_answer(
         &self,
         session: Session,

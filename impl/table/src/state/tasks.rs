@@ -1,10 +1,10 @@
-//! The background tasks of a group, and which kind of background work had its turn last.
+//! The background tasks of a group, and which kind of background work ran last.
 
 use super::{Tables, layout};
 use ringleader_item::{IndexName, TableId};
 use ringleader_storage::engine::Engine;
 
-/// What is done to which table.
+/// A background task on a table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Task {
     pub(crate) table: TableId,
@@ -12,7 +12,7 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// Whether it waits while disk space is short.
+    /// Returns whether the task adds data, and must therefore wait while disk space is short.
     pub(crate) fn adds_data(&self) -> bool {
         matches!(self.kind, TaskKind::FillIndex(_))
     }
@@ -54,28 +54,28 @@ impl Task {
     }
 }
 
-/// What is done.
+/// The kind of work that a task does.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TaskKind {
-    /// The table is removed: so is all that it held.
+    /// Delete all data of a deleted table.
     EmptyTable,
-    /// The index is new: it is to show every item.
+    /// Backfill a new index with every item.
     FillIndex(IndexName),
-    /// The index is removed: so is all that it held.
+    /// Delete all entries of a deleted index.
     EmptyIndex(IndexName),
-    /// Items are to expire: find those that do.
+    /// Create the expiry records for the items that have an expiry time.
     FillExpiries,
-    /// Items are no longer to expire.
+    /// Delete the expiry records, because expiry was disabled.
     EmptyExpiries,
-    /// The partition has split: count its items, or the entries of its global index.
+    /// Recount the items, or the entries of a global index, after a split or after sampling.
     Recount(Option<IndexName>),
-    /// The partition has split: forget the expiries of the items that it gave away.
+    /// After a split, delete the expiry records of the items that moved to the other half.
     PruneExpiries,
-    /// The partition is new: let the request tokens that it has inherited expire.
+    /// In a new partition, queue the inherited request tokens for expiry.
     QueueTokens,
 }
 
-/// A part of background work that was applied.
+/// A step of background work that a log entry has performed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     Propagate,
@@ -91,7 +91,7 @@ pub(crate) enum Kind {
     Expire,
 }
 
-/// What had its turn last.
+/// The kind of work, the task and the table with expired items that each ran last.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     pub(crate) kind: Kind,

@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Items that a replica watches at once. Beyond that it forgets them all, and their readers begin again.
+/// The maximum number of items that a replica watches at once. Beyond that it drops all watches,
+/// and the affected readers start again.
 const WATCHED_MAX: usize = 65_536;
 
 #[derive(Clone, Copy, Debug)]
 struct Watched {
     /// The log index of the item's last write, or the index at which the watch began.
     written_at: u64,
-    /// Reads that have not been checked yet. One that is abandoned stays counted.
+    /// The number of reads that have not been checked yet. An abandoned read stays counted.
     readers: u64,
 }
 
@@ -49,7 +50,8 @@ impl Writes {
         }
     }
 
-    /// An item that is not watched may have been written by the last entry.
+    /// Returns the log index of an item's last write. For an item that is not watched, it
+    /// conservatively returns `applied`.
     pub(crate) fn written_at(&self, engine_key: &[u8], applied: u64) -> u64 {
         self.lock().get(&hash_of(engine_key)).map_or(applied, |it| it.written_at)
     }

@@ -1,4 +1,5 @@
-//! What one log entry changes, collected until all of it is known: all or nothing.
+//! Collects the changes of one log entry, so that they can be stored atomically once all of them
+//! are known.
 
 use super::changes::ChangesBatch;
 use super::counts::{Change as CountChange, Count, Counted};
@@ -15,7 +16,7 @@ use ringleader_item::{PackedItem, Semantics, TableId, TableName};
 use ringleader_storage::engine::Change;
 use std::collections::BTreeMap;
 
-/// What a command is evaluated under.
+/// The context in which a command is evaluated.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Context {
     pub(crate) log_index: u64,
@@ -32,18 +33,19 @@ pub(crate) struct Context {
 pub(crate) struct WriteBatch {
     pub(crate) context: Context,
     pub(crate) changes: Vec<Change>,
-    /// Tables that change, and `None` for those that go.
+    /// The tables that change, with `None` for those that are removed.
     pub(crate) catalog: BTreeMap<TableName, Option<Table>>,
-    /// Tasks that begin or go on, and `None` for those that end.
+    /// The new cursors of tasks that start or continue, with `None` for tasks that end.
     pub(crate) tasks: BTreeMap<Task, Option<Vec<u8>>>,
     /// Sizes of item collections that this entry has changed, by engine key.
     collections: BTreeMap<Vec<u8>, u64>,
-    /// Entries of global indexes that this entry has changed, by engine key: the bytes that each
-    /// counts now, or none if it is gone.
+    /// The global index entries that this log entry has changed, by engine key. The value is the
+    /// new size in bytes, or `None` if the index entry is deleted.
     entries: BTreeMap<Vec<u8>, Option<usize>>,
-    /// How counts change.
+    /// The pending changes to item and byte counts.
     count_changes: Vec<(Counted, CountChange)>,
-    /// Counts after this entry, and `None` for those of what is gone. Known when it is finished.
+    /// The counts after this entry, with `None` for a deleted table or index. Filled in by
+    /// `finish`.
     pub(crate) counts: Vec<(Counted, Option<Count>)>,
     /// Entries added to the outbox.
     pub(crate) enqueued: u32,
@@ -55,21 +57,23 @@ pub(crate) struct WriteBatch {
     pub(crate) work: usize,
     /// Keys below which queues are empty once this entry is applied.
     pub(crate) floors: Vec<(Queue, Vec<u8>)>,
-    /// The background work that this entry is.
+    /// The background work that this entry performs, if any.
     pub(crate) background: Option<Work>,
-    /// Records of partitioned tables that change, and `None` for those that go. The last one counts.
+    /// The partitioning records that change, with `None` for those that are removed. If a table
+    /// appears twice, the last value wins.
     pub(crate) partitionings: Vec<(TableId, Option<Partitioning>)>,
     /// The creations of a home group after this entry, if they change.
     pub(crate) creations: Option<Creations>,
-    /// What changes about change records, beside the records themselves.
+    /// The changes to the heads, readers and streams of change logs. The change records themselves
+    /// are in `changes`.
     pub(crate) log_changes: ChangesBatch,
     pub(crate) journals: JournalsBatch,
-    /// Outboxes of global tables that change, and `None` for those that go.
+    /// The outboxes of global tables that change, with `None` for those that are removed.
     pub(crate) outboxes: BTreeMap<TableId, Option<super::outboxes::Stored>>,
     /// The group that this entry creates.
     pub(crate) fork: Option<Box<Fork>>,
     pub(crate) session: Option<(Session, Stored)>,
-    /// The digests that this entry has every replica note, with their id.
+    /// The digests that this entry makes every replica remember, with their id.
     pub(crate) fingerprints: Option<(u64, Vec<Option<u64>>)>,
     /// The earliest time, in milliseconds since 1970, for which this entry leaves background work.
     pub(crate) due_unix_ms: Option<u64>,
@@ -105,7 +109,7 @@ impl WriteBatch {
         self.put(key, entry.into_bytes());
     }
 
-    /// The size of a collection as this entry has left it so far.
+    /// Returns the size of a collection, if this entry has changed it.
     pub(crate) fn collection(&self, key: &[u8]) -> Option<u64> {
         self.collections.get(key).copied()
     }
@@ -114,7 +118,8 @@ impl WriteBatch {
         self.collections.insert(key, bytes);
     }
 
-    /// The bytes that an entry of a global index counts as this log entry has left it so far.
+    /// Returns the size of a global index entry, if this log entry has changed it. The inner `None`
+    /// means that it is deleted.
     pub(crate) fn entry(&self, key: &[u8]) -> Option<&Option<usize>> {
         self.entries.get(key)
     }
@@ -127,13 +132,14 @@ impl WriteBatch {
     pub(crate) fn count(&mut self, counted: Counted, change: CountChange) {
         match self.count_changes.iter_mut().find(|(known, _)| *known == counted) {
             Some((_, sum)) => *sum = sum.then(change),
-            // An item replaces one of its size: the count need not be written.
+            // The count is unchanged, as when an item replaces one of the same size, so it need not
+            // be written.
             None if change == CountChange::Add { items: 0, bytes: 0 } => {}
             None => self.count_changes.push((counted, change)),
         }
     }
 
-    /// A count as this entry has left it so far.
+    /// Returns a count with this entry's changes so far applied to `before`.
     pub(crate) fn count_after(&self, counted: &Counted, before: Count) -> Count {
         let change = self.count_changes.iter().find(|(known, _)| known == counted);
         change.map_or(before, |(_, change)| before.changed(*change).unwrap_or_default())
@@ -158,8 +164,8 @@ impl WriteBatch {
         self.tasks.insert(task, cursor);
     }
 
-    /// Everything, with what several writes of this entry changed together. `count` returns counts
-    /// before this entry.
+    /// Completes the batch by adding the records that accumulate over several writes, such as
+    /// counts and collection sizes. `count` returns the counts from before this entry.
     pub(crate) fn finish(&mut self, count: impl Fn(&Counted) -> Count) {
         self.store_log_changes();
         self.store_journals();
@@ -183,13 +189,13 @@ impl WriteBatch {
     }
 }
 
-/// The new group of a log entry.
+/// The new group that a log entry creates.
 #[derive(Debug)]
 pub(crate) struct Fork {
     pub(crate) config: Birth,
-    /// Half-open ranges of engine keys that it takes over.
+    /// The half-open ranges of engine keys that the new group takes over.
     pub(crate) moved: Vec<(Vec<u8>, Vec<u8>)>,
-    /// The records that it begins with.
+    /// The records that the new group starts with.
     pub(crate) initial: WriteBatch,
 }
 

@@ -1,4 +1,4 @@
-//! The commands and reads that concern change records: the choice of the code that evaluates each.
+//! Dispatches the commands and reads for change records to the code that evaluates them.
 
 use crate::request::changes::{Answer, Found, Operation, Read};
 use crate::request::partition::{Child, Source};
@@ -54,8 +54,9 @@ impl<E: Engine> Tables<E> {
         self.by_id(table).map_or(Ok(()), |it| self.check_owner(it, &Source::table(table), token))
     }
 
-    /// The same for a read of a stream. A deleted table's records stay where they were, and without a schema
-    /// the redirect is only the child that was given the token.
+    /// Checks that this group owns `token`, for a read of a stream. A deleted table's records stay
+    /// where they were, but without a schema no full redirect is possible. In that case this
+    /// returns the child that was given the token.
     fn check_shard_owner(
         &self,
         table: TableId,

@@ -1,4 +1,4 @@
-//! Applying a command: its session, the choice of the code that evaluates it, and storing what it changes.
+//! Applying a command: checking its session, dispatching it, and storing its changes.
 
 use crate::item::write::ItemWrite;
 use crate::request::{Answer, Command, Operation, Version};
@@ -14,8 +14,10 @@ impl<E: Engine> Tables<E> {
     /// Applies the command at `index` of the log, by the rules of its version.
     ///
     /// # Errors
-    /// When a read is pending: the call had no effect and must be repeated. When the engine fails or
-    /// returns damaged bytes: the replica must stop. Going on with the next entry would leave this one out.
+    /// When a read is pending. The call then had no effect and must be repeated.
+    ///
+    /// When the engine fails or returns damaged bytes. The replica must then stop, because
+    /// continuing with the next entry would skip this one.
     pub fn execute(
         &mut self,
         index: LogIndex,

@@ -1,4 +1,4 @@
-//! Taking into memory what the engine holds beside items, at the start and after a snapshot.
+//! Loads the engine's metadata (everything but items) into memory, at startup and after a snapshot.
 //!
 //! Any read may be pending, so a load may take many attempts. Each reads the small ranges again, and
 //! continues the long scans where the last attempt stopped.
@@ -64,7 +64,7 @@ impl<E: Engine> Tables<E> {
         let last_child = self.number(&layout::last_child())?;
         self.last_child = (last_child > 0).then_some(GroupId(last_child));
         self.outbox_length = self.tally(loading, layout::outbox(), |_| Some(0))?.items;
-        // An early release kept no counts.
+        // An early release stored no counts, so compute any that are missing.
         let unpartitioned = self.descriptions().filter(|table| !self.is_partitioned(table.id));
         let all: Vec<Counted> = unpartitioned.flat_map(Counted::all).collect();
         for counted in all {
@@ -80,7 +80,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Takes the records of a range into memory.
+    /// Loads each record of a range into memory by calling `take`, which returns `None` for a
+    /// damaged record.
     fn load(
         &mut self,
         what: &'static str,
@@ -95,7 +96,8 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Counts the records under a prefix. One without a size is damaged.
+    /// Counts the records under a prefix. A record for which `size_of` returns `None` is reported
+    /// as damaged.
     fn tally(
         &self,
         loading: &mut Loading,

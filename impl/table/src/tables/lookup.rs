@@ -1,4 +1,4 @@
-//! Answering a read: the choice of the code that evaluates it. Each read sees one applied state.
+//! Dispatches a read to the code that evaluates it. Each read sees a single applied state.
 
 use crate::item::read::Holders;
 use crate::request::two_phase::{self, ItemState};
@@ -8,7 +8,7 @@ use crate::wire::VersionedRead;
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
-    /// Reads from what is applied.
+    /// Evaluates a read on the applied state.
     ///
     /// # Errors
     /// When the engine fails or holds damaged bytes, or a read is pending.
@@ -16,7 +16,7 @@ impl<E: Engine> Tables<E> {
         self.lookup_as(Version::V3, read)
     }
 
-    /// The same for a read that was decoded, by the rules of its version.
+    /// Evaluates a decoded read on the applied state, by the rules of its version.
     ///
     /// # Errors
     /// As [`Tables::lookup`].
@@ -39,7 +39,8 @@ impl<E: Engine> Tables<E> {
         found
     }
 
-    /// With `holders`, only the locks of those transactions refuse a read of single items.
+    /// Dispatches a read. If `holders` is given, only the locks of those transactions block a read
+    /// of items by key.
     fn evaluate_read(&self, read: &Read, holders: Holders<'_>) -> Result<Found, Stop<E::Error>> {
         match read {
             Read::Item(get) => self.item(get, holders),

@@ -20,7 +20,7 @@ use ringleader_core::ids::LogIndex;
 use ringleader_storage::engine::{Engine, StageError};
 
 impl<E: Engine> Tables<E> {
-    /// Opens what the engine holds.
+    /// Opens the tables stored in `engine`.
     ///
     /// # Errors
     /// When the engine fails or a record of the catalog or of a task is damaged.
@@ -36,7 +36,7 @@ impl<E: Engine> Tables<E> {
         self.meter.highest()
     }
 
-    /// Sets the members that the group has at the entries that are applied next.
+    /// Sets the group's membership as of the entries that will be applied next.
     pub fn set_members(&mut self, members: Membership) {
         self.members = Some(members);
     }
@@ -54,7 +54,7 @@ impl<E: Engine> Tables<E> {
         self.engine.checkpoint().map(LogIndex).map_err(TableError::Engine)
     }
 
-    /// Begins to make everything applied so far durable, beside what goes on.
+    /// Starts making everything applied so far durable, in the background.
     ///
     /// # Errors
     /// When the engine fails.
@@ -62,7 +62,7 @@ impl<E: Engine> Tables<E> {
         self.engine.begin_checkpoint().map_err(TableError::Engine)
     }
 
-    /// The index whose state a crash now would leave, or a later one.
+    /// Returns a lower bound on the applied index that would survive a crash now.
     ///
     /// # Errors
     /// When the engine has failed.
@@ -78,7 +78,8 @@ impl<E: Engine> Tables<E> {
         self.engine.snapshot().map_err(TableError::Engine)
     }
 
-    /// Sets a part of another replica's state aside. False if the bytes are no such part.
+    /// Stages one part of another replica's snapshot. Returns false if the bytes are not a valid
+    /// part.
     ///
     /// # Errors
     /// When the engine fails.
@@ -90,7 +91,8 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// What is set aside is the whole state up to an entry: makes it durable.
+    /// Makes the staged snapshot durable. The staged parts must be the complete state up to the
+    /// entry `upto`.
     ///
     /// # Errors
     /// When the engine fails.
@@ -98,11 +100,12 @@ impl<E: Engine> Tables<E> {
         self.engine.finish_staging(upto.0).map_err(TableError::Engine)
     }
 
-    /// Lets what is set aside be the state.
+    /// Replaces the state with the staged snapshot.
     ///
     /// # Errors
-    /// When it is not there, the engine fails, or its records are damaged. If it is pending, it must be
-    /// repeated, and commands and reads may be pending until it has succeeded.
+    /// When no snapshot is staged, the engine fails, or the snapshot's records are damaged. After a
+    /// pending error the call must be repeated, and commands and reads may also be pending until it
+    /// has succeeded.
     pub fn install(&mut self, upto: LogIndex) -> Result<(), TableError<E::Error>> {
         if self.loading.is_none() || self.applied() != upto {
             self.engine.install(upto.0).map_err(TableError::Engine)?;

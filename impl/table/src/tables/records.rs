@@ -60,7 +60,8 @@ impl<E: Engine> Tables<E> {
         self.apply_changes(index, &records.into_iter().map(change).collect::<Vec<_>>())
     }
 
-    /// Applies changes to records that memory holds nothing of, unless the entry was applied before.
+    /// Applies changes to records that are not cached in memory, unless the entry has already been
+    /// applied.
     fn apply_changes(
         &mut self,
         index: LogIndex,

@@ -1,5 +1,6 @@
-//! The log entries with which a recovery makes groups agree again, after some have lost their latest entries or all of
-//! them. Each may be repeated. None of this is part of the stable interface.
+//! The log entries that a recovery uses to make groups consistent again, after some groups have
+//! lost their latest entries or all of them. Each entry is safe to repeat. None of this is part of
+//! the stable interface.
 
 use crate::request::partition::{PartitionInfo, Placement, Schema, Source};
 use crate::state::counts::{Change as CountChange, Counted};
@@ -17,20 +18,21 @@ use ringleader_storage::engine::Engine;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A change of one group. The order of variants and fields is the stored form.
+/// A recovery's change to one group. The order of variants and fields is part of the stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Restore {
     /// A home group defines a table that only its partitions remember, unless the name is taken.
     Define(Box<Schema>),
     /// An empty group becomes the partition of a range, with this version of the schema.
     Own(Source, Descriptor, Box<Schema>, u64),
-    /// A partition raises its epochs as if it had begun with this one.
+    /// A partition raises its epochs as if it had started at the given epoch.
     RaiseEpochs(Source, Epoch),
     /// A home group sends a table's schema to its partitions again, with this version.
     RaiseSchema(TableId, u64),
     /// New change records get at least this sequence number.
     SkipSequences(u64),
-    /// A home group drops a table whose deletion it has lost, and the way to its partitions.
+    /// A home group drops a table whose deletion it has lost, together with its record of the
+    /// table's partitions.
     Delete(TableId),
     /// A group gives a table another name, and ends the table's stream, replication and archiving. This and the
     /// following changes need feature level 8.
@@ -44,24 +46,25 @@ pub enum Restore {
 /// What a recovery needs to know about a table or a global index in one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// What the group holds of it.
+    /// The group's summary of the table or index.
     pub info: PartitionInfo,
     /// The schema, if the table still exists, and has partitions or a generation that the group has not recorded.
     pub schema: Option<Box<Schema>>,
-    /// When the table was created, if the group still defines it. No decision may rest on that time.
+    /// When the table was created, if the group still defines it. No decision may be based on this
+    /// time.
     pub created_unix_ms: Option<u64>,
     /// The version of that schema.
     pub version: u64,
     /// In the home group: the version that every partition has had.
     pub confirmed: u64,
-    /// Tells a global index from others of its name.
+    /// The serial number that distinguishes a global index from others with the same name.
     pub index_serial: Option<u64>,
     /// The sequence number of the table's next change record, if the group writes any.
     pub next_sequence: Option<u64>,
 }
 
 impl Placement {
-    /// The epoch with which a partition began. Each split has added one.
+    /// Returns the epoch at which a partition started. Each split since then has added 1.
     #[doc(hidden)]
     #[must_use]
     pub fn first_epoch(&self) -> Epoch {
@@ -186,7 +189,8 @@ impl<E: Engine> Tables<E> {
         set_table(batch, table);
         self.edit_partitioning(batch, id, |it| {
             it.name = name;
-            // A schema from before this entry may still reach a partition, so the home group sends a later one.
+            // Raise the version so that the home group sends a newer schema, because one from
+            // before this entry may still reach a partition.
             it.version += u64::from(it.is_home);
         });
         Ok(())
@@ -249,7 +253,8 @@ impl<E: Engine> Tables<E> {
             is_deleted: false,
             placements: BTreeMap::from([(placement.source.index.clone(), placement)]),
         };
-        // Opening the shard and the feeds needs the range. It reads nothing, so this entry cannot be pending.
+        // Update memory early, because opening the shard and the feeds needs the owned range. This
+        // is safe because they read nothing from the engine, so this entry cannot be pending.
         self.partitionings.insert(table.id, partitioning.clone());
         batch.set_partitioning(table.id, Some(partitioning));
         set_table(batch, table);

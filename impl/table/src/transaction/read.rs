@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 type Moment = (Vec<Option<PackedItem>>, Vec<Consumed>);
 
 impl<E: Engine> Tables<E> {
-    /// The items of a read transaction, and what they cost.
+    /// Reads the items of a read transaction, and returns them with the consumed capacity.
     pub(crate) fn moment(
         &self,
         gets: &TransactGet,

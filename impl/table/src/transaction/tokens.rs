@@ -1,17 +1,18 @@
-//! Client request tokens, which make a repeated transaction have no second effect.
+//! Client request tokens, which ensure that repeating a transaction has no second effect.
 
 use crate::state::floors::Queue;
 use crate::state::{Stop, TableError, Tables, WriteBatch, layout};
 use ringleader_item::{AttributeValue, Item, PackedItem};
 use ringleader_storage::engine::Engine;
 
-/// How long a token names its request: ten minutes.
+/// How long a request token stays valid: ten minutes.
 const TOKEN_LIFETIME_MS: u64 = 600_000;
 
-/// Tokens that one transaction forgets, at most: more than one, so that they do not pile up.
+/// The maximum number of expired tokens that one transaction deletes. It is more than 1, so that
+/// tokens do not pile up.
 const FORGOTTEN_TOKENS_MAX: usize = 8;
 
-/// The time by which tokens end.
+/// The current time as used for expiring tokens.
 #[derive(Clone, Copy)]
 pub(crate) struct TokenTime {
     now_unix_ms: u64,
@@ -23,8 +24,9 @@ impl TokenTime {
         Self { now_unix_ms, doubted_gap_ms: batch.context.doubted_gap_ms }
     }
 
-    /// Returns whether a token that was stored at `token_ms` is still valid. A doubted gap does not count towards the
-    /// age of an earlier token, because the client may have sent that token only seconds ago.
+    /// Returns whether a token that was stored at `token_ms` is still valid. A clock jump in its
+    /// hold-down period does not count toward the age of an earlier token, because the client may
+    /// have sent that token only seconds ago.
     pub(crate) fn keeps(self, token_ms: u64) -> bool {
         let without_gap = self.now_unix_ms.saturating_sub(self.doubted_gap_ms);
         token_ms.saturating_add(TOKEN_LIFETIME_MS) > self.now_unix_ms
@@ -33,7 +35,7 @@ impl TokenTime {
 }
 
 impl<E: Engine> Tables<E> {
-    /// The fingerprint of the transaction that had a token, unless the token has had its time.
+    /// Returns the fingerprint of the transaction that used a token, unless the token has expired.
     pub(crate) fn fingerprint_of(
         &self,
         token: &str,
@@ -44,7 +46,8 @@ impl<E: Engine> Tables<E> {
         Ok(live.map(|(fingerprint, _)| fingerprint))
     }
 
-    /// The fingerprint of the transaction that had a token, and when it came.
+    /// Returns the fingerprint and the time of the transaction that used a token, even if the token
+    /// has expired.
     fn known_token(&self, token: &str) -> Result<Option<(u128, u64)>, Stop<E::Error>> {
         let key = layout::token(token);
         let Some(record) = self.stored(&key)? else { return Ok(None) };
@@ -58,7 +61,7 @@ impl<E: Engine> Tables<E> {
         Ok(Some(known().ok_or_else(damaged)?))
     }
 
-    /// Remembers a token and forgets some that have had their time.
+    /// Stores a token, and deletes some expired ones.
     pub(crate) fn remember(
         &self,
         batch: &mut WriteBatch,
@@ -90,7 +93,8 @@ impl<E: Engine> Tables<E> {
             }
             batch.delete(key);
         }
-        // This token may be among those; then it begins anew.
+        // An expired record of this same token may still exist. Remove its old time, so that its
+        // lifetime restarts.
         if let Some((_, at)) = self.known_token(token)? {
             batch.delete(layout::token_time(at, token.as_bytes()));
         }

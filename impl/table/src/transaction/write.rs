@@ -1,8 +1,8 @@
-//! Write transactions, which happen as a whole or not at all.
+//! Write transactions, which take effect atomically or not at all.
 //!
-//! A transaction within one replication group is one log entry: nothing comes between its conditions
-//! and its writes, and a read of the applied state sees all of it or nothing. `TRANSACTION-1`: a
-//! cancelled transaction has no effect.
+//! A transaction within one replication group is one log entry. No other write comes between its
+//! conditions and its writes, and a read of the applied state sees either all of it or none of it.
+//! `TRANSACTION-1`: a canceled transaction has no effect.
 
 use crate::item::batch::Sums;
 use crate::item::write::{Intent, ItemWrite, charge};
@@ -48,7 +48,8 @@ impl<E: Engine> Tables<E> {
         Ok(sums.answer())
     }
 
-    /// Does every part, or cancels the transaction with a reason for each.
+    /// Evaluates every part. If any part fails, cancels the transaction with a reason for each
+    /// part.
     pub(crate) fn do_parts(
         &self,
         batch: &mut WriteBatch,
@@ -122,8 +123,8 @@ impl<E: Engine> Tables<E> {
         Ok(Written { consumed, ..Written::default() })
     }
 
-    /// A request whose transaction is done already: it has no second effect, and costs what reading
-    /// its items costs.
+    /// Answers a repeated request whose transaction has already committed. It has no second effect,
+    /// and is charged as a read of its items.
     pub(crate) fn repeated(&self, transaction: &TransactWrite) -> Result<Answer, Stop<E::Error>> {
         let mut sums = Sums::default();
         if transaction.capacity != ReturnCapacity::None {
@@ -143,7 +144,8 @@ impl<E: Engine> Tables<E> {
     }
 }
 
-/// What is wrong with a transaction as a whole.
+/// Checks a transaction as a whole: no item may occur twice, and the total size must be within the
+/// limit.
 pub(crate) fn check_parts<'t>(
     transaction: &TransactWrite,
     find: impl Fn(&TableName) -> Result<&'t Table, Refusal>,
@@ -199,8 +201,9 @@ pub(crate) fn key_of(table: &Table, part: &TransactPart) -> Result<Key, KeyError
     }
 }
 
-/// What a key that does not fit its table does to a transaction of `count` parts. An empty value is an
-/// invalid request. Anything else cancels it, and only this part is named.
+/// Converts an invalid key in part `at` of a transaction with `count` parts to a refusal. An empty
+/// key value makes the whole request invalid. Any other error cancels the transaction, with a
+/// reason for this part only.
 pub(crate) fn refusal_of_key(error: KeyError, at: usize, count: usize) -> Refusal {
     if matches!(error, KeyError::Empty { .. } | KeyError::IndexEmpty { .. }) {
         return error.into();
@@ -222,7 +225,7 @@ pub(crate) fn within(room: &mut usize, mut reason: CancellationReason) -> Cancel
     reason
 }
 
-/// What a part that cannot be done has to do with the cancellation.
+/// Converts the refusal of one part to its cancellation reason.
 fn reason_of(refusal: Refusal) -> CancellationReason {
     if let Refusal::ConditionFailed { old } = refusal {
         CancellationReason::ConditionalCheckFailed { item: old }

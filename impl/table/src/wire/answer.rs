@@ -110,8 +110,8 @@ impl Redirect {
     }
 }
 
-/// A rejection as version 1 can answer it. Of those that it has no variant for, only a key condition
-/// that does not fit can arise under its semantics.
+/// Converts a rejection to a refusal that version 1 can express. Of the rejections that version 1
+/// has no variant for, only an invalid key condition can arise under its semantics.
 pub(crate) fn refusal_of(rejection: Rejection) -> Refusal {
     if let Rejection::Refused(refusal) = rejection {
         return refusal;

@@ -55,7 +55,7 @@ impl From<v3::Operation> for Operation {
 }
 
 impl From<v1::Command> for Command {
-    /// Version 1 has no time.
+    /// Version 1 commands carry no time, so the time is 0.
     fn from(command: v1::Command) -> Self {
         Self { version: Version::V1, ..v3::Command::new(command, 0).into() }
     }

@@ -1,8 +1,9 @@
-//! The three formats in which logs, messages and stored sessions hold [requests](crate::request), and the
-//! conversions between the two.
+//! The three formats in which logs, messages and stored sessions hold [requests](crate::request),
+//! and the conversions between these formats and the request types.
 //!
-//! Each version wraps the one before it. A format never changes, and a log entry is evaluated by the rules of
-//! its version for good. Every conversion moves its value, so it copies no item.
+//! Each version wraps the one before it. A format never changes, and a log entry is always
+//! evaluated by the rules of its own version. Every conversion moves its value, so no item is
+//! copied.
 //!
 //! | direction | trait |
 //! |---|---|
@@ -28,7 +29,7 @@ use crate::request::Version;
 #[error("it needs the wire format {version:?}")]
 #[non_exhaustive]
 pub struct NeedsVersion {
-    /// The first version that can express it.
+    /// The first version that can express the request or result.
     pub version: Version,
 }
 

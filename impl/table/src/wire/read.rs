@@ -3,13 +3,13 @@
 use super::{NEEDS_V2, NEEDS_V3, NeedsVersion, two_phase, v1, v2, v3};
 use crate::request::{Found, Operation, Read, Version};
 
-/// A read, and what its wire format means for its result. See
+/// A decoded read, together with the wire format that determines the form of its result. See
 /// [`Tables::lookup_versioned`](crate::Tables::lookup_versioned).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionedRead {
     pub(crate) read: Read,
     pub(crate) version: Version,
-    /// Whether it was a read of version 1, perhaps inside a later one.
+    /// Whether the read was in version 1 form, possibly wrapped in a later version.
     has_v1_form: bool,
 }
 
@@ -20,7 +20,8 @@ impl VersionedRead {
         self.version
     }
 
-    /// Leaves out what a read of version 1 cannot ask for: the options of a table, and the choice of a task.
+    /// Removes from a result what a version 1 read cannot ask for: a table's options, and the
+    /// choice of a task.
     pub(crate) fn restrict(&self, found: &mut Found) {
         if !self.has_v1_form {
             return;
@@ -131,7 +132,8 @@ impl From<Read> for v3::Read {
     }
 }
 
-/// Wraps a read that waits for locks. Only reads of version 1 can meet a lock, so any other is sent as it is.
+/// Wraps a read that waits for locks. Only reads that exist in version 1 can encounter a lock, so
+/// any other read is sent unwrapped.
 fn waiting(read: Read, wrap: impl FnOnce(Box<v1::Read>) -> two_phase::Read) -> v3::Read {
     let read = read.into();
     let v3::Read::Base(v2::Read::Base(inner)) = read else { return read };

@@ -7,17 +7,18 @@ use ringleader_core::transaction::TransactionId;
 use ringleader_item::TransactGet;
 use serde::{Deserialize, Serialize};
 
-/// The wire form of the variants of [`request::Read`] with these names. New ones are added at the end.
+/// The wire form of the [`request::Read`] variants with the same names. Add new variants at the
+/// end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Read {
     /// Read the stored items, also locked ones, and watch them for writes.
     Observe(TransactGet),
-    /// Check that none was written after this log index or has a prepared write.
+    /// Check that none of the items was written after this log index or has a prepared write.
     Confirm(TransactGet, u64),
-    /// Name the transactions whose locks refuse a strong read of an item or a batch.
+    /// List the transactions whose locks block a strong read of an item or a batch.
     Holders(Box<v1::Read>),
-    /// Do that read, unless one of these transactions still holds its lock.
+    /// Perform the inner read, unless one of these transactions still holds its lock.
     After(Box<v1::Read>, Vec<TransactionId>),
     /// [`Read::Confirm`] with an answer for each item.
     Check(TransactGet, u64),
@@ -28,7 +29,7 @@ pub enum Read {
 /// [`request::Read::again`] for the types of version 3.
 #[must_use]
 pub fn read_again(read: &v3::Read, found: &v3::Found) -> Option<Box<v3::Read>> {
-    // Any other result is final, and may be too large to copy.
+    // Return early for any other result, which is final and may be too large to copy.
     let (v3::Found::TwoPhase(Found::Holders(_)) | v3::Found::Base(v2::Found::Rejected(_))) = found
     else {
         return None;

@@ -10,7 +10,8 @@ use ringleader_item::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A committed command. New ones are added at the end: the order is the wire form.
+/// A committed command. Add new variants at the end, because their order is part of the wire
+/// format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Create a table. The proposer chooses its id and its creation time.
@@ -21,7 +22,7 @@ pub enum Command {
     Delete(Delete),
     /// Change an item.
     Update(Update),
-    /// Store and remove items, each on its own.
+    /// Store and remove items, each independently of the others.
     WriteBatch(BatchWrite),
     /// Write items, all or nothing.
     Transact {
@@ -40,28 +41,29 @@ pub enum Command {
     Tag(TagTable),
     /// Remove tags of a table.
     Untag(UntagTable),
-    /// Have items expire, or no longer.
+    /// Switch the expiry of items on or off.
     UpdateTimeToLive(UpdateTimeToLive),
     /// Propagate the oldest entries of the outbox to global indexes.
     Follow {
-        /// How many writes, at most.
+        /// The maximum number of outbox entries to propagate.
         limit: u32,
     },
-    /// Do a part of the first background task: backfill or empty an index, empty a removed table.
+    /// Run one step of the first background task, such as backfilling an index or emptying a
+    /// deleted index or table.
     Task {
-        /// How many keys to look at, at most.
+        /// The maximum number of keys to process.
         limit: u32,
     },
     /// Remove items that have expired, unless they have changed meanwhile.
     Expire {
-        /// Their table.
+        /// The items' table.
         table: TableId,
-        /// Since when, in seconds since 1970, and the key inside the table.
+        /// Each item's expiry time, in seconds since 1970, and its key inside the table.
         items: Vec<(u64, Vec<u8>)>,
     },
 }
 
-/// What applying a command yields, on every replica the same.
+/// The result of applying a command, which is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// The table now exists.
@@ -74,7 +76,7 @@ pub enum Answer {
     Repeated,
     /// All items of a batch or a transaction are written.
     AllWritten {
-        /// What it cost, a table each, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
         /// The item collections, if asked for.
         collections: BTreeMap<TableName, Vec<ItemCollection>>,
@@ -85,7 +87,7 @@ pub enum Answer {
     Done,
 }
 
-/// What can be read. New ones are added at the end: the order is the wire form.
+/// A read request. Add new variants at the end, because their order is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Read {
     /// One item.
@@ -100,9 +102,10 @@ pub enum Read {
     Scan(Scan),
     /// Several items.
     Items {
-        /// Their keys.
+        /// The keys of the items.
         batch: BatchGet,
-        /// Bytes of items to return, at most. At least one item is returned.
+        /// The maximum total size of the returned items in bytes. At least one item is returned
+        /// regardless.
         size_max: usize,
     },
     /// A read transaction.
@@ -121,43 +124,43 @@ pub enum Found {
     Item {
         /// The parts.
         item: Option<PackedItem>,
-        /// What it cost, if asked for.
+        /// The consumed capacity, if requested.
         consumed: Option<Consumed>,
     },
     /// The table.
     Table(Box<TableReport>),
     /// Tables.
     Tables {
-        /// Their names in order.
+        /// The table names, in order.
         names: Vec<TableName>,
-        /// The last of these names, unless there is none after it.
+        /// The last name in `names` if more tables follow, and otherwise `None`.
         last: Option<TableName>,
     },
     /// A page.
     Page {
         /// The page.
         page: Page,
-        /// What it cost, if asked for.
+        /// The consumed capacity, if requested.
         consumed: Option<Consumed>,
     },
     /// Several items.
     Items {
         /// The items found, for each table that was asked for.
         found: BTreeMap<TableName, Vec<PackedItem>>,
-        /// What was not read.
+        /// The keys that were not read.
         unprocessed: BTreeMap<TableName, KeysAndAttributes>,
-        /// What it cost, a table each, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
     },
     /// Several items at one moment.
     Moment {
-        /// For each read its item, if there is one.
+        /// The item for each read, if it exists.
         items: Vec<Option<PackedItem>>,
-        /// What it cost, a table each, if asked for.
+        /// The capacity consumed in each table, if requested.
         consumed: Vec<Consumed>,
     },
-    /// What to propose, if anything.
+    /// The background command to propose, if any.
     Upkeep(Option<Command>),
-    /// It cannot be read.
+    /// The read was refused.
     Refused(Refusal),
 }

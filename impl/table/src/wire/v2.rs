@@ -11,8 +11,8 @@
 //! * the work of one command is bounded;
 //! * tables have [`TableOptions`].
 //!
-//! Only a group whose members all understand version 2 may be sent these. New variants are added at the
-//! end: the order is the wire form.
+//! These commands may be sent only to a group whose members all understand version 2. Add new
+//! variants at the end, because their order is part of the wire format.
 
 use super::v1;
 use crate::request::partition::Redirect;
@@ -27,14 +27,14 @@ use serde::{Deserialize, Serialize};
 pub struct Command {
     /// The time of the proposal, in milliseconds since 1970.
     pub now_unix_ms: u64,
-    /// How long global indexes must not show what it writes.
+    /// The time for which global indexes must not show the command's writes, in milliseconds.
     pub index_lag_ms: u32,
     /// What to do.
     pub operation: Operation,
 }
 
 impl Command {
-    /// A command that global indexes show at once.
+    /// Creates a command without index lag.
     #[must_use]
     pub fn new(operation: impl Into<Operation>, now_unix_ms: u64) -> Self {
         Self { now_unix_ms, index_lag_ms: 0, operation: operation.into() }
@@ -52,11 +52,11 @@ pub enum Operation {
     CreateTable(Box<(TableDescription, TableOptions)>),
     /// Change a table.
     UpdateTable(Box<TableChange>),
-    /// Do a part of one background task, unless it has finished.
+    /// Run one step of a background task, unless it has finished.
     Advance {
         /// The task's key in the engine.
         task: Vec<u8>,
-        /// How many keys to look at, at most.
+        /// The maximum number of keys to process.
         limit: u32,
     },
 }
@@ -67,7 +67,7 @@ impl From<v1::Command> for Operation {
     }
 }
 
-/// What applying a command yields, on every replica the same.
+/// The result of applying a command, which is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {
@@ -81,7 +81,7 @@ pub enum Answer {
     Moved(Box<Redirect>),
 }
 
-/// What can be read.
+/// A read request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Read {
@@ -108,10 +108,10 @@ pub enum Found {
     Table(Box<TableDetails>),
     /// The index of the last applied log entry.
     Applied(u64),
-    /// What to propose, if anything.
+    /// The background operation to propose, if any.
     Maintenance(Option<Operation>),
-    /// It cannot be read.
+    /// The read was rejected.
     Rejected(Rejection),
-    /// Another group owns one of its keys. Only at feature level 3.
+    /// Another group owns one of the read's keys. Only at feature level 3.
     Moved(Box<Redirect>),
 }

@@ -1,8 +1,8 @@
 //! Version 3 of the commands and reads: those of [`v2`], with a client session, and the operations that
 //! tables need in order to span replication groups.
 //!
-//! Items are evaluated as in version 2. Only a cluster at feature level 3 may be sent these. New variants
-//! are added at the end: the order is the wire form.
+//! Items are evaluated as in version 2. These commands may be sent only to a cluster at feature
+//! level 3. Add new variants at the end, because their order is part of the wire format.
 
 pub use crate::request::Session;
 
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub struct Command {
     /// The time of the proposal, in milliseconds since 1970.
     pub now_unix_ms: u64,
-    /// How long global indexes must not show what it writes.
+    /// The time for which global indexes must not show the command's writes, in milliseconds.
     pub index_lag_ms: u32,
     /// With a session, the command takes effect once however often it is committed in one group.
     pub session: Option<Session>,
@@ -26,7 +26,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// A command without a session, which global indexes show at once.
+    /// Creates a command without a session and without index lag.
     #[must_use]
     pub fn new(operation: impl Into<Operation>, now_unix_ms: u64) -> Self {
         Self { now_unix_ms, index_lag_ms: 0, session: None, operation: operation.into() }
@@ -48,19 +48,20 @@ pub enum Operation {
     /// A step of a backup or a restore. It needs feature level 4.
     #[doc(hidden)]
     Backup(backup::Operation),
-    /// The same for a global table, at feature level 5.
+    /// A command for a global table. It needs feature level 5.
     #[doc(hidden)]
     Global(global::Operation),
-    /// The same for a check of the stored data, at feature level 6.
+    /// A command that checks or repairs stored data. It needs feature level 6.
     #[doc(hidden)]
     Check(check::Operation),
 }
 
-/// What applying a command yields, on every replica the same.
+/// The result of applying a command, which is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {
-    /// An answer that version 2 has as well. Any operation may be rejected or redirected with one.
+    /// An answer that version 2 has as well. Rejections and redirects of any operation use this
+    /// variant.
     Base(v2::Answer),
     /// This copy of the command had no effect, and the group no longer knows whether an earlier copy had.
     SessionExpired {
@@ -76,15 +77,15 @@ pub enum Answer {
     /// The answer to a step of a backup or a restore.
     #[doc(hidden)]
     Backup(backup::Answer),
-    /// The same for a global table, at feature level 5.
+    /// The answer to a command for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Answer),
-    /// The same for a check of the stored data, at feature level 6.
+    /// The answer to a command that checks or repairs stored data, at feature level 6.
     #[doc(hidden)]
     Check(check::Answer),
 }
 
-/// What can be read.
+/// A read request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Read {
@@ -99,10 +100,10 @@ pub enum Read {
     /// A read for a backup. It needs feature level 4.
     #[doc(hidden)]
     Backup(backup::Read),
-    /// The same for a global table, at feature level 5.
+    /// A read for a global table. It needs feature level 5.
     #[doc(hidden)]
     Global(global::Read),
-    /// The same for a check of the stored data, at feature level 6.
+    /// A read for a check of the stored data. It needs feature level 6.
     #[doc(hidden)]
     Check(check::Read),
 }
@@ -111,7 +112,7 @@ pub enum Read {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Found {
-    /// A result that version 2 has as well. Any read may be rejected or redirected with one.
+    /// A result that version 2 has as well. Rejections and redirects of any read use this variant.
     Base(v2::Found),
     /// The result of a [`Read::Partition`].
     Partition(partition::Found),
@@ -122,10 +123,10 @@ pub enum Found {
     /// The result of a read for a backup.
     #[doc(hidden)]
     Backup(backup::Found),
-    /// The same for a global table, at feature level 5.
+    /// The result of a read for a global table, at feature level 5.
     #[doc(hidden)]
     Global(global::Found),
-    /// The same for a check of the stored data, at feature level 6.
+    /// The result of a read for a check of the stored data, at feature level 6.
     #[doc(hidden)]
     Check(check::Found),
 }

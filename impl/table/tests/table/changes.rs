@@ -364,7 +364,8 @@ fn by_customer(items: impl IntoIterator<Item = Item>) -> Vec<Item> {
     items
 }
 
-/// The table that the stream's records build, each of which must continue the item's last one.
+/// Rebuilds the table from the stream's records, and checks that each record continues from the
+/// previous one of its item.
 fn replay(groups: &Groups) -> Vec<Item> {
     let mut items = BTreeMap::new();
     for record in groups.records(label(groups)) {

@@ -1,5 +1,6 @@
-//! Runs every command, read and background task on a store that has just restarted, with as many keys and with as large
-//! items as it can meet. [`node`] bounds the attempts and the memory of each.
+//! Runs every command, read and background task on a freshly restarted store, with the most keys
+//! and the largest items that it can encounter. [`node`] checks the limits on the attempts and the
+//! memory of each.
 
 mod node;
 
@@ -32,7 +33,8 @@ struct Shape {
     indexes: usize,
 }
 
-/// As many keys as a batch from another region has, with as many indexes as a table can have.
+/// As many items as a batch from another region can contain, and as many indexes as a table can
+/// have.
 const MANY: Shape = Shape { items: 2_048, padding_bytes: 10, indexes: 19 };
 
 /// As many items of the largest size as a transaction can name.
@@ -349,7 +351,7 @@ fn regions(shape: &Shape) -> Cold {
     step(&mut cold, Step::Invite { table: ID, here: "east".into(), member: (PEER, "west".into()) });
     step(&mut cold, Step::Advance(PEER, State::Active));
     shape.fill(&mut cold, 0);
-    // The log, the copy and the resend.
+    // Read the log, then the copy pass and the resend pass.
     for read in
         [global::Read::Log(replica.clone(), PEER, 0), global::Read::Pass(replica.clone(), PEER)]
     {
@@ -513,7 +515,8 @@ fn partitions(shape: &Shape) -> Cold {
     cold
 }
 
-/// The variants of an enum, which its decoder lists when it meets an unknown one.
+/// Lists the variants of an enum, by parsing the error that its deserializer gives for an unknown
+/// variant.
 fn variants<T: DeserializeOwned>(prefix: &str) -> Vec<String> {
     let error = T::deserialize(StrDeserializer::<Error>::new("?")).err().unwrap().to_string();
     error.split('`').skip(3).step_by(2).map(|it| format!("{prefix}::{it}")).collect()

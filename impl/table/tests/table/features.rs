@@ -1,4 +1,5 @@
-//! Indexes, pages, expiry, transactions, tables that change: each promise as a story.
+//! Scenario tests for indexes, pages, expiry, transactions and changes to tables, one for each
+//! guarantee.
 
 mod bounds;
 mod version_2;
@@ -40,7 +41,8 @@ fn a_global_index_follows_later_and_a_local_one_at_once() {
     assert_eq!(texts(&shown, "number"), ["1", "2"]);
     assert!(shown.iter().all(|item| item.get("price").is_none()), "it holds keys only");
 
-    // The index shows the old state until it has followed; without the attribute the order goes.
+    // The index shows the old state until the outbox is propagated. An order without the attribute
+    // then leaves the index.
     put_all(&mut tables, &[key("ann", 1)]);
     run(&mut tables, &delete("ann", 2));
     assert_eq!(texts(&query_all(&tables, by_state.clone()), "number"), ["1", "2"]);
@@ -55,7 +57,8 @@ fn an_item_that_changes_often_is_in_its_last_place_only() {
     for state in ["a", "b", "a", "c", "a"] {
         put_all(&mut tables, &[order("ann", 1, [("state", state.into())])]);
     }
-    // Three of five outbox entries: already the present place, and no other that a later one removes.
+    // After three of the five outbox entries, the index already has the item under its current key.
+    // No entry that a later propagation would remove is visible.
     run(&mut tables, &Command::Follow { limit: 3 });
     let at = |tables: &Tables<MemoryEngine>, state| {
         query_all(tables, query(Some("by-state"), "state", state)).len()
@@ -116,12 +119,12 @@ fn sort_keys_are_ordered_by_value_and_tested_by_ranges() {
     assert_eq!(of(Some(between), true), ["-1", "0", "2", "10"]);
 }
 
-/// A page ends with the item that brings it beyond 1 MB, whatever it returns of the items.
+/// A page ends with the item that takes it beyond 1 MB, however little of the items it returns.
 #[test]
 fn a_page_is_a_megabyte_before_filter_and_projection() {
     let mut tables = replica();
     let head = key("ann", 10).size() + "text".len();
-    // Eight of these, with what each costs beside its size, are just under 1 MB.
+    // Eight of these items, including their overhead, come to just under 1 MB.
     let exact = "x".repeat(PAGE_SIZE_MAX / 8 - head - 620);
     let all: Vec<_> =
         (10..28).map(|number| order("ann", number, [("text", exact.as_str().into())])).collect();
@@ -281,7 +284,8 @@ fn items_expire_when_their_time_has_come_unless_they_changed() {
     let left = |tables: &Tables<MemoryEngine>| texts(&scan_all(tables, scan(None, None)), "number");
     assert_eq!(left(&tables), ["1", "2", "3", "5"]);
 
-    // A leader sees that an item is due; before its command is applied the item lives longer.
+    // A leader sees that an item is due, but the item's expiry is extended before the leader's
+    // command is applied.
     let Found::Upkeep(Some(due)) = tables.read(&Read::Upkeep { now_unix_s: 100 }).unwrap() else {
         panic!("nothing is due")
     };
@@ -297,7 +301,7 @@ fn items_expire_when_their_time_has_come_unless_they_changed() {
     upkeep(&mut tables, 1_000);
     assert_eq!(left(&tables), ["1", "3", "5"]);
     assert_eq!(run(&mut tables, &expire(false)), refused(TableChangeError::TimeToLiveDisabled));
-    // More than five years ago is taken for a mistake.
+    // An expiry time more than five years in the past is treated as a mistake.
     run(&mut tables, &expire(true));
     upkeep(&mut tables, 300 + 6 * 365 * 86_400);
     assert_eq!(left(&tables), ["1", "3", "5"]);
@@ -338,7 +342,7 @@ fn an_index_made_later_shows_what_was_there_and_what_came_meanwhile() {
     assert_eq!(filling, Refusal::Read(ReadError::Backfilling(index("by-shelf"))));
 
     run(&mut tables, &Command::Task { limit: 10 });
-    // Behind, at and in front of where the task stands.
+    // Write behind, at and ahead of the task's cursor.
     put_all(&mut tables, &[of(1, "b"), of(10, "b"), of(30, "b")]);
     run(&mut tables, &delete("ann", 2));
     run(&mut tables, &delete("ann", 31));
@@ -439,7 +443,7 @@ fn a_new_index_is_paid_for_as_its_table_is() {
     let missing = TableChangeError::IndexThroughputMissing(index("by-shelf"));
     assert_eq!(create(None, provisioned), Some(missing));
     assert_eq!(create(units, provisioned), None);
-    // Also where the table was provisioned before.
+    // The same applies if the table was already provisioned.
     let another = IndexUpdate::Create(global("by-row", "row", IndexProjection::All));
     let answer = run(&mut tables, &Command::UpdateTable(update(vec![another])));
     let missing = TableChangeError::IndexThroughputMissing(index("by-row"));
@@ -466,7 +470,8 @@ fn what_a_write_costs_is_told_for_table_and_indexes() {
     assert_eq!(cost(&mut tables, &priced), ([2, 2, 0], (priced.size() + entry) as u64));
     let text = "x".repeat(1_024);
     let more = order("ann", 1, [("price", number(6)), ("state", text.as_str().into())]);
-    // Another place in the local index: out and in. The state is long, and a key of the global one.
+    // The local index entry moves, which costs a delete and a put. The `state` attribute is long,
+    // and is a key of the global index.
     assert_eq!(cost(&mut tables, &more).0, [4, 4, 4]);
     assert_eq!(cost(&mut tables, &plain).0, [4, 2, 4]);
 }
@@ -552,7 +557,7 @@ fn taking_away_from_an_item_that_does_not_exist_makes_none() {
     run(&mut tables, &update(vec![Action::Remove { path: path() }]));
     run(&mut tables, &update(vec![Action::Delete { path: path(), value: set }]));
     assert_eq!(orders(&tables), []);
-    // An update that asks for nothing at all does make one.
+    // An update without any action does create the item.
     run(&mut tables, &update(Vec::new()));
     assert_eq!(orders(&tables), [key("ann", 1)]);
 }

@@ -1,4 +1,5 @@
-//! Partitioned tables: one that splits against one that does not, and each rule on its own.
+//! Tests partitioned tables by comparing a table that splits with one that does not, and by testing
+//! each rule separately.
 
 pub(crate) mod groups;
 mod load;
@@ -32,7 +33,7 @@ enum Step {
         enabled: bool,
         attribute: &'static str,
     },
-    /// Everything that is due at this second is done.
+    /// Runs all background work that is due at this second.
     Expire(u64),
     Restart,
     Snapshot(usize),
@@ -65,7 +66,8 @@ struct Twins {
 }
 
 impl Twins {
-    /// Every group but the owner must redirect, and the owner must answer as the unsplit table does.
+    /// Sends a write to every group. The owner must answer as the unsplit table does, and every
+    /// other group must redirect.
     fn write(&mut self, token: Token, command: &Command) {
         let (expected, owner) = (run_v2(&mut self.whole, command.clone()), self.split.owner(token));
         for group in self.split.all.keys().copied().collect::<Vec<_>>() {

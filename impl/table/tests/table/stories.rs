@@ -1,4 +1,4 @@
-//! What commands do to tables, told as stories, and what must hold for every log.
+//! Scenario tests of what commands do to tables, and properties that must hold for every log.
 #![allow(clippy::unnecessary_wraps, reason = "commands take a condition or none")]
 #![allow(clippy::needless_pass_by_value, reason = "expected values read better written in place")]
 
@@ -217,12 +217,12 @@ fn a_key_that_does_not_fit_has_no_effect() {
         "One or more parameter values were invalid: Type mismatch for key id expected: S actual: N"
     );
     assert_eq!(contents(tables.engine()), before);
-    // The entry itself is applied: it must not come again.
+    // The entry still counts as applied, so it must not be applied again.
     assert_eq!(tables.applied(), LogIndex(2));
 }
 
-/// The catalogue and the items are there again after a restart, up to the checkpoint; entries above
-/// it are applied again, entries below it are not.
+/// After a restart, the catalog and the items are restored up to the checkpoint. Entries above the
+/// checkpoint are applied again, and entries below it are not.
 #[test]
 fn a_restart_continues_from_the_checkpoint() {
     let directory = tempfile::tempdir().unwrap();
@@ -274,7 +274,7 @@ fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// A map from ids to values: what the table must be, in a few lines.
+/// A minimal reference model of the table: a map from ids to values.
 #[derive(Default)]
 struct Twin(BTreeMap<String, u64>);
 
@@ -317,8 +317,9 @@ impl Twin {
 }
 
 proptest! {
-    /// The table answers as the twin does; a second replica that reads the commands from their
-    /// bytes, sees some of them twice and restarts, holds the same bytes (`TABLE-1`, `TABLE-2`).
+    /// The table answers as the reference model does. A second replica ends up with the same bytes,
+    /// although it decodes the commands from their encoding, sees some of them twice, and restarts
+    /// (`TABLE-1`, `TABLE-2`).
     #[test]
     fn every_log_gives_one_state(log in prop::collection::vec((command(), any::<bool>()), 0..30)) {
         let (mut first, mut second, mut twin) = (replica(), replica(), Twin::default());
@@ -339,7 +340,7 @@ proptest! {
         prop_assert_eq!(first.applied(), second.applied());
     }
 
-    /// No bytes from a peer or a log make reading a command panic.
+    /// Decoding a command never panics, whatever bytes come from a peer or a log.
     #[test]
     fn reading_a_command_is_total(
         command in command(), at in any::<prop::sample::Index>(), byte in any::<u8>(),

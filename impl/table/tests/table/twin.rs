@@ -1,4 +1,5 @@
-//! Every log gives a state that a map of items, in a few lines, gives as well: items, indexes, pages.
+//! Property tests that compare the items, indexes and pages produced by any log with a simple
+//! reference model, a map of items.
 
 use crate::shop::{self, *};
 use proptest::prelude::*;
@@ -16,15 +17,16 @@ use std::collections::BTreeMap;
 enum Act {
     Put(Item),
     Delete(String, i64),
-    /// Sets or removes the state of an order, and makes it if it is not there.
+    /// Sets or removes the state of an order. Setting it creates the order if it is absent.
     SetState(String, i64, Option<String>),
     /// Puts all, or none if one of the keys exists already.
     Create(Vec<Item>),
     Batch(Vec<Item>, Vec<(String, i64)>),
-    /// Global indexes follow so many writes.
+    /// Propagates this many writes to the global indexes.
     Follow(u32),
     Expire(u64),
-    /// Makes one more global index, or removes it; refused if it is not so far.
+    /// Adds an extra global index, or removes it. This is refused if the table is not in the right
+    /// state.
     Reindex(bool),
 }
 
@@ -67,7 +69,8 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// The order of items in a table: by key attributes. Within one customer this is the table's order.
+/// The reference model: the items, sorted by their key attributes. Within one customer this is also
+/// the table's order.
 type Twin = BTreeMap<(String, i64), Item>;
 
 fn place(item: &Item) -> (String, i64) {
@@ -129,12 +132,12 @@ fn has_duplicates(keys: &[(String, i64)]) -> bool {
     keys.iter().enumerate().any(|(at, key)| keys[..at].contains(key))
 }
 
-/// What the twin holds after an act; whether the table is to have refused it.
+/// Applies an act to the reference model. Returns whether the table should refuse it.
 fn apply(twin: &mut Twin, act: &Act) -> bool {
     match act {
         Act::Put(item) => drop(twin.insert(place(item), item.clone())),
         Act::Delete(customer, order) => drop(twin.remove(&(customer.clone(), *order))),
-        // Taking away makes no item.
+        // Removing an attribute does not create an item.
         Act::SetState(customer, order, None) if !twin.contains_key(&(customer.clone(), *order)) => {
         }
         Act::SetState(customer, order, state) => {
@@ -176,7 +179,7 @@ fn sorted(mut items: Vec<Item>) -> Vec<Item> {
     items
 }
 
-/// Only these attributes, of the items that have `needed`.
+/// Returns the items that have all the `needed` attributes, reduced to `attributes` if given.
 fn shown(twin: &Twin, needed: &[&str], attributes: Option<&[&str]>) -> Vec<Item> {
     let items = twin.values().filter(|item| needed.iter().all(|name| item.get(name).is_some()));
     let keep = |item: &Item| match attributes {
@@ -216,8 +219,8 @@ fn reindex(exists: bool) -> Command {
     })
 }
 
-/// `COUNT-1`: what is reported of the table and its indexes is what the engine holds of them, also
-/// while they follow, are filled or emptied.
+/// Checks `COUNT-1`: the reported counts of the table and its indexes match the engine's contents,
+/// even while the indexes are catching up, being backfilled or being emptied.
 fn check_counts(
     tables: &Tables<ringleader_storage::engine::MemoryEngine>,
 ) -> Result<(), TestCaseError> {
@@ -243,7 +246,8 @@ fn check_counts(
     Ok(())
 }
 
-/// Applies a command in version 1, in version 2, or in version 2 with a lag, as `paths` says for its index.
+/// Applies a command in version 1, in version 2, or in version 2 with a lag. The command's log
+/// index selects the choice from `paths`.
 fn run_mixed<E: Engine>(tables: &mut Tables<E>, command: &Command, paths: &[u32]) -> v2::Answer {
     let index = tables.applied().next();
     let path = paths[usize::try_from(index.0).unwrap() % paths.len()];
@@ -256,9 +260,9 @@ fn run_mixed<E: Engine>(tables: &mut Tables<E>, command: &Command, paths: &[u32]
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..Default::default() })]
 
-    /// Items and local indexes after every command, global ones when they have followed
-    /// (`INDEX-1`); a second replica that reads the commands from their bytes and is opened again
-    /// in the middle holds the same bytes (`TABLE-1`).
+    /// Items and local indexes match the reference model after every command, and global indexes
+    /// match once they have caught up (`INDEX-1`). A second replica holds the same bytes, although
+    /// it decodes the commands from their encoding and is reopened midway (`TABLE-1`).
     #[test]
     fn every_log_gives_the_twin(
         acts in prop::collection::vec(act(), 1..40),
@@ -332,14 +336,14 @@ proptest! {
             run(&mut tables, &delete(&customer, order));
         }
         upkeep(&mut tables, 1);
-        // Nothing is left but the record of the table, and counts of nothing.
+        // Only the table's catalog record and its counts, all zero, are left.
         check_counts(&tables)?;
         let left = contents(tables.engine());
         prop_assert!(left.keys().all(|key| key[0] == 0 || key[0] == 9), "{:?}", left);
     }
 
-    /// Pages of any length, in both directions, return each item once and in the order of its key; all
-    /// segments together as well.
+    /// Pages of any length, in either direction, return each item once and in key order. The
+    /// segments of a parallel scan together also return each item once.
     #[test]
     fn pages_and_segments_tell_everything_once(
         all in prop::collection::vec(item(), 0..30), limit in 1..5_u32, total in 1..6_u32, low in -1..5_i64,
@@ -380,7 +384,7 @@ fn a_batch_that_names_an_item_twice_is_refused() {
     assert_eq!(run(&mut tables, &command), Answer::Refused(Refusal::DuplicateKeys));
 }
 
-/// A store that was written by a version which did not count is counted when it is opened.
+/// A store written by a release that kept no counts is counted when it is opened.
 #[test]
 fn what_was_not_counted_is_counted_at_the_start() {
     let mut tables = replica();

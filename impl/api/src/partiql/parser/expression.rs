@@ -10,7 +10,8 @@ use ringleader_item::limits::{NESTING_MAX, OPERATORS_MAX};
 use ringleader_item::{AttributeValue, Comparator, Number, Path, PathElement, UpdateError};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Expressions inside each other, at most: enough for an item of the deepest nesting in a condition.
+/// The maximum nesting depth of expressions. It is enough for a condition that contains a maximally
+/// nested item.
 const DEPTH_MAX: usize = 2 * NESTING_MAX;
 
 const COMPARATORS: [(&str, Comparator); 7] = [
@@ -38,7 +39,7 @@ const TYPES: [(&str, &str); 11] = [
     ("STRUCT", "M"),
 ];
 
-/// The functions that are true or false.
+/// The functions that return a truth value.
 const TESTS: [&str; 6] = [
     "attribute_exists",
     "attribute_not_exists",
@@ -54,7 +55,8 @@ fn changes_a_set(function: &str) -> bool {
     ["set_add", "set_delete"].iter().any(|it| function.eq_ignore_ascii_case(it))
 }
 
-/// A comparison. A function that is true or false, compared with one of these, is that function or its negation.
+/// Builds a comparison. Comparing a Boolean function with `TRUE` or `FALSE` is simplified to that
+/// function or its negation.
 fn compared(left: Expression, comparator: Comparator, right: Expression) -> Expression {
     use AttributeValue::Bool;
     let is_test =
@@ -82,7 +84,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Parses something one level further down.
+    /// Runs `parse` one nesting level deeper, enforcing the limit on depth.
     fn nested(&mut self, parse: fn(&mut Self) -> Parsed) -> Parsed {
         if self.depth == DEPTH_MAX {
             let message = format!("The statement is nested more than {DEPTH_MAX} levels deep");
@@ -143,7 +145,7 @@ impl Parser<'_> {
         Ok(if is_negated { Expression::Not(Box::new(test)) } else { test })
     }
 
-    /// What follows `IS` or `IS NOT`.
+    /// Parses the rest of a test after `IS` or `IS NOT`.
     fn type_test(&mut self, operand: Expression) -> Parsed {
         if self.accept("MISSING") {
             let Expression::Path(path) = operand else {
@@ -157,7 +159,8 @@ impl Parser<'_> {
         Ok(Expression::Call("attribute_type".into(), operands))
     }
 
-    /// What follows `IN`: operands in brackets or parentheses, or a parameter that is a list.
+    /// Parses the candidates after `IN`: operands in brackets or parentheses, or a parameter that
+    /// is a list.
     fn candidates(&mut self) -> Result<Vec<Expression>, ApiError> {
         for (open, close) in [("[", "]"), ("(", ")")] {
             if self.accept_sign(open) {
@@ -171,7 +174,7 @@ impl Parser<'_> {
         Ok(list.into_iter().map(Expression::Value).collect())
     }
 
-    /// A sum of two numbers is a number.
+    /// Parses a sum. Leading number literals are added up at once.
     pub(super) fn sum(&mut self) -> Parsed {
         let (mut first, mut rest) = (self.nested(Self::term)?, Vec::new());
         while let Some(sign) = ["+", "-"].into_iter().find(|sign| self.accept_sign(sign)) {
@@ -219,7 +222,7 @@ impl Parser<'_> {
         self.path().map(Expression::Path)
     }
 
-    /// The operands of the call that begins at the next token.
+    /// Parses the operands of the call that starts at the next token.
     fn operands(&mut self) -> Result<Vec<Expression>, ApiError> {
         self.next += 2;
         self.count_operator()?;
@@ -227,7 +230,8 @@ impl Parser<'_> {
         self.require_sign(")").map(|()| operands)
     }
 
-    /// The value that a `SET` clause gives to `path`. Only here may `set_add` and `set_delete` stand.
+    /// Parses the value that a `SET` clause assigns to `path`. This is the only place where
+    /// `set_add` and `set_delete` are allowed.
     pub(super) fn assigned_value(&mut self, path: &Path) -> Parsed {
         use AttributeValue::{Bs, Ns, Ss};
         let start = self.next;
@@ -258,7 +262,7 @@ impl Parser<'_> {
         ApiError::validation(format!("The function {function} {fault} at {}", self.span(at)))
     }
 
-    /// An expression that must be a value.
+    /// Parses an expression that must be a literal value or a parameter.
     pub(super) fn value(&mut self) -> Result<AttributeValue, ApiError> {
         let start = self.next;
         let Expression::Value(value) = self.sum()? else {
@@ -268,7 +272,7 @@ impl Parser<'_> {
         Ok(value)
     }
 
-    /// A literal or a parameter, if one comes next.
+    /// Parses a literal or a parameter, if one comes next.
     fn literal(&mut self) -> Result<Option<AttributeValue>, ApiError> {
         let words =
             [("TRUE", true.into()), ("FALSE", false.into()), ("NULL", AttributeValue::Null)];
@@ -300,14 +304,15 @@ impl Parser<'_> {
                 return Ok(None);
             }
         };
-        // The outermost map may be an item, which is no level of its attributes.
+        // Allow one extra level, because the outermost map may be an item, which does not count
+        // toward the nesting of its attributes.
         if levels(&value) > NESTING_MAX {
             return Err(ApiError::validation(UpdateError::TooDeep.to_string()));
         }
         Ok(Some(value))
     }
 
-    /// The elements of a collection, which may be empty, and its closing sign.
+    /// Parses the elements of a collection, which may be empty, and its closing delimiter.
     fn elements<T>(
         &mut self,
         close: &str,
@@ -356,7 +361,7 @@ impl Parser<'_> {
     }
 }
 
-/// Lists and maps inside each other.
+/// Returns the nesting depth of the lists and maps in `value`.
 fn levels(value: &AttributeValue) -> usize {
     if let AttributeValue::M(map) = value {
         1 + map.values().map(levels).max().unwrap_or(0)

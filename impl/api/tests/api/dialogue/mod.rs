@@ -1,4 +1,4 @@
-//! How tests speak to the translation: a body in, a typed request or the words of a refusal out.
+//! Helpers that pass a body to the parser, and return the typed request or the error message.
 
 use ringleader_api::{Answer, ApiError, Place, Request, parse};
 use ringleader_item::{IndexName, TableName};
@@ -7,7 +7,7 @@ pub(crate) fn request(operation: &str, body: &str) -> Result<Request, ApiError> 
     parse(&format!("DynamoDB_20120810.{operation}"), body.as_bytes())
 }
 
-/// The request that a body becomes, taken out of its variant.
+/// Parses a body, and extracts the request from its enum variant.
 macro_rules! read {
     ($operation:ident, $body:expr) => {
         match $crate::dialogue::request(stringify!($operation), $body) {

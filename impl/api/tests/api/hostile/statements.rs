@@ -1,5 +1,5 @@
-//! `PartiQL` statements of any tokens: each is refused or executed, never a panic, and what is executed
-//! is a valid request.
+//! Tests `PartiQL` statements made of arbitrary tokens. Each is either refused or executed without
+//! a panic, and every request that it executes is valid.
 
 use super::{carry_out, cases, stored, table};
 use proptest::prelude::*;
@@ -24,7 +24,7 @@ const ACCEPTED: &[&str] = &[
 
 const ODD: &[&str] = &["", "'", "\"", "\"\"", "''", "--", "/*", "é", ".", "1e400", "1.", ";", "`"];
 
-/// A table with one item, which checks what it is asked.
+/// A backend with one table and one item, which validates the requests that it receives.
 struct OneItem {
     /// Whether an eventual read of the schema finds an earlier table with another key.
     is_behind: bool,
@@ -143,7 +143,7 @@ fn the_limits_keep_a_statement_within_a_small_stack() {
         let [longest, ..] =
             answers(&format!("UPDATE abc SET n = {}a WHERE p = 'x'", "a+".repeat(299)));
         longest.unwrap();
-        // The same for the calls in expressions.
+        // Deeply nested calls in expressions must not overflow the stack either.
         for (member, start, call, end) in [
             ("UpdateExpression", "SET a = ", "list_append(", ",a)"),
             ("UpdateExpression", "SET a = ", "if_not_exists(a,", ")"),
@@ -162,7 +162,7 @@ fn the_limits_keep_a_statement_within_a_small_stack() {
 proptest! {
     #![proptest_config(cases())]
 
-    /// A valid statement with some stretches of tokens replaced by others.
+    /// Tries valid statements in which some runs of tokens are replaced with others.
     #[test]
     fn damaged_statements_get_an_answer(
         text in prop::sample::select(ACCEPTED),

@@ -33,7 +33,8 @@ impl Table {
         self.definition.check_written_index_keys(&self.options, item, &|_| true)
     }
 
-    /// Its record: without options, exactly that of [`encode`].
+    /// Encodes the table's catalog record. Without options, the result is identical to that of
+    /// [`encode`].
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut record = record(&self.description);
         if self.options != TableOptions::default() {
@@ -52,7 +53,8 @@ impl Table {
         Schema { description: self.description.clone(), options: self.options.clone() }
     }
 
-    /// What holds the entries of an index, or the items.
+    /// Returns the source that holds the entries of `index`. For a local index, or for `None`, that
+    /// is the table itself.
     pub(crate) fn source(&self, index: Option<&IndexName>) -> Source {
         Source::new(self.id, index.filter(|name| self.has_global_index(name)).cloned())
     }
@@ -87,7 +89,8 @@ impl Table {
         self.options.origin.as_ref().is_some_and(|origin| origin.is_loading)
     }
 
-    /// Refuses a client's access to the items of such a table, as AWS does for any table that is being created.
+    /// Refuses a client's access to the items of a table that is being loaded, as AWS does for any
+    /// table that is being created.
     pub(crate) fn check_loaded(&self) -> Result<(), Refusal> {
         if self.is_loading() {
             return Err(Refusal::TableNotFound(self.definition.name.clone()));
@@ -100,7 +103,7 @@ impl Table {
     }
 }
 
-/// The record of a table.
+/// Encodes a table's description as a catalog record.
 #[must_use]
 pub fn encode(table: &TableDescription) -> Vec<u8> {
     PackedItem::pack(&record(table)).into_bytes()
@@ -125,7 +128,7 @@ fn record(table: &TableDescription) -> Item {
     item
 }
 
-/// What most tables do not have.
+/// Adds the optional settings, which most tables do not have, to a catalog record.
 fn encode_extras(item: &mut Item, table: &TableDescription) {
     let definition = &table.definition;
     let mut insert = |name: &str, value| {
@@ -192,7 +195,7 @@ fn attribute_value(attribute: &KeyAttribute) -> AttributeValue {
     )]))
 }
 
-/// The table of a record; `None` if it is not a record that [`encode`] made.
+/// Decodes a catalog record. Returns `None` if [`encode`] did not produce it.
 #[must_use]
 pub fn decode(record: &[u8]) -> Option<TableDescription> {
     let item = PackedItem::from_bytes(record.to_vec()).ok()?.unpack();
@@ -236,7 +239,7 @@ pub fn decode(record: &[u8]) -> Option<TableDescription> {
 
 type Entry = BTreeMap<String, AttributeValue>;
 
-/// A list that may be absent.
+/// Decodes a list attribute. An absent attribute is an empty list.
 fn list<T>(value: Option<&AttributeValue>, read: fn(&Entry) -> Option<T>) -> Option<Vec<T>> {
     let Some(value) = value else { return Some(Vec::new()) };
     let AttributeValue::L(list) = value else { return None };

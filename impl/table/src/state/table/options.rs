@@ -1,4 +1,5 @@
-//! The attribute `options` of a table's record: a map in which whatever is unset is absent.
+//! The encoding of the `options` attribute in a table's catalog record. It is a map that omits
+//! every unset option.
 
 use super::{Entry, attribute, attribute_value, global_entry, global_index, integer, text};
 use crate::state::record;
@@ -126,7 +127,8 @@ fn entry(value: &AttributeValue) -> Option<&Entry> {
     if let AttributeValue::M(entry) = value { Some(entry) } else { None }
 }
 
-/// Sets `into` from an attribute that may be absent. `None` if it is there and cannot be read.
+/// Sets `into` from an attribute that may be absent. Returns `None` if the attribute is present but
+/// cannot be decoded.
 fn read<T>(
     into: &mut Option<T>,
     value: Option<&AttributeValue>,

@@ -32,7 +32,7 @@ fn tables_of(schemas: &[Schema]) -> BTreeMap<&TableName, Table> {
 /// Validates a write transaction as a whole, as one group would, and locates its parts.
 ///
 /// # Errors
-/// With what is wrong first.
+/// With the first problem that is found.
 pub fn locate(write: &TransactWrite, schemas: &[Schema]) -> Result<Vec<Location>, Refusal> {
     let tables = tables_of(schemas);
     let find =
@@ -47,7 +47,8 @@ pub fn locate(write: &TransactWrite, schemas: &[Schema]) -> Result<Vec<Location>
     write.parts.iter().map(locate).collect()
 }
 
-/// Cancels a transaction for a reason per part, with as many old items as one group would return.
+/// Builds the refusal that cancels a transaction, from one reason per part. It includes only as
+/// many old items as a single group would return.
 pub fn cancel(reasons: impl Iterator<Item = CancellationReason>) -> Refusal {
     let mut room = ANSWER_ITEM_BYTES_MAX;
     Refusal::TransactionCancelled(reasons.map(|reason| within(&mut room, reason)).collect())
@@ -56,7 +57,7 @@ pub fn cancel(reasons: impl Iterator<Item = CancellationReason>) -> Refusal {
 /// Checks the keys of a read transaction, as one group would.
 ///
 /// # Errors
-/// With what is wrong first.
+/// With the first problem that is found.
 pub fn check_reads(read: &TransactGet, schemas: &[Schema]) -> Result<(), Refusal> {
     let tables = tables_of(schemas);
     for (at, get) in read.gets.iter().enumerate() {

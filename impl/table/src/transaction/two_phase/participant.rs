@@ -15,8 +15,8 @@ use ringleader_core::transaction::{Decision, Lock, Parts, TransactionId};
 use ringleader_item::{CancellationReason, Cause, PackedItem, Refusal, Rejection, TransactWrite};
 use ringleader_storage::engine::{Change, Engine};
 
-/// With this many bytes of locks and commit records, a group prepares nothing more. Part of the semantics of
-/// version 3.
+/// Once its locks and commit records take this many bytes, a group refuses further prepares. This
+/// limit is part of the semantics of version 3.
 const OPEN_BYTES_MAX: usize = 32 << 20;
 
 impl<E: Engine> Tables<E> {
@@ -38,7 +38,8 @@ impl<E: Engine> Tables<E> {
             }
             Operation::Finish { transaction, decision, unix_ms, items } => {
                 for item in items {
-                    // The locks of a deleted table go with it. Only its home group knows that it is deleted.
+                    // The locks of a deleted table are deleted with it, so nothing is left to
+                    // finish. Only the home group can know that a table is deleted.
                     let is_home = self.partitionings.get(&item.id).is_none_or(|it| it.is_home);
                     match self.owner_of(item) {
                         Ok(Some(table)) => {
@@ -63,7 +64,8 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// The table of an item that this group owns. `None` if the name is another table's now.
+    /// Checks that this group owns an item, and returns its table. Returns `None` if the table's
+    /// name now belongs to a different table.
     pub(crate) fn owner_of(&self, item: &Location) -> Result<Option<&Table>, Stop<E::Error>> {
         let table = self.find(&item.table)?;
         if table.id == item.id {
@@ -129,7 +131,7 @@ impl<E: Engine> Tables<E> {
             let prepared = Prepared { lock, item: item.clone(), primary, token, new };
             batch.put(item.lock_key(), record::encode(&prepared));
         }
-        // The leader watches the locks from now on, by its own clock.
+        // Have the leader start watching the locks, which it times by its own clock.
         batch.falls_due(1);
         if items.iter().any(|item| self.journals.is_open(item.id)) {
             return Ok(Answer::PreparedAt(
@@ -208,7 +210,8 @@ impl<E: Engine> Tables<E> {
         );
         batch.delete(key);
         if decision == Decision::Commit && self.journals.is_open(table.id) {
-            // A later write follows the transaction, also if that has only checked the item.
+            // Advance the clock, so that any later write is timestamped after the transaction, even
+            // if the transaction only checked the item.
             self.journals.clock_mut(batch).finish(unix_ms);
         }
         if decision == Decision::Commit && prepared.lock.writes {
@@ -220,7 +223,7 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Gives the new group of a fork what it needs beside the records that move with the items.
+    /// Gives the new group of a fork the transaction state that does not move with the items.
     pub(crate) fn fork_transactions(&self, fork: &mut Fork, source: &Source) {
         if source.index.is_none() {
             fork.initial.put(vec![FLOOR], record::encode(&self.open.floor));

@@ -12,7 +12,8 @@ use ringleader_storage::engine::Engine;
 impl<E: Engine> Tables<E> {
     /// Reads the stored items, also locked ones, and watches them for writes.
     pub(crate) fn observe(&self, gets: &TransactGet) -> Result<Found, Stop<E::Error>> {
-        // A watch is an effect, so it must not follow an attempt that will be repeated.
+        // Complete the read before adding watches. A watch is a side effect, so an attempt that
+        // will be repeated must not add one.
         let (items, consumed) = self.gathering(|| self.moment(gets, Some(&[])))?;
         let applied = self.applied().0;
         self.open.writes.watch(&self.engine_keys(gets)?, applied);
@@ -41,7 +42,8 @@ impl<E: Engine> Tables<E> {
         gets.gets.iter().map(engine_key).collect()
     }
 
-    /// Ends the watch of every item but a locked one, which its reader may check again.
+    /// Returns the state of each item since `read_at`. Ends the watch on every item except locked
+    /// ones, which their reader may check again.
     pub(crate) fn states_of(
         &self,
         gets: &TransactGet,
@@ -60,7 +62,7 @@ impl<E: Engine> Tables<E> {
         Ok(self.engine_keys(gets)?.into_iter().map(state_of).collect())
     }
 
-    /// The transactions whose locks refuse a strong read.
+    /// Returns the transactions whose locks block a strong read.
     pub(crate) fn holders(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
         let mut holders = Vec::new();
         if let Read::Item(get) = read {

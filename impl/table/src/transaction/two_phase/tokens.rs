@@ -1,8 +1,9 @@
-//! Request tokens that follow a split.
+//! Copies of request tokens that move with their items in a split.
 //!
-//! A group's own tokens stay with it at a fork. So version 3 also stores each token under the token of the
-//! transaction's first item, where a repeated request looks whether it takes one log entry or two phases. The
-//! entry in the group's queue of tokens names that copy, and both expire together.
+//! A group's own request tokens stay with it in a fork. Version 3 therefore also stores a copy of
+//! each request token under the key hash of the transaction's first item. A repeated request looks
+//! there, whether it runs as one log entry or in two phases. The entry in the group's token queue
+//! refers to that copy, and both expire together.
 
 use crate::request::Answer;
 use crate::request::partition::token_of;
@@ -18,7 +19,7 @@ use ringleader_storage::engine::Engine;
 /// The bytes of a copy's key before the request token: kind, table id and the item's token.
 const PREFIX_LENGTH: usize = 1 + 16 + 16;
 
-/// A request's fingerprint, and when it came, in milliseconds since 1970.
+/// A request's fingerprint and its time, in milliseconds since 1970.
 type Remembered = (u128, u64);
 
 fn copy_key(first: &Location, token: &str) -> Vec<u8> {
@@ -65,7 +66,7 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    /// A version 3 transaction within this group.
+    /// Runs a version 3 transaction within this group.
     pub(crate) fn transact_v3(
         &self,
         batch: &mut WriteBatch,
@@ -90,7 +91,8 @@ impl<E: Engine> Tables<E> {
         Ok(answer)
     }
 
-    /// Enters the copies that a new group has inherited into its queue of tokens. Returns the next cursor.
+    /// Adds the token copies that a new group has inherited to its token queue, so that they
+    /// expire. Returns the next cursor.
     pub(crate) fn queue_tokens(
         &self,
         batch: &mut WriteBatch,

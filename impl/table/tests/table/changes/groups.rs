@@ -40,7 +40,7 @@ pub(crate) fn source(index: Option<&str>) -> Source {
     Source::new(TABLE, index.map(shop::index))
 }
 
-/// Runs a test on the table of the shop, with a stream if there is a `view`.
+/// Runs a test on the shop's table, which has a stream if `view` is set.
 pub(crate) fn with_shop(view: Option<StreamView>, test: impl FnOnce(&mut Groups)) {
     let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
     let store = Store::open_on(&disk, StoreOptions::default()).unwrap();
@@ -113,7 +113,7 @@ impl Groups {
         self.apply(self.owner(&source(None), Self::token(key)), command)
     }
 
-    /// Detaches a source, or splits its owner of `after`.
+    /// Detaches a source, or splits the partition that owns the token `after`.
     pub(crate) fn fork(&mut self, source: Source, after: Token) -> v3::Answer {
         let group = self.owner(&source, after);
         let birth =
@@ -160,7 +160,8 @@ impl Groups {
         work.map(|work| *work)
     }
 
-    /// Sends a delivery to every partition of its index. False if one did not take it.
+    /// Sends a delivery to every partition of its index. Returns false if a partition did not
+    /// accept it.
     pub(crate) fn deliver(&mut self, delivery: &Delivery) -> bool {
         let index = Source::new(TABLE, Some(delivery.index.name.clone()));
         let mut rest = Some(KeyRange::EVERYTHING);
@@ -175,7 +176,7 @@ impl Groups {
         true
     }
 
-    /// One round of what the leader of a group does for global indexes.
+    /// Runs one round of a group leader's work for global indexes.
     pub(crate) fn feed(&mut self, group: usize) {
         let Some(work) = self.work(group) else { return };
         if let Some(handover) = work.handover {

@@ -97,7 +97,7 @@ impl Groups {
         );
     }
 
-    /// Whether the item exists; `None` if it is locked.
+    /// Returns whether a part's item exists, or `None` if it is locked.
     fn has(&self, part: usize, is_strong: bool) -> Option<bool> {
         let read = v2::Read::Base(ringleader_table::Read::Item(get(part, is_strong)));
         match self.all[self.owner_of(part)].read_v2(&read).unwrap() {

@@ -9,14 +9,17 @@ use ringleader_table::{TableError, Tables, two_phase};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Debug, Write};
 
-/// Each attempt is a pass over the request, so their number must not follow the number of its keys.
+/// The maximum number of attempts for one call. Each attempt is a pass over the whole request, so
+/// their number must not grow with the number of keys.
 const ATTEMPTS_MAX: u64 = 32;
 
-/// The bytes that one attempt reads, and that a command leaves in memory as changes.
+/// Limits on the bytes that one attempt reads, and on the bytes of changes that a command leaves in
+/// memory.
 const READ_BYTES_MAX: u64 = 18 << 20;
 const WRITTEN_BYTES_MAX: usize = 48 << 20;
 
-/// A transaction may name 100 items of the largest size, whatever its own size.
+/// The factor by which the limits are raised for a transaction. It may refer to 100 items of the
+/// largest size, however small the request is.
 const TRANSACTION_FACTOR: usize = 5;
 
 pub(super) const NOW_MS: u64 = 1_000_000;
@@ -25,7 +28,7 @@ pub(super) struct Cold {
     pub(super) groups: Groups,
     /// The kinds of the commands and reads so far.
     pub(super) kinds: BTreeSet<String>,
-    /// The attempts of the last one.
+    /// The number of attempts that the last command or read took.
     pub(super) attempts: u64,
 }
 
@@ -160,7 +163,7 @@ impl Cold {
         self.read_in(HOME, read)
     }
 
-    /// Applies a command that only sets the scene, without a restart.
+    /// Applies a setup command, without a restart.
     pub(super) fn prepare(&mut self, operation: Operation) {
         let (store, tables) = (self.groups.store.clone(), self.groups.all.get_mut(&HOME).unwrap());
         let answer = store

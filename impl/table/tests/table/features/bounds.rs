@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// What a frame can carry.
+/// The maximum payload of a frame.
 const ANSWER_LENGTH_MAX: usize = 6 << 20;
 
 fn length(answer: &impl serde::Serialize) -> usize {
@@ -90,7 +90,7 @@ fn millions_of_small_values_end_a_page_or_refuse_a_transaction() {
     let answer = run_v2(&mut tables, checks(9, &costly));
     assert!(matches!(answer, v2::Answer::Rejected(Rejection::Invalid(_))), "{answer:?}");
 
-    // Each of these is within the bound, and the second one would exceed it.
+    // Each check alone is within the bound, but the two together exceed it.
     let steps =
         [contains.clone()].into_iter().chain((0..5).flat_map(|_| [contains.clone(), Step::And]));
     let answer = run_v2(&mut tables, checks(2, &Condition::new(steps.collect()).unwrap()));
@@ -148,7 +148,7 @@ fn an_update_is_refused_before_it_copies_a_large_attribute_many_times() {
         value: vec![ValueStep::Path(Path::attribute(if at < 499 { "text" } else { "none" }))],
     };
     let program = UpdateProgram::new((0..500).map(copy).collect()).unwrap();
-    // Had it gone on, it would have met the absent attribute.
+    // If the update had continued, it would have failed on the absent attribute instead.
     assert!(program.apply(Some(&large(1)), &key("ann", 1)) == Err(UpdateError::TooLarge));
 }
 
@@ -292,7 +292,7 @@ fn consuming_a_queue_does_not_pass_what_was_consumed_again() {
     is_linear(&tables, "outbox");
     upkeep(&mut tables, 9);
     is_linear(&tables, "expiry");
-    // An earlier time than any before is still found.
+    // An expiry time earlier than all previous ones is still found.
     put_all(&mut tables, &[order("ann", 1, [("until", number(1))])]);
     upkeep(&mut tables, 9);
     assert_eq!(query_all(&tables, query(None, "customer", "ann")), []);
@@ -304,7 +304,7 @@ fn consuming_a_queue_does_not_pass_what_was_consumed_again() {
     }
     is_linear(&tables, "tokens");
     run(&mut tables, &Command::DeleteTable(name("orders")));
-    // The first pass over each range meets what expired above.
+    // The first pass over each range steps over the tombstones of the items that expired above.
     upkeep(&mut tables, 9);
     let passed = tables.engine().passed.take();
     assert!(i64::try_from(passed).unwrap() <= 4 * COUNT, "deletion: {passed} tombstones");

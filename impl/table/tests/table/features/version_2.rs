@@ -1,4 +1,5 @@
-//! Where version 2 commands compute something else, version 1 commands keep their results.
+//! Tests that version 1 commands keep their results in the cases where version 2 commands behave
+//! differently.
 
 use super::{put_part, transaction, update};
 use crate::shop::*;

@@ -75,7 +75,7 @@ impl Groups {
         self.all.insert(group, tables);
     }
 
-    /// Stops and starts, with nothing in memory.
+    /// Restarts the store, so that nothing is cached in memory.
     pub(crate) fn restart(&mut self) {
         self.store.flush().unwrap();
         let all = std::mem::take(&mut self.all);
@@ -148,7 +148,8 @@ impl Groups {
         owners[0]
     }
 
-    /// Detaches the table, or splits the owner of a token after it. Returns the new group.
+    /// Detaches the table, or splits the owner of the token `after` just after that token. Returns
+    /// the new group.
     pub(crate) fn fork(&mut self, after: Token) -> GroupId {
         let (parent, child) = (self.owner(after), GroupId(127 + self.all.len() as u64));
         let (source, birth) = (source(), birth(child));

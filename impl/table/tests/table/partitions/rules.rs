@@ -79,7 +79,8 @@ fn older_commands_and_reads_respect_ownership() {
     assert!(matches!(whole_scan, v3::Found::Base(v2::Found::Moved(_))), "it has only one half");
 }
 
-/// A put that returns the old item, so that a second evaluation would show.
+/// Returns a put that asks for the old item, so that a second evaluation would give a different
+/// answer.
 fn put_in_session(version: i64, padding: usize, session: Session) -> v3::Command {
     let padding = "x".repeat(padding).as_str().into();
     let item = order("c0", 0, [("version", number(version)), ("padding", padding)]);

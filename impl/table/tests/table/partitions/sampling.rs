@@ -12,7 +12,8 @@ fn counting(is_sampled: bool) -> Operation {
     Operation::SetCounting { table: orders().id, is_sampled }
 }
 
-/// All items share a partition key, so a sample of partition keys would not do.
+/// Stores items that all share one partition key, so that sampling by partition key alone would
+/// fail the tests.
 fn store(groups: &mut Groups, numbers: Range<i64>) {
     for number in numbers {
         groups.run(HOME, put(&key("c", number)));

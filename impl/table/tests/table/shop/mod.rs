@@ -1,5 +1,6 @@
-//! A table with everything: orders of customers, by number; a local index by price, global ones by
-//! state (sparse, keys only) and by day (everything).
+//! A test table that uses every feature. It holds orders, keyed by customer and number. It has a
+//! local index by price, a sparse keys-only global index by state, and a global index by day that
+//! projects all attributes.
 
 use ringleader_item::{
     AttributeValue, BillingMode, Condition, Delete, GlobalIndex, IndexName, IndexProjection, Item,
@@ -51,7 +52,7 @@ pub(crate) fn shop() -> TableDescription {
     TableDescription { definition, id: TableId(7), created_unix_ms: 1, expiry_attribute: None }
 }
 
-/// A replica with that table.
+/// Returns a replica that holds the shop's table.
 pub(crate) fn replica() -> Tables<MemoryEngine> {
     let mut tables = Tables::open(MemoryEngine::new()).unwrap();
     run(&mut tables, &Command::CreateTable(shop()));
@@ -62,7 +63,7 @@ pub(crate) fn run<E: Engine>(tables: &mut Tables<E>, command: &Command) -> Answe
     tables.apply(tables.applied().next(), command).unwrap()
 }
 
-/// Does what a leader does of its own accord, until nothing is left.
+/// Runs the leader's background work until none is left. Returns the number of commands.
 pub(crate) fn upkeep<E: Engine>(tables: &mut Tables<E>, now_unix_s: u64) -> usize {
     for done in 0.. {
         let Found::Upkeep(next) = tables.read(&Read::Upkeep { now_unix_s }).unwrap() else {
