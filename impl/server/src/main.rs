@@ -2,18 +2,20 @@
 
 #![forbid(unsafe_code)]
 
-/// With the system's allocator, allocating takes an eighth of a put's processor time.
+/// The global allocator. With the system allocator, allocation would take an eighth of a put's CPU
+/// time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Turns off transparent huge pages for this process, unless the allocator's own variable decides.
+/// Turns off transparent huge pages for this process, unless `MIMALLOC_ALLOW_THP` is set.
 ///
-/// The kernel fills a huge page with zeros when it is first touched, which can hold the protocol thread for several
-/// milliseconds in a virtual machine. The store touches a dozen new ones after each flush.
+/// The kernel zeroes a huge page when it is first touched, which can stall the protocol thread for
+/// several milliseconds in a virtual machine. The store touches a dozen new huge pages after each
+/// flush.
 #[cfg(target_os = "linux")]
 fn avoid_huge_pages() {
     if std::env::var_os("MIMALLOC_ALLOW_THP").is_none() {
-        // A kernel that refuses this costs only latency.
+        // Ignore a failure, because its only cost is latency.
         let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
 }

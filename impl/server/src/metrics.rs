@@ -1,7 +1,7 @@
 //! The Prometheus metrics of a node: `GET /metrics`.
 //!
-//! Requests are counted by operation and by how they ended; where the replica stands is looked up when
-//! a client asks.
+//! Requests are counted by operation and outcome as they finish. The state of the replicas is read
+//! only when a client scrapes the metrics.
 
 mod by_table;
 mod slow_calls;
@@ -24,19 +24,21 @@ const REQUESTS: &str = "ringleader_requests_total";
 const HALTED: &str = "ringleader_is_halted";
 const SECONDS: &str = "ringleader_request_seconds";
 
-/// Upper ends of the buckets of latencies: from what a read in memory takes to the timeout of a request.
+/// The upper bounds of the latency buckets, in seconds. They range from a read served from memory
+/// to the timeout of a request.
 const BUCKETS: [f64; 16] = [
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
 ];
 
-/// How often what was recorded is summed up: no client may ever ask for it.
+/// How often the recorded samples are folded into the histograms. This cannot wait for a scrape,
+/// because there may never be one.
 pub(crate) const SUM_UP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Reads a number of the replica as it is now.
+/// A function that reads the value of a gauge from a replica's status.
 type Read = fn(&Status) -> u64;
 
-/// Names, what they mean, and where they are read.
+/// The gauges of a replica: the name, the help text and the function that reads the value.
 const READINGS: [(&str, &str, Read); 7] = [
     ("ringleader_term", "The replica's term.", |it| it.term.0),
     ("ringleader_is_leader", "1 if the replica leads.", |it| u64::from(it.role == Role::Leader)),
@@ -47,10 +49,10 @@ const READINGS: [(&str, &str, Read); 7] = [
     ("ringleader_members", "The number of voters in the group.", |it| u64::from(it.voters.size())),
 ];
 
-/// Everything that a node counts.
+/// All the metrics of a node.
 pub(crate) struct Metrics {
     pub(crate) requests: Requests,
-    /// For each group those of [`READINGS`], in that order.
+    /// For each home group, the gauges of [`READINGS`] in the same order.
     readings: Vec<Vec<Gauge>>,
     usage: RefCell<usage::Usage>,
 }
@@ -65,7 +67,7 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// Counts a request that ended.
+    /// Counts a finished request.
     pub(crate) fn count(&self, operation: &'static str, status: StatusCode, took: Duration) {
         let mut operations = self.operations.borrow_mut();
         let counted = operations.entry(operation).or_insert_with(|| self.operation(operation));
@@ -79,7 +81,7 @@ impl Requests {
         self.slow_calls.note(operation, took);
     }
 
-    /// Counts a request that ended for each of its tables.
+    /// Counts a finished request once for each of its tables.
     pub(crate) fn count_tables(
         &self,
         tables: &[ringleader_item::TableName],
@@ -107,19 +109,20 @@ impl Requests {
     }
 }
 
-/// What is counted of one operation.
+/// The metrics of one operation.
 #[derive(Clone)]
 struct Operation {
     done: Counter,
-    /// By us, for a reason that the client can know.
+    /// Requests that were refused with a client error (4xx).
     refused: Counter,
-    /// Unknown, or without a leader.
+    /// Requests that ended with a server error (5xx), such as an unknown outcome or a missing
+    /// leader.
     failed: Counter,
     seconds: Histogram,
 }
 
 impl Metrics {
-    /// For a node that takes part in so many groups.
+    /// Creates the metrics of a node with `groups` home groups.
     pub(crate) fn new(groups: usize) -> Self {
         let builder = PrometheusBuilder::new().set_buckets(&BUCKETS).expect("there are buckets");
         let recorder = builder.build_recorder();
@@ -130,7 +133,7 @@ impl Metrics {
             recorder.describe_gauge(name.into(), None, what.into());
         }
         let gauge = |name, group: usize| {
-            // One group needs no name.
+            // Omit the `group` label if there is only one group.
             let label = (groups > 1).then(|| Label::new("group", group.to_string()));
             recorder.register_gauge(&Key::from_parts(name, Vec::from_iter(label)), &ABOUT)
         };
@@ -145,22 +148,23 @@ impl Metrics {
         Self { requests, readings, usage: RefCell::default() }
     }
 
-    /// Counts a request that Dynamo mode has served towards the usage of its table.
+    /// Adds a request that Dynamo mode has served to the usage of its table.
     pub(crate) fn count_kv(&self, path: &str, is_read: bool) {
         self.usage.borrow_mut().count_kv(path, is_read);
     }
 
-    /// The reads and writes of each table, as text.
+    /// Returns the per-table metrics in the Prometheus text format.
     pub(crate) fn usage(&self, node: &Node<NodeState>) -> String {
         self.usage.borrow_mut().scrape(node) + &self.requests.tables.text()
     }
 
-    /// Everything, as text. Only home groups have gauges, so a halted partition shows in all of theirs.
+    /// Returns the request metrics and the replica gauges in the Prometheus text format. Only home
+    /// groups have gauges, so a halted partition sets `ringleader_is_halted` for all of them.
     pub(crate) fn text(&self, statuses: &[Status], has_halted_partition: bool) -> String {
         for (gauges, status) in self.readings.iter().zip(statuses) {
             for (gauge, (name, _, read)) in gauges.iter().zip(READINGS) {
                 let value = if name == HALTED && has_halted_partition { 1 } else { read(status) };
-                // Exact up to 2^53, which no log reaches.
+                // The conversion is exact up to 2^53, which no log reaches.
                 #[expect(
                     clippy::cast_precision_loss,
                     reason = "Prometheus knows no other numbers"
@@ -171,7 +175,8 @@ impl Metrics {
         self.handle().render()
     }
 
-    /// What sums up; see [`SUM_UP_INTERVAL`].
+    /// Returns the handle that renders the metrics and runs their periodic upkeep. See
+    /// [`SUM_UP_INTERVAL`].
     pub(crate) fn handle(&self) -> PrometheusHandle {
         self.requests.recorder.handle()
     }

@@ -37,9 +37,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Starts the replicas and their background tasks. Returns what answers clients, and what must be polled
-/// for as long as the node is to run. `joined` has the id and the peer address of a node that the
-/// configuration's `replicas` do not list.
+/// Starts the replicas and their background tasks. Returns the backend that answers clients, and a
+/// future that must be polled for as long as the node should run. `joined` holds the id and the
+/// peer address of a node that is not listed in `replicas`.
 pub(crate) fn start(
     config: &Config,
     tuning: Tuning,
@@ -75,7 +75,8 @@ pub(crate) fn start(
     spawn_until_stopped(&node, node.start_witness(runs, log_end));
     node.watch_disks(space.reserves);
     spawn(identity::store_changes(cluster, identity, config.data_dir.clone()));
-    // The driver has not run yet, so the peer services that start below miss no call.
+    // The driver has not run yet, so no call can arrive before the peer services below are
+    // registered.
     let (service, admission) = start_service(config, node, faults);
     spawn(identity::settle(service.registry.clone(), homes(config, &service.node)));
     let agreed = Agreed::read(&config.data_dir).map_err(Failure::Storage)?;
@@ -161,7 +162,7 @@ fn homes(config: &Config, node: &Node<NodeState>) -> Vec<Hosted<NodeState>> {
     (0..config.groups).map(|group| node.group(GroupId(group.into()), &[])).collect()
 }
 
-/// Opens the state machine of any group.
+/// Returns the function that opens the state machine of a group.
 fn opener(schedule: &WorkSchedule) -> Opener<NodeState> {
     let schedule = schedule.clone();
     Box::new(move |group, view| {
@@ -170,7 +171,7 @@ fn opener(schedule: &WorkSchedule) -> Opener<NodeState> {
     })
 }
 
-/// How the program ends after this error of its node.
+/// Converts an error of the node to the `Failure` with which the program exits.
 pub(crate) fn failure(config: &Config, error: &NodeError) -> Failure {
     if let (NodeError::Recording(_), Some(directory)) = (error, &config.flight_dir) {
         return Failure::Configuration(format!("flight_dir {}: {error}", directory.display()));

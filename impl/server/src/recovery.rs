@@ -1,13 +1,14 @@
-//! Brings back the groups that have lost their majority for good. The rules are in [`ringleader_core::recovery`].
+//! Disaster recovery: brings back the groups that have permanently lost their majority. The rules
+//! are in [`ringleader_core::recovery`].
 //!
 //! | module | runs on | job |
 //! |---|---|---|
 //! | `survey` | the node that the operator asks | asks every other node what it holds |
-//! | `plan` | the same | says what a recovery would do, and what it may lose |
-//! | `coordinator` | the same | takes the steps, and surveys again after each |
+//! | `plan` | the same | describes what a recovery would do, and what it may lose |
+//! | `coordinator` | the same | executes the steps, and surveys again after each |
 //! | `holdings` | the same | describes the surveyed groups to the core's planner |
-//! | `participant` | every node and router | keeps the fence, and answers the coordinator |
-//! | `fenced` | a lost node that returns | stops it |
+//! | `participant` | every node and router | fences the lost nodes, and answers the coordinator |
+//! | `fenced` | a lost node that returns | stops that node |
 
 mod coordinator;
 mod fenced;
@@ -31,13 +32,14 @@ use survey::Survey;
 
 type Node = ringleader_node::Node<ringleader_state::NodeState>;
 
-/// What a recovery would do now. This changes nothing.
+/// Returns the plan of what a recovery would do now, without changing anything.
 pub(crate) async fn plan(registry: &Registry, order: &Order) -> Result<Plan, String> {
     let survey = Survey::first(registry.node(), &order.lost).await?;
     let mut plan = Plan::of(&survey);
     if !plan.is_needed() && !survey.is_changing {
         let recorded = registry.partitions(ASK_TIMEOUT).await.unwrap_or_default();
-        // A surviving log replica holds no data, so its partition is lost too.
+        // A log replica holds no data, so a partition with only log replicas left counts as lost
+        // too.
         let is_lost =
             |group| survey.groups.get(group).is_none_or(|it| it.verdict() == Verdict::NoSurvivor);
         let unheld = recorded.iter().filter(|it| it.leader.is_none() && is_lost(&it.group));
@@ -46,12 +48,12 @@ pub(crate) async fn plan(registry: &Registry, order: &Order) -> Result<Plan, Str
     Ok(plan)
 }
 
-/// Has this node coordinate a recovery, unless it does already.
+/// Makes this node start coordinating a recovery, unless it is doing so already.
 pub(crate) async fn begin(node: &Node, order: Order) -> Result<(), String> {
     ask(node, node.id(), &Request::Begin(order)).await.map(drop)
 }
 
-/// How far the last recovery has come that this process has coordinated.
+/// Returns the progress of the last recovery that this process has coordinated.
 pub(crate) async fn progress(node: &Node) -> Progress {
     match ask(node, node.id(), &Request::Progress).await {
         Ok(Response::Progress(progress)) => progress,
@@ -59,7 +61,7 @@ pub(crate) async fn progress(node: &Node) -> Progress {
     }
 }
 
-/// Whether a recovery has given up this node.
+/// Returns whether a recovery has declared `node` lost and fenced it.
 pub(crate) fn is_fenced(registry: &Registry, node: NodeId) -> bool {
     let recovery = registry.value(coordinator::VALUE).and_then(|it| decode::<Recovery>(&it.1));
     recovery.is_some_and(|it| it.fenced.contains(&node))

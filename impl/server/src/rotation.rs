@@ -1,7 +1,8 @@
 //! Reloads certificates, authorities, secrets and access keys when their files change.
 //!
-//! Files are compared by content, so it does not matter whether they are rewritten, renamed or reached through a new
-//! symbolic link. A change counts once two successive reads agree, which skips files that are being written.
+//! Files are compared by content, so it does not matter whether they are rewritten, renamed or
+//! reached through a new symbolic link. A change takes effect only once two successive reads agree,
+//! so that a half-written file is not loaded.
 
 use crate::auth::signature::Verifier;
 use crate::config::Config;
@@ -20,10 +21,11 @@ use tokio_rustls::TlsAcceptor;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Unusable files are tried, and reported, this often. A certificate may become valid.
+/// How often files that failed to load are tried and reported again. Retrying unchanged files is
+/// useful because a certificate may have become valid.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What checks signatures on all threads, if the server has credentials.
+/// The signature verifier that all threads share. It holds `None` if the server has no credentials.
 #[derive(Clone)]
 pub(crate) struct SharedVerifier(Arc<RwLock<Option<Arc<Verifier>>>>);
 
@@ -44,7 +46,7 @@ pub(crate) struct Keys {
     pub(crate) verifier: SharedVerifier,
     api_expiry: Cell<Option<u64>>,
     peer_expiry: Cell<Option<u64>>,
-    /// The host that a new peer certificate must name, because the first one did.
+    /// The host for which a reloaded peer certificate must be valid, because the original one was.
     peer_host: Option<String>,
     failures: Cell<u64>,
 }
@@ -54,7 +56,8 @@ struct Watched<'a> {
     setting: &'static str,
     paths: Vec<PathBuf>,
     load: &'a dyn Fn() -> Result<(), Failure>,
-    /// What the files held at the last read, and at the last attempt to load them.
+    /// The contents of the files at the last read and, in `tried`, at the last attempt to load
+    /// them.
     seen: Vec<Option<Vec<u8>>>,
     tried: Vec<Option<Vec<u8>>>,
     failed: Option<Instant>,
@@ -76,7 +79,8 @@ impl Keys {
         })
     }
 
-    /// Runs for as long as the process, unless it has no such files. `load_regions` reads those for other regions.
+    /// Watches the key files and reloads them when they change. Returns only if there are no such
+    /// files. `load_regions` reloads the files that are used to reach other regions.
     pub(crate) async fn watch(
         self: Rc<Self>,
         cluster: Cluster,
@@ -126,7 +130,8 @@ impl Keys {
         if before != watched.seen || before == watched.tried && !is_due {
             return;
         }
-        // The files are loaded once in any case: they may have changed while the process started.
+        // `tried` starts empty, so the files are always loaded once here. They may have changed
+        // while the process was starting.
         watched.tried = before;
         watched.failed = None;
         match (watched.load)() {
@@ -163,7 +168,8 @@ impl Keys {
         Ok(())
     }
 
-    /// The metrics, in Prometheus's text format.
+    /// Returns the reload failures and the certificates' expiry times in the Prometheus text
+    /// format.
     pub(crate) fn metrics(&self) -> String {
         let (failures, expiry) =
             ("ringleader_reload_failures_total", "ringleader_certificate_expiry_seconds");

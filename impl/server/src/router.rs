@@ -1,22 +1,22 @@
 //! The request router: it finds the group that owns a key, sends it a command or a read, and retries.
 //!
-//! The router keeps nothing that it could not learn again. It sends a request to the table's home group
-//! until a redirect teaches it better, so it needs neither a local replica nor the control plane. Its decisions are
-//! those of [`ringleader_core::routing`].
+//! All of the router's state is a cache that it can rebuild. It sends a request to the table's home
+//! group until a redirect points it to a partition, so it needs neither a local replica nor the
+//! control plane. The routing rules are in [`ringleader_core::routing`].
 //!
 //! | module | holds |
 //! |---|---|
 //! | `home` | the home group of a table |
 //! | `map` | the cached owners of each partitioned table |
 //! | `directory` | filling that cache from the control plane |
-//! | `target` | which token a request is for |
-//! | `link` | the way to one group, and its client sessions |
-//! | `encoding`, `size` | commands and reads as bytes, and their lengths |
+//! | `target` | the token by which a request is routed |
+//! | `link` | the connection to one group, and its client sessions |
+//! | `encoding`, `size` | the encoding of commands and reads, and estimates of their size |
 //! | `retry` | waiting between attempts |
-//! | `write`, `read` | sending, and learning from the answer |
-//! | `monotonic` | eventual reads that do not go back in time |
+//! | `write`, `read` | sending requests, and updating the cache from the answers |
+//! | `monotonic` | eventually consistent reads that do not go back in time |
 //! | `tracking` | reads under a session token |
-//! | `schema` | a table's schema, when the cached one must not decide |
+//! | `schema` | fetching a table's schema when the cached one may be too stale |
 //! | `walk` | visiting every partition of a table |
 //! | `routed` | the interface for transactions and index feeds |
 
@@ -58,21 +58,22 @@ use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Routes the requests of one process. Clones are the same router. One may carry the tracker of a request.
+/// Routes the requests of one process. Clones share their state. A clone may also carry the session
+/// tracker of one request.
 #[derive(Clone)]
 pub(crate) struct Router(Rc<State>, Option<Rc<Tracker>>);
 
 struct State {
     node: Node<NodeState>,
-    /// How long global indexes lag on purpose.
+    /// The artificial lag of global indexes, from the setting `index_lag_ms`.
     index_lag: Duration,
     era: Cell<Era>,
     homes: Vec<Rc<Link>>,
     maps: RefCell<map::Maps>,
     directory: RefCell<Option<Box<dyn directory::Directory>>>,
-    /// The tables whose look-up is running or has just ended.
+    /// The tables for which a lookup in the control plane is running or has just ended.
     looking_up: RefCell<BTreeSet<TableId>>,
-    /// The last sequence number of any session.
+    /// The highest sequence number that any of this router's sessions has used.
     sequence: Cell<u64>,
     counters: Counters,
 }
@@ -91,7 +92,7 @@ fn increment(counter: &Cell<u64>) {
 
 impl Router {
     /// # Panics
-    /// Without a home group.
+    /// If `home_groups` is 0.
     pub(crate) fn new(node: Node<NodeState>, home_groups: u32, index_lag: Duration) -> Self {
         assert!(home_groups > 0, "a cluster has a home group");
         let home = |group| Rc::new(Link::new(&node, GroupId(group), &[]));
@@ -117,22 +118,23 @@ impl Router {
         Encoder::new(self.0.node.cluster(), self.0.era.get(), self.0.index_lag)
     }
 
-    /// Has the tables that this process creates from now on belong to an era, or to a later one.
+    /// Raises the era that is recorded in the tables that this process creates. The era never
+    /// decreases.
     pub(crate) fn enter_era(&self, era: Era) {
         self.0.era.update(|it| it.max(era));
     }
 
-    /// All home groups.
+    /// Returns all home groups.
     pub(crate) fn homes(&self) -> impl Iterator<Item = GroupId> {
         self.0.homes.iter().map(|link| link.group)
     }
 
-    /// The group that keeps a table's definition.
+    /// Returns the home group of a table, which stores the table's definition.
     pub(crate) fn home(&self, table: &TableName) -> GroupId {
         self.0.homes[place(table, self.0.homes.len())].group
     }
 
-    /// The nodes that were last said to hold a group's replicas.
+    /// Returns the nodes that were last reported to hold a group's replicas.
     pub(crate) fn hints(&self, group: GroupId) -> Vec<NodeId> {
         self.link(group).hints.borrow().clone()
     }
@@ -142,7 +144,7 @@ impl Router {
         increment(&self.0.counters.hits);
     }
 
-    /// The router's counters, in the text format of Prometheus.
+    /// Returns the router's counters and the clock's gauge in the Prometheus text format.
     pub(crate) fn metrics(&self) -> String {
         let Counters { hits, misses, resends, look_ups } = &self.0.counters;
         let all = [

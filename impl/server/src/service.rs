@@ -1,6 +1,7 @@
-//! One API request: from its typed form to commands and reads, and from their results to an answer.
+//! Executes one API request: turns its typed form into commands and reads, and their results into
+//! an answer.
 //!
-//! A request that reaches this layer has been admitted.
+//! A request that reaches this layer has already passed admission control.
 
 mod backlog;
 mod batch;
@@ -34,28 +35,29 @@ use ringleader_table::request::{self, Found, Operation, Read};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What executes requests: the router, and what a request may need beside it.
+/// The layer that executes requests. It holds the router and everything else that a request may
+/// need.
 pub(crate) struct Service {
     pub(crate) node: Node<NodeState>,
     pub(crate) router: Router,
-    /// What the control plane has said about nodes and home groups.
+    /// The cache of the control plane's records of nodes and home groups.
     pub(crate) registry: Registry,
     /// The home groups, by number. There is at least one.
     pub(crate) homes: Vec<Handle>,
     pub(crate) notices: notices::Notices,
     pub(crate) place: Place,
     pub(crate) random: Random,
-    /// Where this node says that requests should go: host and port.
+    /// The host and port that this node returns from `DescribeEndpoints`.
     pub(crate) endpoint: String,
     pub(crate) error_wording: ErrorWording,
     /// The injected faults, if any.
     pub(crate) faults: Option<Arc<Injected>>,
 }
 
-/// What the store holds for a key, if anything, not yet decoded.
+/// An item in its stored form, not yet decoded, or `None` if the key has no item.
 pub(crate) struct Stored(pub(crate) Option<Vec<u8>>);
 
-/// What several writes cost and which item collections they wrote to.
+/// The capacity that several writes have consumed, and the item collections that they wrote to.
 type AllWritten = (Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>);
 
 impl Service {
@@ -66,17 +68,18 @@ impl Service {
         }
     }
 
-    /// The status of this node's replica of each home group.
+    /// Returns the status of this node's replica of each home group.
     pub(crate) fn home_statuses(&self) -> Vec<Status> {
         self.homes.iter().map(Handle::status).collect()
     }
 
-    /// Executes a request whose answer is no description of a table.
+    /// Executes a request whose answer is not a table description.
     pub(crate) async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
         self.execute_through(&self.router, request).await
     }
 
-    /// The same, reading items through a router that may carry a tracker.
+    /// Executes a request like `execute`, but reads items through `router`, which may carry a
+    /// session tracker.
     pub(crate) async fn execute_through(
         &self,
         router: &Router,
@@ -96,7 +99,8 @@ impl Service {
             }
             Request::GetItem(get) => get_item(router, get).await?,
             Request::Query(query) => {
-                // A node of an earlier release may still hand out such a key.
+                // Refuse a start key at the end of the queried range only from level 7 on, because
+                // a node of an earlier release may still return such a key.
                 let is_past_end =
                     query.start.as_ref().is_some_and(|it| query.ends_at(it)) && self.has_level_7();
                 let (page, consumed) = Box::pin(self.query(router, query)).await?;
@@ -141,7 +145,8 @@ impl Service {
             }
             Request::DescribeLimits => Answer::DescribeLimits,
             Request::DescribeEndpoints => Answer::DescribeEndpoints(self.endpoint.clone()),
-            // These come as calls of their own, or the front end answers them.
+            // These operations never get here. They arrive as separate calls, or the front end
+            // answers them.
             Request::CreateTable(_)
             | Request::UpdateTable(_)
             | Request::DescribeTable(_)
@@ -149,7 +154,8 @@ impl Service {
         })
     }
 
-    /// The stored form of an item. `None` if this node's replica cannot answer alone.
+    /// Returns an item in its stored form, or `None` if this node's replica cannot answer on its
+    /// own.
     pub(crate) fn stored(&self, get: &Get) -> Option<Stored> {
         let look = |state: &NodeState| state.tables().stored_item(get);
         let target = Target::new(&get.table, Key::Attributes(&get.key));
@@ -175,7 +181,7 @@ async fn get_item(router: &Router, get: Get) -> Result<Answer, ApiError> {
     Ok(Answer::GetItem { item, consumed })
 }
 
-/// The answer to a write of one item.
+/// Converts a group's answer to a single-item write to the API's form.
 pub(crate) fn written(answer: request::Answer) -> Result<Written, ApiError> {
     let request::Answer::Written(written) = answer else {
         return Err(ApiError::outcome_unknown());
@@ -184,7 +190,7 @@ pub(crate) fn written(answer: request::Answer) -> Result<Written, ApiError> {
     Ok(Written { attributes, consumed, collection })
 }
 
-/// The answer to a batch or a transaction.
+/// Extracts the result from a group's answer to a batch or a transaction.
 fn all_written(answer: request::Answer) -> Result<AllWritten, ApiError> {
     let request::Answer::AllWritten { consumed, collections } = answer else {
         return Err(ApiError::outcome_unknown());

@@ -1,7 +1,8 @@
 //! The cluster's settings on a running node or router.
 //!
-//! They are one value in the control plane. A node also asks each peer that it connects to, so it learns them while
-//! the control plane is down. The highest generation wins.
+//! The settings are stored as one value in the control plane. A node also asks each peer that it
+//! connects to, so it can learn them while the control plane is down. The copy with the highest
+//! generation wins.
 
 mod changes;
 mod encryption;
@@ -29,33 +30,35 @@ use tokio::time::{Instant, sleep};
 
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// The interval while requests wait for the first answer of a peer.
+/// The polling interval while requests are waiting for the first answer from a peer.
 const FIRST_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long a node waits for a peer's answer, and after its start for the first peer.
+/// How long a node waits for a peer's answer. A node that has just started also waits this long for
+/// its first peer.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often the peers are asked again while the master keys differ. A quick restart of a peer may go unnoticed.
+/// How often the peers are asked again while the master keys differ. Asking again is necessary
+/// because a peer's quick restart with a new key may go unnoticed.
 const KEYS_INTERVAL: Duration = Duration::from_secs(2);
 
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// What a node says about its settings. An older release reports only the first field.
+/// A node's report of its settings. An older release reports only the first field.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Report {
     pub(crate) requires_signatures: bool,
     pub(crate) agreed: Agreed,
-    /// Also true if it serves no clients.
+    /// Whether the node has credentials. This is also true if it serves no clients.
     credentials: Option<bool>,
-    /// The ids of its master keys, the current one first.
+    /// The ids of the node's master keys, the current one first.
     master_keys: Vec<String>,
-    /// The generation in its data directory.
+    /// The generation of the settings in the node's data directory.
     stored_generation: u64,
     kv_timeout_ms: u64,
-    /// The values with which it started.
+    /// The values with which the node was started.
     running: Option<Values>,
-    /// Whether its release resizes all groups when `copies` changes.
+    /// Whether the node's release resizes all groups when `copies` changes.
     follows_copies: bool,
 }
 
@@ -67,11 +70,11 @@ impl Report {
 
 pub(crate) struct ClusterSettings {
     registry: Registry,
-    /// What this process runs with.
+    /// The configuration with which this process runs.
     config: Config,
     running: Values,
     master_keys: Vec<String>,
-    /// Those of the peers that are connected.
+    /// The master key ids of the connected peers.
     peer_keys: RefCell<master_key::Held>,
     agreed: RefCell<Agreed>,
     stored_generation: Cell<u64>,
@@ -118,13 +121,14 @@ impl ClusterSettings {
         }
     }
 
-    /// Whether the cluster requires signatures and this process cannot check them.
+    /// Returns whether the cluster requires signatures and this process cannot check them.
     pub(crate) fn lacks_credentials(&self) -> bool {
         self.config.is_open() && self.agreed.borrow().requires_signatures()
     }
 
-    /// Whether this process has reason to believe that it knows if signatures are required. Without a peer, it goes
-    /// by its store if that has been part of the cluster.
+    /// Returns whether this process can rely on its view of whether signatures are required. That
+    /// is so once a peer has answered. If none answers in time, the node trusts its store, provided
+    /// that the store has been part of the cluster.
     pub(crate) fn is_known(&self) -> bool {
         let has_history = || {
             self.registry.revision() > 0
@@ -133,7 +137,8 @@ impl ClusterSettings {
         self.has_heard.get() || self.started.elapsed() >= PEER_TIMEOUT && has_history()
     }
 
-    /// Waits for [`Self::is_known`], about as long as a request waits for a leader, and only soon after the start.
+    /// Waits for [`Self::is_known`], for about as long as a request waits for a leader. It waits
+    /// only during the first seconds after the start.
     pub(crate) async fn await_known(&self) {
         let deadline = (Instant::now() + 3 * PEER_TIMEOUT).min(self.started + 6 * PEER_TIMEOUT);
         while !self.is_known() && Instant::now() < deadline {
@@ -141,7 +146,7 @@ impl ClusterSettings {
         }
     }
 
-    /// The value in the cache of the control plane, and its version.
+    /// Returns the version and the value of the settings in the cache of the control plane.
     fn recorded(&self) -> (u64, Agreed) {
         let (version, bytes) = self.registry.value(KEY).unwrap_or_default();
         (version, serde_json::from_slice(&bytes).unwrap_or_default())
@@ -153,7 +158,7 @@ impl ClusterSettings {
         }
     }
 
-    /// The reports of the nodes that answer in time.
+    /// Asks these nodes for their reports, and returns those that arrive in time.
     async fn ask(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, Report> {
         let ask = |&to: &NodeId| {
             let node = self.registry.node().clone();
@@ -202,7 +207,7 @@ impl ClusterSettings {
         }
     }
 
-    /// Logs how this process differs from its cluster, and returns whether it does.
+    /// Logs how this process's settings differ from the cluster's, and returns whether they do.
     fn warn(&self) -> bool {
         let names = self.agreed.borrow().needing_restart(&self.running).join(", ");
         if !names.is_empty() {

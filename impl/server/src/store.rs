@@ -15,13 +15,14 @@
 //! DATA_DIR/repair/        a store that is being copied from peers; damaged-N/ one that it replaced
 //! ```
 //!
-//! A log that is gone may have held a vote or an acknowledged entry, and an empty one looks like
-//! that of a new node. So a store is made only when asked to (`--bootstrap`), and a node without
-//! one does not start.
+//! A lost log may have held a vote or an acknowledged entry, and an empty log looks like that of a
+//! new node. A store is therefore created only on request (`--bootstrap`), and a node without a
+//! store does not start.
 //!
-//! `node.toml` is the mark of a store that is finished: the log is made before it, the tables after
-//! it. Without it, a log in which nothing was ever written, and no tables, are what an interrupted
-//! first start leaves. It promised nothing, and `--bootstrap` goes on with it.
+//! `node.toml` marks a store as complete. The log is created before it, and the tables after it. A
+//! directory with an empty log, no tables and no `node.toml` is therefore left over from an
+//! interrupted first start. Such a node has promised nothing to its peers, and `--bootstrap`
+//! resumes creating the store.
 
 pub(crate) mod aside;
 mod conversion;
@@ -56,25 +57,26 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What to do if only other replicas hold what this one has promised.
+/// The advice in error messages when only the other replicas still hold what this node has
+/// acknowledged.
 pub(crate) const REPAIR_ADVICE: &str = "`ringleader repair` makes the store anew from its peers";
 
-/// The view of the store, and the stream of the log, that Dynamo mode uses.
+/// The ids of the store view and of the log stream that Dynamo mode uses.
 pub(crate) const KV_VIEW: u64 = 100;
 pub(crate) const KV_STREAM: u64 = 100;
 
-/// The note of a node that has forgotten data.
+/// The marker file of a node that has lost data.
 pub(crate) const FORGOTTEN: &str = "forgotten.toml";
 
 const IDENTITY: &str = "node.toml";
 const LOG: &str = "log";
 
-/// The file of a group's tree in formats 1 and 2.
+/// Returns the name of the file that held a group's tree in formats 1 and 2.
 fn tree_name(group: u32) -> String {
     if group == 0 { "tree.redb".to_owned() } else { format!("tree-{group}.redb") }
 }
 
-/// Whether a store is made or must exist.
+/// Whether the store is to be created or must already exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     /// The node starts for the first time.
@@ -87,15 +89,15 @@ pub(crate) enum Start {
 pub(crate) struct Store {
     pub(crate) wal: Wal,
     pub(crate) recovered: Recovered,
-    /// The store of all replicas.
+    /// The store that all replicas share.
     pub(crate) shared: shared::Store,
-    /// What `node.toml` says about the cluster.
+    /// The cluster's identity, as recorded in `node.toml`.
     pub(crate) identity: Identity,
     pub(crate) space: Space,
 }
 
 impl Store {
-    /// Opens, or makes, the store of a node.
+    /// Opens the store of a node. With `Start::First`, creates it first.
     pub(crate) fn open(
         config: &Config,
         start: Start,
@@ -140,7 +142,8 @@ fn wal_options(owner: u8) -> wal::Options {
     wal::Options { segment_length: limit(Limit::Segment, length) as u64, ..usual }
 }
 
-/// Checks the small files that a start reads beside the log and the tables. It writes nothing, so the node may be running.
+/// Checks the small files that a start reads in addition to the log and the tables. This writes
+/// nothing, so the node may be running.
 pub(crate) fn check_records(config: &Config) -> Result<(), Failure> {
     let directory = Directory(&config.data_dir);
     if !exists(directory.0) {
@@ -152,34 +155,37 @@ pub(crate) fn check_records(config: &Config) -> Result<(), Failure> {
     runs::read(directory.0).map(drop)
 }
 
-/// Whether a directory holds the store of a node, finished, or a part of one.
+/// Returns whether a directory has a `node.toml`, which means that it holds a node's store or what
+/// remains of one.
 pub(crate) fn exists(data_dir: &Path) -> bool {
     files().exists(&Directory(data_dir).identity())
 }
 
-/// Whether a directory holds a store, its tables alone, or an unfinished repair. A new node must not begin there.
+/// Returns whether a directory holds a store, only its tables, or an unfinished repair. A new node
+/// must not start in such a directory.
 pub(crate) fn has_remains(data_dir: &Path) -> bool {
     let directory = Directory(data_dir);
     exists(data_dir) || directory.has_tables() || files().exists(&directory.renewal())
 }
 
-/// What `node.toml` says about the cluster, if it can be read.
+/// Returns the cluster's identity from `node.toml`, if that file can be read.
 pub(crate) fn identity(data_dir: &Path) -> Option<Identity> {
     Directory(data_dir).read_marker().ok()?.identity().ok()
 }
 
-/// The id in `node.toml`, if that can be read.
+/// Returns the replica id from `node.toml`, if that file can be read.
 pub(crate) fn configured_id(data_dir: &Path) -> Option<u64> {
     Directory(data_dir).read_marker().ok().map(|it| it.id.into())
 }
 
-/// Durably replaces what `node.toml` says about the cluster.
+/// Durably replaces the cluster's identity in `node.toml`.
 pub(crate) fn record(data_dir: &Path, identity: Identity) -> Result<(), Failure> {
     let directory = Directory(data_dir);
     directory.write_identity(&directory.read_marker()?.with_identity(identity))
 }
 
-/// Writes a whole file of the data directory, which may be new itself.
+/// Atomically and durably writes a file in the data directory. The parent directory is synced too,
+/// because the data directory itself may be new.
 pub(crate) fn write_durably(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
     replace_durably(data_dir, name, text.as_bytes())
 }
@@ -192,7 +198,7 @@ fn replace_durably(data_dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> 
     files().sync_directory(std::path::absolute(data_dir)?.parent().unwrap_or(data_dir))
 }
 
-/// The disk, with faults in front of it if there are to be any.
+/// Wraps the disk so that it has the injected faults, if there are any.
 fn with_faults(disk: Arc<dyn Disk>, faults: Option<&Injected>) -> io::Result<Arc<dyn Disk>> {
     Ok(match faults {
         None => disk,
@@ -215,7 +221,8 @@ impl Directory<'_> {
         self.0.join("repair")
     }
 
-    /// Whether the node has met its cluster, and has its id from its configuration or from `init`.
+    /// Returns whether the node knows its cluster's id, and got its own id from its configuration
+    /// or from `init` rather than by joining.
     fn is_of_founder(&self) -> bool {
         identity(self.0).is_some_and(|it| it.cluster.is_some()) && !self.has(JOINED)
     }
@@ -235,8 +242,8 @@ impl Directory<'_> {
         toml::from_str(&text).map_err(|it| self.damaged(it.message()))
     }
 
-    /// Records the current format in `node.toml`. Call this before removing a tree, because an earlier release would
-    /// take a missing tree for an empty one.
+    /// Records the current format in `node.toml`. Call this before removing a tree, because an
+    /// earlier release would mistake a missing tree for an empty one.
     fn mark_format(&self) -> Result<(), Failure> {
         let marker = self.read_marker()?;
         if marker.format.is_none() {
@@ -277,7 +284,8 @@ impl Directory<'_> {
         }
     }
 
-    /// The data directory itself. The process that has it open locks it.
+    /// Opens the data directory itself as a disk. The directory is locked for as long as that disk
+    /// is open.
     fn tree_disk(&self, faults: Option<&Injected>) -> Result<Arc<dyn Disk>, Failure> {
         files()
             .open_disk(self.0)
@@ -285,7 +293,7 @@ impl Directory<'_> {
             .map_err(|it| self.failed("open:", it))
     }
 
-    /// Makes a store, or goes on with one whose making was interrupted.
+    /// Creates a store, or finishes one whose creation was interrupted.
     fn make(
         &self,
         config: &Config,
@@ -300,7 +308,8 @@ impl Directory<'_> {
             )));
         }
         self.refuse_wiped(identity.id, key.as_ref())?;
-        // The log of an interrupted start without a key is converted like any other.
+        // Create a data key only for a new log. An unencrypted log from an interrupted start is
+        // converted later, like any other.
         let needs_key = key.is_none() && !files().exists(&self.log());
         self.create().map_err(|it| self.failed("create", it))?;
         let disk = self.disk_to_write(config)?;
@@ -317,7 +326,8 @@ impl Directory<'_> {
         self.write_identity(identity)
     }
 
-    /// Without `node.toml`: refuses what is more than the beginning of a store.
+    /// Checks a directory that has no `node.toml`. Fails if it holds more than an interrupted first
+    /// start would leave.
     fn refuse_wiped(&self, owner: u8, key: Option<&Key>) -> Result<(), Failure> {
         let wiped = |left| {
             let lost = format!("but there is {left}: the node was wiped in part; {REPAIR_ADVICE}");
@@ -339,7 +349,8 @@ impl Directory<'_> {
         }
     }
 
-    /// Makes the directories, durably: one that a power failure takes back looks like a wiped one.
+    /// Creates the directories durably. A directory that is lost in a power failure would look like
+    /// a wiped one.
     fn create(&self) -> io::Result<()> {
         let log = self.log();
         let missing: Vec<&Path> = log.ancestors().take_while(|it| !files().exists(it)).collect();
@@ -351,7 +362,7 @@ impl Directory<'_> {
         Ok(())
     }
 
-    /// In one step, so that the mark is there or not.
+    /// Writes `node.toml` atomically, so that the file is either complete or absent.
     fn write_identity(&self, identity: &Marker) -> Result<(), Failure> {
         let text = toml::to_string(identity).map_err(|it| self.failed("node.toml:", it))?;
         let unfinished = self.0.join("node.unfinished");
@@ -404,7 +415,7 @@ impl Directory<'_> {
         self.failed("node.toml:", format!("{found}; {REPAIR_ADVICE}"))
     }
 
-    /// Why a node does not start where there is no store, or the beginning of one.
+    /// Returns the error for a start in a directory that has no store, or only an unfinished one.
     fn unmade(&self) -> Failure {
         if files().exists(&self.log()) {
             return self.failed(
@@ -498,7 +509,7 @@ mod tests {
         let interrupted: [Interrupt; 5] = [
             |at| remove(&at.log()),
             |at| {
-                // In the middle of making the log.
+                // Simulate an interruption while the log is being created.
                 remove(&at.log().join("identity"));
                 fs::write(at.log().join("creating"), "").unwrap();
                 fs::write(at.log().join("000000000000.new"), "half").unwrap();

@@ -1,7 +1,8 @@
-//! What a running node takes from the operating system, apart from tokio's timers.
+//! The interface between a running node and the operating system. It covers everything except
+//! Tokio's timers.
 //!
-//! The layers above get clocks, random numbers, sockets, files and other threads only from here. All of these rest on
-//! [`ringleader_node::system`], which the simulator replaces.
+//! The layers above get clocks, random numbers, sockets, files and other threads only from this
+//! module. All of these are built on [`ringleader_node::system`], which the simulator replaces.
 
 mod copy;
 mod master_keys;
@@ -19,12 +20,13 @@ pub(crate) use ringleader_node::system::{
 
 use ringleader_node::system::{since_boot, unix_time};
 
-/// The machine's time of day, in microseconds since 1970. An earlier time counts as 1970.
+/// Returns the machine's wall-clock time in microseconds since 1970, or 0 for an earlier time.
 pub(crate) fn unix_us() -> u64 {
     unix_time().as_micros().try_into().unwrap_or(u64::MAX)
 }
 
-/// A clock that is never set, and that goes on while the machine is suspended.
+/// Returns the milliseconds since boot. This clock is never set, and keeps running while the
+/// machine is suspended.
 pub(crate) fn since_boot_ms() -> i64 {
     since_boot().as_millis().try_into().unwrap_or(i64::MAX)
 }

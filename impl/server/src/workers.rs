@@ -1,5 +1,5 @@
-//! Threads for work that would hold the protocol thread for too long: hashing, inflating, parsing,
-//! encoding and compressing long bodies.
+//! Worker threads for jobs that would block the protocol thread for too long: hashing,
+//! decompressing, parsing, encoding and compressing long bodies.
 
 use crate::limits::{INLINE_BYTES_MAX, OWN_WORK_BYTES_MAX, WORKERS_MAX};
 use crate::system::{Limit, Work, blocking, limit, with_variable};
@@ -10,10 +10,10 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-/// The workers of one thread.
+/// The pool of workers that belongs to one thread.
 #[derive(Clone)]
 pub(crate) struct Workers {
-    /// Bounds their number, and with it the memory that their work takes.
+    /// Limits the number of concurrent workers, and therefore the memory that their jobs take.
     turns: Arc<Semaphore>,
     runtime: Handle,
 }
@@ -41,7 +41,8 @@ impl Workers {
         }
     }
 
-    /// Leaves this thread's longest work to them, so that its memory does not grow with the number of threads.
+    /// Makes the calling thread send its largest jobs to these workers. The memory for such jobs
+    /// then does not grow with the number of threads.
     pub(crate) fn adopt(self) {
         with_variable(&POOLS, |it| it.adopted.replace(Some(self)));
     }
@@ -52,12 +53,13 @@ impl Workers {
     }
 }
 
-/// Whether work on so many bytes stays on its thread.
+/// Returns whether a job on `bytes` bytes runs on the calling thread.
 pub(crate) fn is_inline(bytes: usize) -> bool {
     bytes <= limit(Limit::Inline, INLINE_BYTES_MAX)
 }
 
-/// Does work on about `bytes` bytes: at once if they are few, and otherwise on another thread.
+/// Runs a job that processes about `bytes` bytes. A small job runs inline, and a large one on a
+/// worker thread.
 pub(crate) async fn run<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
@@ -65,7 +67,7 @@ pub(crate) async fn run<T: Send + 'static>(
     if is_inline(bytes) {
         return work();
     }
-    // On the heap, so that the future of a short request stays small.
+    // Box this path, so that the future of a short request stays small.
     Box::pin(async move {
         let Workers { turns, runtime } = Workers::for_work(bytes);
         let permit = turns.acquire_owned().await.expect("the semaphore is never closed");

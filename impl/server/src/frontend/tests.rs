@@ -1,4 +1,4 @@
-//! One node of a group of one, over HTTP on whatever port is free.
+//! Tests of the front end. They run a single-node cluster and talk to it over HTTP on a free port.
 
 mod compatibility;
 mod groups;
@@ -31,7 +31,7 @@ fn with_node<F: Future<Output = ()>>(test: impl FnOnce(SocketAddr) -> F) {
     with_node_of(None, test);
 }
 
-/// Runs a test against a node that may want to know who asks.
+/// Runs a test against a node that requires signatures if `verifier` is given.
 fn with_node_of<F: Future<Output = ()>>(
     verifier: Option<Verifier>,
     test: impl FnOnce(SocketAddr) -> F,
@@ -48,7 +48,8 @@ async fn start(directory: &std::path::Path, verifier: Option<Verifier>) -> Socke
     start_until(directory, verifier, std::future::pending()).await.0
 }
 
-/// Also returns what ends when no client is served any more.
+/// Starts a node that serves until `stop`. Returns its address and the task that ends when the node
+/// has stopped serving.
 async fn start_until(
     directory: &std::path::Path,
     verifier: Option<Verifier>,
@@ -66,7 +67,7 @@ async fn start_with(
     start_groups(directory, 1, (tls, verifier), stop).await
 }
 
-/// A node that takes part in so many groups.
+/// Starts a node with `groups` home groups.
 async fn start_groups(
     directory: &std::path::Path,
     groups: u32,
@@ -77,7 +78,7 @@ async fn start_groups(
     (address, served)
 }
 
-/// Also returns the node's router.
+/// Starts a node, and returns its address, its serving task and its router.
 async fn start_node(
     directory: &std::path::Path,
     groups: u32,
@@ -110,14 +111,15 @@ async fn start_node(
     (address, spawn(run(api.into(), settings, backend, stop)), router)
 }
 
-/// Of a node with one user.
+/// Returns a verifier that knows one access key.
 fn verifier() -> Verifier {
     let file = "[a]\naws_access_key_id=A\naws_secret_access_key=s\n";
     let credentials = credentials::Credentials::parse(file).unwrap();
     Verifier::new(credentials, "local".to_owned())
 }
 
-/// Sends bytes on a new connection, and returns all that comes back until it is closed.
+/// Sends bytes on a new connection, and returns everything that is received until the connection
+/// closes.
 async fn exchange(address: SocketAddr, request: &[u8]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request).await.unwrap();
@@ -243,7 +245,7 @@ fn health_and_status_are_reported() {
                            connection: close\r\n\r\n";
         let refused = exchange(address, from_a_page.as_bytes()).await;
         assert!(refused.starts_with("HTTP/1.1 403 ") && !refused.contains("RLFLIGHT"), "{refused}");
-        // The cluster gets its id beside the first requests.
+        // Wait for the cluster's id, which is assigned while the first requests are served.
         let status = loop {
             let status = get(address, "/ringleader/status").await;
             let (_, status) = status.split_once("\r\n\r\n").unwrap();
@@ -252,7 +254,8 @@ fn health_and_status_are_reported() {
                 break status;
             }
         };
-        // On a slow disk it campaigns again before its own vote is durable.
+        // The term may be above 1: on a slow disk, the node campaigns again before its own vote is
+        // durable.
         let (term, last) = (&status["term"], &status["last"]);
         assert!(term.as_u64() >= Some(1) && last.as_u64() >= Some(2), "{status}");
         let expected = serde_json::json!({
@@ -316,7 +319,7 @@ fn strangers_on_the_api_port_are_turned_away() {
     });
 }
 
-/// Bytes on a new connection, and the answer as bytes.
+/// Sends bytes on a new connection, and returns the response's head as text and its body as bytes.
 async fn exchange_bytes(address: SocketAddr, request: &[u8]) -> (String, Vec<u8>) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request).await.unwrap();

@@ -1,8 +1,10 @@
-//! The front-end threads, and which of them serves a connection.
+//! Starts the front-end threads, and chooses the thread that serves each connection.
 //!
-//! The protocol thread keeps a task for each connection, which passes on a request to stop. Aborting that task closes
-//! the connection. The native protocol stays on the protocol thread, apart from its TLS: its requests arrive in
-//! batches, and cost less than their hand-off would.
+//! The protocol thread keeps one task for each connection, which forwards a request to stop.
+//! Aborting that task closes the connection.
+//!
+//! The native protocol stays on the protocol thread, apart from its TLS. Its requests arrive in
+//! batches, and handling them costs less than handing them to another thread.
 
 use super::calls::Writes;
 use super::front::{Back, Front, Job, Way};
@@ -27,12 +29,13 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-/// Dropping it ends the threads, once their requests have ended.
+/// The front-end threads. Dropping this value ends them once their requests have finished.
 pub(super) struct Threads {
     server: Rc<Server>,
-    /// Serves if there is no other thread.
+    /// The front end on the protocol thread. It is used if there are no front-end threads.
     own: Rc<Front>,
-    /// Each connection and each request in progress holds a clone, which measures the thread's load.
+    /// The relay to each front-end thread. Each connection and each request in progress holds a
+    /// clone, so the reference count measures the thread's load.
     others: Vec<Rc<Back>>,
     _relays: JoinSet<()>,
 }
@@ -74,7 +77,7 @@ impl Threads {
         Self { server: Rc::clone(server), own, others, _relays: relays }
     }
 
-    /// Finds out the protocol, and has requests answered until the connection ends.
+    /// Detects the connection's protocol, and serves its requests until it ends.
     pub(super) async fn serve(&self, mut stream: Stream, client: Arc<Client>, stopping: Stopping) {
         let (server, tls) = (&self.server, self.server.keys.tls.borrow().clone());
         let is_native = tls.is_none()
@@ -111,14 +114,14 @@ async fn run_front(
     exchange(&outbox, inbox, |job| job(&front)).await;
 }
 
-/// Has a front-end thread serve a connection, and waits for its end.
+/// Hands a connection to a front-end thread, and waits until the connection ends.
 async fn serve_through(
     back: &Back,
     (stream, tls): (Stream, Option<TlsAcceptor>),
     client: Arc<Client>,
     stopping: Stopping,
 ) {
-    // Each of these signals by being dropped.
+    // These two channels carry no value. Each signals by having one end dropped.
     let (stop, stopped) = oneshot::channel::<Infallible>();
     let (mut open, closed) = oneshot::channel::<Infallible>();
     let (pass_native, mut native) = oneshot::channel::<DuplexStream>();
@@ -136,7 +139,7 @@ async fn serve_through(
             pass_native.send(other_end).ok()?;
             forward(encrypted, plain).await.ok()
         };
-        // In a task of its own, so that a request does not poll `open`.
+        // Serve in a separate task, so that `open` is not polled on every request.
         let mut serving = spawn(serving.map(drop));
         spawn(async move {
             tokio::select! {
@@ -156,17 +159,18 @@ async fn serve_through(
     };
     if let Ok(stream) = native {
         serve_native(&back.server, Box::new(stream), &client, &stopping).await;
-        // The last answers may still be on their way through the other thread.
+        // Wait for the front-end thread, which may still be sending the last responses.
         let _ = timeout(DRAIN_MAX, closed).await;
     }
 }
 
-/// Copies in both directions, until the server has closed its end and the client was sent everything.
+/// Copies bytes in both directions, until the server has closed its end and everything has been
+/// sent to the client.
 async fn forward(client: impl AsyncRead + AsyncWrite, server: DuplexStream) -> io::Result<()> {
     let ((mut requests, mut client), (mut answers, mut server)) =
         (io::split(client), io::split(server));
     let inward = async {
-        // The server sees a failure as the end of the requests.
+        // Ignore an error. The server sees it as the end of the request stream.
         let _ = io::copy(&mut requests, &mut server).await;
         server.shutdown().await?;
         std::future::pending().await

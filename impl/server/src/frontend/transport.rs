@@ -16,12 +16,14 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// A client's connection, plain or encrypted. As a trait object, it lets each protocol be compiled once.
+/// A client's connection, plain or encrypted. Using a trait object means that each protocol is
+/// compiled only once.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
-/// Answers HTTP requests until the connection ends. Returns it instead if its handshake chooses the native protocol.
+/// Serves HTTP requests until the connection ends. If the TLS handshake selects the native
+/// protocol, returns the stream instead.
 pub(super) async fn serve_http(
     front: &Rc<Front>,
     (stream, tls): (system::Stream, Option<TlsAcceptor>),
@@ -45,7 +47,8 @@ pub(super) async fn serve_http(
     None
 }
 
-/// Makes the TLS handshake. A client that sends plain HTTP instead is told so, because a TLS alert would mean nothing to it.
+/// Performs the TLS handshake. A client that sends plain HTTP gets an HTTP error response, because
+/// it would not understand a TLS alert.
 async fn accept(
     tls: &TlsAcceptor,
     mut stream: system::Stream,
@@ -59,7 +62,8 @@ async fn accept(
          content-type: application/x-amz-json-1.0\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     );
-    // A client takes an answer only once it has sent its request, and unread bytes would reset the connection.
+    // Read the request before and after answering. A client reads the response only once it has
+    // sent its request, and closing with unread bytes would reset the connection.
     let mut request = vec![0; 4_096];
     if stream.read(&mut request).await? > 0 {
         stream.write_all(answer.as_bytes()).await?;

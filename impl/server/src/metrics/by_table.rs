@@ -1,6 +1,7 @@
 //! The latency and the errors of requests on items, by table.
 //!
-//! Clients choose the names, so the series cannot be those of the recorder, which never forgets one.
+//! These series are kept outside the Prometheus recorder. The recorder never drops a series, and
+//! clients can create any number of table names.
 
 use hyper::StatusCode;
 use ringleader_item::TableName;
@@ -12,23 +13,25 @@ use std::time::Duration;
 const REQUESTS: &str = "ringleader_table_requests_total";
 const SECONDS: &str = "ringleader_table_request_seconds";
 
-/// The upper ends of the buckets. They are fewer than those by operation, because there may be many tables.
+/// The upper bounds of the latency buckets. There are fewer than for operations, because there may
+/// be many tables.
 const BUCKETS_MS: [u64; 9] = [1, 2, 5, 10, 25, 100, 250, 1_000, 5_000];
 
-/// Beyond this many tables, the one with the oldest request is forgotten.
+/// The maximum number of tables that are tracked. Beyond it, the least recently used table is
+/// dropped.
 const TABLES_MAX: usize = 1_024;
 
 #[derive(Clone, Default)]
 struct Counts {
-    /// By how they ended: done, refused and failed.
+    /// The numbers of requests by outcome: done, refused and failed.
     requests: [u64; 3],
     buckets: [u64; BUCKETS_MS.len()],
     sum: Duration,
-    /// The number of its latest request among those of all tables.
+    /// The sequence number of this table's latest request. The sequence is shared by all tables.
     latest: u64,
 }
 
-/// All threads count in one of these.
+/// The counts of each table, and the last sequence number. All threads share one instance.
 #[derive(Default)]
 pub(super) struct ByTable(Mutex<(u64, BTreeMap<TableName, Counts>)>);
 
@@ -37,7 +40,7 @@ impl ByTable {
         let (number, tables) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let counts = match tables.get_mut(table) {
             Some(counts) => counts,
-            // The table may not exist.
+            // Do not start a series for a refused request, because the table may not exist.
             None if status.is_client_error() => return,
             None => {
                 let oldest = tables
@@ -60,7 +63,7 @@ impl ByTable {
         }
     }
 
-    /// The metrics in Prometheus's text format. Names of tables need no escaping.
+    /// Returns the metrics in the Prometheus text format. Table names need no escaping.
     pub(super) fn text(&self) -> String {
         let tables = self.0.lock().unwrap_or_else(PoisonError::into_inner).1.clone();
         let mut requests = format!(

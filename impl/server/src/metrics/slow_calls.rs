@@ -1,7 +1,7 @@
-//! The log line about slow calls of the API.
+//! Logs slow API calls.
 //!
-//! The line about slow requests to groups misses a call that waits before or between those requests, as all calls do
-//! while others keep the protocol thread busy.
+//! The node separately logs slow requests to groups. That log misses a call that waits before or
+//! between such requests, as all calls do while the protocol thread is busy.
 
 use ringleader_node::limits::{SLOW_REQUEST, SLOW_REQUEST_LOG_INTERVAL};
 use std::sync::{Mutex, PoisonError};
@@ -11,17 +11,18 @@ use tokio::time::Instant;
 /// The operations that are always expected to be quick. A scan or a restore may be slow by its nature.
 const QUICK_OPERATIONS: [&str; 4] = ["GetItem", "PutItem", "UpdateItem", "DeleteItem"];
 
-/// Limits the lines of all threads to one in an interval.
+/// A rate limiter that allows one log line per interval across all threads.
 #[derive(Debug, Default)]
 pub(super) struct SlowCalls {
     logged_at: Mutex<Option<Instant>>,
 }
 
 impl SlowCalls {
-    /// Logs a call that has ended, if it was slow and a line is due.
+    /// Logs a finished call if it was slow and the rate limit allows another line.
     pub(super) fn note(&self, operation: &'static str, took: Duration) {
         if self.is_due(operation, took, Instant::now) {
-            // The two lines about slowness share a target, so that one filter turns both off.
+            // Use the same target as the log line about slow requests to groups, so that one filter
+            // turns both off.
             tracing::info!(
                 target: "ringleader_node::waits",
                 operation,

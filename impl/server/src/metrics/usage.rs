@@ -1,7 +1,8 @@
 //! The reads and writes of each table, as counters whose sum over all nodes counts each operation once.
 //!
-//! Replicas already count what they evaluate, so the `DynamoDB` API pays nothing for these counters. Each scrape
-//! adds what the replicas have counted since the last one. Every replica applies a write, so only a leader adds writes.
+//! Replicas already count what they evaluate, so these counters add no cost to the `DynamoDB` API.
+//! Each scrape adds what the replicas have counted since the previous scrape. Every replica applies
+//! each write, so only the leader's writes are added.
 
 use ringleader_node::Node;
 use ringleader_state::NodeState;
@@ -10,7 +11,8 @@ use std::fmt::Write as _;
 
 const NAME: &str = "ringleader_table_operations_total";
 
-/// Four times as many as can exist. When deleted tables have filled the map, its counters start again.
+/// The maximum number of `/kv` tables with counters, which is four times as many as can exist. If
+/// deleted tables fill the map, all its counters are reset.
 const KV_TABLES_MAX: usize = 1024;
 
 /// The names of a table and of its global index. The second is empty for the table itself.
@@ -34,7 +36,7 @@ struct Sample {
 pub(super) struct Usage {
     /// The samples of the last scrape, if there was one.
     previous: Option<BTreeMap<(u64, Source), Counts>>,
-    /// Has only the sources of which this node holds a replica.
+    /// The counters of each source. Only sources of which this node holds a replica are kept.
     totals: BTreeMap<Source, Counts>,
     kv: BTreeMap<String, Counts>,
 }
@@ -59,7 +61,7 @@ impl Usage {
         counts.writes += u64::from(!is_read);
     }
 
-    /// Brings the counters up to date, and returns them in Prometheus's text format.
+    /// Updates the counters, and returns them in the Prometheus text format.
     pub(super) fn scrape(&mut self, node: &Node<NodeState>) -> String {
         self.add(samples(node));
         self.text()
@@ -73,10 +75,11 @@ impl Usage {
             let key = (group, source);
             let before = match &self.previous {
                 Some(previous) => previous.get(&key).copied().unwrap_or_default(),
-                // The writes before the first scrape include the replay of the log.
+                // Skip the writes before the first scrape, because they include the replay of the
+                // log.
                 None => Counts { reads: 0, ..counts },
             };
-            // A replica's counts start again when it installs a snapshot.
+            // A replica's counts are reset when it installs a snapshot.
             let increase = |now: u64, before| now.checked_sub(before).unwrap_or(now);
             total.reads += increase(counts.reads, before.reads);
             if is_leader {
@@ -87,7 +90,8 @@ impl Usage {
         self.previous = Some(current);
     }
 
-    /// Names of tables and indexes need no escaping.
+    /// Returns the counters in the Prometheus text format. The names of tables and indexes need no
+    /// escaping.
     fn text(&self) -> String {
         let mut text =
             format!("# HELP {NAME} Reads and writes of a table.\n# TYPE {NAME} counter\n");

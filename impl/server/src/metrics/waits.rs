@@ -1,4 +1,4 @@
-//! The histograms of where requests wait, and of the commits of the log.
+//! Histograms of how long requests wait in each stage, and of how long log commits take.
 
 use ringleader_node::waits::{Histogram, Wait, Waits};
 use std::fmt::Write as _;

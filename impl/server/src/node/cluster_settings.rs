@@ -1,5 +1,5 @@
-//! The settings that a stand-alone router takes from the cluster, so that it cannot disagree with the nodes,
-//! and those that a node which joins takes as its defaults.
+//! The settings that a node passes on to routers and to joining nodes. A stand-alone router adopts
+//! them, so that it cannot disagree with the nodes. A joining node uses them as its defaults.
 
 use crate::config::Config;
 use crate::config::admission::{AdmissionMode, Settings};
@@ -15,7 +15,7 @@ use ringleader_state::NodeState;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// How the names of the settings begin that a node inherits when it joins.
+/// The name prefixes of the settings that a node inherits when it joins.
 const INHERITED: &[&str] = &[
     "admission",
     "copies",
@@ -39,14 +39,15 @@ pub(crate) struct SharedSettings {
     admission: (AdmissionMode, Settings),
     #[serde(flatten)]
     pub(crate) report: Report,
-    /// The defaults of a node that joins.
+    /// The default settings for a joining node.
     pub(crate) inherited: toml::Table,
 }
 
-/// Lets routers ask this node for its settings.
+/// Registers the service through which routers and joining nodes ask this node for the settings.
 pub(crate) fn serve(node: &Node<NodeState>, config: &Config, cluster: Rc<ClusterSettings>) {
     let mut inherited = toml::Table::try_from(config).unwrap_or_default();
-    // The other regions are of no use without their secret, which is a file of each node.
+    // Leave out `regions`. It is useless without the replication secret, which each node needs as a
+    // local file.
     inherited.retain(|name, _| {
         name != "regions" && INHERITED.iter().any(|start| name.starts_with(*start))
     });
@@ -73,12 +74,13 @@ pub(crate) async fn ask(node: &Node<NodeState>, peer: NodeId) -> Option<SharedSe
 }
 
 impl SharedSettings {
-    /// Refuses a node that is about to get a new store, and lacks the cluster's master key.
+    /// Fails if a node that is about to get a new store lacks the cluster's master key.
     pub(crate) fn check_encryption(&self, config: &Config) -> Result<(), Failure> {
         self.report.check_new_store(config).map_err(Failure::Configuration)
     }
 
-    /// Checks that a node which joins can run with the cluster's settings, and stores them in its data directory.
+    /// Checks that a joining node can run with the cluster's settings, and stores them in its data
+    /// directory.
     pub(crate) fn admit(&self, config: &Config) -> Result<(), Failure> {
         let mut agreed = self.report.agreed.clone();
         self.check_encryption(config)?;
@@ -96,7 +98,9 @@ impl SharedSettings {
         })
     }
 
-    /// Completes a router's configuration. A router must not open a cluster that requires signatures.
+    /// Completes a router's configuration with the cluster's settings. Fails if the cluster
+    /// requires signatures and the router has no credentials, because the router would let unsigned
+    /// requests in.
     pub(crate) fn apply_to(self, config: &mut Config) -> Result<(), Failure> {
         if self.report.requires_signatures && config.credentials.is_none() {
             return Err(Failure::Configuration(

@@ -1,5 +1,5 @@
-//! The epoch of a repaired log comes from the node's peers. The node may have lost its earlier one, and its clock
-//! may be wrong.
+//! Obtains the epoch for a repaired log from the node's peers. The node cannot choose the epoch
+//! itself, because it may have lost its previous one and its clock may be wrong.
 
 use crate::clock::unix_ms;
 use crate::peer_service::PeerService;
@@ -15,12 +15,12 @@ use tokio::time::sleep;
 /// How long a repair waits for its first connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long it then waits for each peer.
+/// How long a repair waits for each peer's answer once it is connected.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Lets a repair ask this node.
+/// Registers the service through which a repair asks this node for an epoch.
 pub(super) fn serve(node: &Node<NodeState>) {
     let asked = node.clone();
     node.serve(PeerService::NextEpoch.into(), move |_, request| {
@@ -30,7 +30,8 @@ pub(super) fn serve(node: &Node<NodeState>) {
     });
 }
 
-/// Returns an epoch that all reachable peers accept, and stops the client. If none answers, it returns the time.
+/// Returns an epoch that all reachable peers accept, and stops the client. If no peer answers,
+/// returns the current time.
 pub(crate) async fn ask(client: Node<NodeState>, repaired: NodeId) -> u64 {
     let _ = client.connected(CONNECT_TIMEOUT).await;
     let mut asking = JoinSet::new();

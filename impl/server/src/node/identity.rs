@@ -1,4 +1,4 @@
-//! Gives the cluster its id and raises its feature level, and keeps both in the store.
+//! Assigns the cluster's id, raises its feature level, and keeps both in the store.
 //!
 //! The leader of group 0 proposes one log entry for both, once every member of every group has reported
 //! that it supports the level. The other nodes learn the result by applying that entry, or from a peer.
@@ -16,7 +16,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Several times what a router takes to reconnect.
+/// How long a leader waits for routers to connect before it raises the feature level. This is
+/// several times what a router takes to reconnect.
 const ROUTER_CONNECTION_MAX: Duration = Duration::from_secs(2);
 
 /// Runs until the cluster has an id and the highest level that this release supports.
@@ -29,7 +30,7 @@ pub(crate) async fn settle(registry: Registry, replicas: Vec<Hosted<NodeState>>)
             let id = cluster.identity().cluster.unwrap_or(id);
             let entry =
                 ringleader_state::cluster::raise(Identity::new(Some(id), FeatureLevel::SUPPORTED));
-            // Whatever the outcome, the state says below what was applied.
+            // Ignore the outcome. The read below shows what was actually applied.
             first.handle.write(entry).await;
         }
         if let Some(Ok(recorded)) = first.reader.read_eventual(NodeState::identity)
@@ -38,14 +39,16 @@ pub(crate) async fn settle(registry: Registry, replicas: Vec<Hosted<NodeState>>)
             tracing::error!(?recorded, "the log belongs to another cluster than node.toml");
             return;
         }
-        // The record may have to be fetched first.
+        // Wake the store, because the identity record may have to be read from disk first.
         node.wake_store();
         sleep(IDENTITY_POLL_INTERVAL).await;
     }
 }
 
-/// What a node tells its peers at first. The new store of a founder has the highest level, but if that founder has
-/// joined anew, its cluster may still have older nodes.
+/// Returns the identity that a starting node announces to its peers.
+///
+/// A founder's new store has the highest feature level. If that founder has rejoined as a new node,
+/// however, its cluster may still have nodes of an older release, so it announces at most level 3.
 pub(crate) fn at_start(stored: Identity, has_joined: bool) -> Identity {
     let is_new = has_joined && stored.cluster.is_none();
     if is_new { Identity::new(None, stored.level.min(FeatureLevel::THIRD)) } else { stored }
@@ -53,7 +56,8 @@ pub(crate) fn at_start(stored: Identity, has_joined: bool) -> Identity {
 
 async fn may_raise(registry: &Registry, replicas: &[Hosted<NodeState>]) -> bool {
     let (node, level) = (registry.node(), registry.node().cluster().identity().level);
-    // The founders of a new cluster begin at the highest level and talk to no older node.
+    // The founders of a new cluster start at the highest level, and never talk to a node of an
+    // older release.
     if level >= FeatureLevel::SUPPORTED {
         return true;
     }
@@ -64,13 +68,15 @@ async fn may_raise(registry: &Registry, replicas: &[Hosted<NodeState>]) -> bool 
                 node.cluster().is_supported_by(peers, FeatureLevel::SUPPORTED)
             });
     }
-    // Routers have no record, so they get time to connect to a leader that has just started.
+    // The control plane has no records of routers. Give them time to connect, in case this leader
+    // has only just started.
     let was_supported = is_supported(node, &registry.nodes());
     sleep(ROUTER_CONNECTION_MAX).await;
     was_supported && registry.refresh().await && is_supported(node, &registry.nodes())
 }
 
-/// Whether every member that has ever run is connected, and no connected node or router is of an older release.
+/// Returns whether every member that has ever run is connected, and no connected node or router
+/// runs an older release.
 fn is_supported(node: &Node<NodeState>, records: &[NodeRecord]) -> bool {
     let connected = node.supported_levels();
     let mut members =
@@ -79,8 +85,8 @@ fn is_supported(node: &Node<NodeState>, records: &[NodeRecord]) -> bool {
         && connected.iter().all(|(_, level)| *level >= FeatureLevel::SUPPORTED)
 }
 
-/// Writes each change of the identity to the store, for ever. A node that stops before that learns the
-/// change again.
+/// Writes each change of the identity to the store, for as long as the node runs. A node that stops
+/// before the write learns the change again after its restart.
 pub(crate) async fn store_changes(cluster: Cluster, mut stored: Identity, data_dir: PathBuf) {
     let mut changes = cluster.changes();
     while let Ok(identity) = changes.wait_for(|it| *it != stored).await.map(|it| *it) {

@@ -1,11 +1,11 @@
-//! Takes the steps of a recovery. Each round derives the next ones from a new survey, so an interrupted recovery can
-//! begin again anywhere.
+//! The coordinator, which executes the steps of a recovery. Each round derives the next steps from
+//! a new survey, so a recovery can be restarted after an interruption at any point. The phases are:
 //!
 //! 1. Every survivor durably fences the lost nodes and pauses the control plane.
 //! 2. Each group without a majority gets a forced configuration, and elects a leader.
-//! 3. Every group commits an entry, so that no fork is under way.
-//! 4. The trees of forks are repaired.
-//! 5. The control plane's state is rebuilt, and the survivors go on.
+//! 3. Every group commits an entry, which ensures that no fork is in progress.
+//! 4. The trees formed by each table's forks (its detach and its splits) are repaired.
+//! 5. The control plane's state is rebuilt, and the survivors resume normal operation.
 
 use super::Node;
 use super::holdings::Chosen as Leaders;
@@ -36,12 +36,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The control plane's value that holds the last finished recovery.
+/// The key of the control plane's value that holds the last finished recovery.
 pub(super) const VALUE: &str = "recovery";
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A recovery fails if no round has reached anything new for this long.
+/// A recovery fails if no round has made progress for this long.
 const STALL_MAX: Duration = Duration::from_mins(2);
 
 /// How long a storage replica may take to pull the entries of a log replica that is ahead of it.
@@ -69,17 +69,19 @@ struct Coordinator<'c> {
     order: &'c Order,
     progress: &'c RefCell<Progress>,
     attempt: Attempt,
-    /// When the last round reached something new.
+    /// When a round last made progress.
     advanced: Instant,
     has_passed_barrier: bool,
-    /// The node that was asked to start each group again. No other may be.
+    /// For each group that is being recreated, the node that was asked to do so. No other node may
+    /// be asked to recreate the same group.
     recreated: BTreeMap<GroupId, NodeId>,
     next_group: u64,
-    /// The groups that may have a replica with forgotten entries, and the latest term of each before this attempt.
+    /// The groups that may have a replica that has lost entries, each with its latest term before
+    /// this attempt.
     doubted: BTreeMap<GroupId, Term>,
 }
 
-/// Runs a recovery to its end, and says in `progress` how far it is.
+/// Runs a recovery to its end, and reports its state in `progress`.
 pub(super) async fn run(node: &Node, order: &Order, progress: &RefCell<Progress>) {
     let coordinator = Coordinator {
         node,
@@ -147,7 +149,8 @@ impl Coordinator<'_> {
         }
         let leaders = self.elect(survey).await?;
         if !self.has_passed_barrier {
-            // A group 0 that has started again lacks the cluster's identity.
+            // Write the cluster's identity to group 0 instead of a no-op, because a recreated group
+            // 0 lacks it.
             let identity = cluster::raise(self.node.cluster().identity());
             let no_op = ringleader_state::NodeState::no_op().expect("tables have such an entry");
             let entry = |id| if id == GroupId(0) { identity.clone() } else { no_op.clone() };
@@ -178,7 +181,8 @@ impl Coordinator<'_> {
         Err(detail.into())
     }
 
-    /// The leader of each group that has a survivor. If some lack one, this takes the next steps towards it.
+    /// Returns the leader of each group that has a survivor. If some groups have no leader yet,
+    /// takes the next steps toward electing one and returns `Unfinished`.
     async fn elect<'s>(&mut self, survey: &'s Survey) -> Result<Leaders<'s>, Unfinished> {
         let (mut leaders, mut waiting, mut steps) = (Leaders::new(), Vec::new(), Vec::new());
         for (&id, group) in &survey.groups {
@@ -195,7 +199,8 @@ impl Coordinator<'_> {
                     self.give_up(&lost_home(id, group), true)?;
                     steps.push(self.recreate(survey, id)?);
                 }
-                // Group 0 may still hold the fork that starts the control group.
+                // Recreate the control group only after all home groups have leaders, because group
+                // 0 may still hold the fork that starts it.
                 (Verdict::NoSurvivor, _) if waiting.is_empty() => {
                     steps.push(self.recreate(survey, id)?);
                 }
@@ -221,21 +226,26 @@ impl Coordinator<'_> {
         .into())
     }
 
-    /// Gives the survivors of these groups the latest peer list that any of them has. A replica cannot reach a voter that
-    /// its own list lacks, and the control plane, which would send the list, is paused.
+    /// Sends the survivors of these groups the latest peer list that any of them has. A replica
+    /// cannot reach a voter that is missing from its own list, and the control plane, which would
+    /// normally send the list, is paused.
     async fn spread_peer_lists(&self, survey: &Survey, groups: &[GroupId]) {
         let steps = groups.iter().flat_map(|&id| {
             let missed = survey.groups[&id].missed_peer_lists().into_iter();
             missed.map(move |(node, peers)| (node, Request::Peers(id, peers)))
         });
-        // A node of an earlier release does not know the request, and its group may elect a leader all the same.
+        // Only warn about a failure. A node of an earlier release does not know the request, and
+        // its group may elect a leader anyway.
         if let Err(reason) = self.take(steps.collect()).await {
             tracing::warn!(reason, "a replica has not taken its group's latest peer list");
         }
     }
 
-    /// False while the group may still gain a replica from a fork of its parent, which has a lower id, or entries from
-    /// a log replica.
+    /// Returns whether a configuration may be forced on the group now.
+    ///
+    /// The group must wait while a fork of its parent, which has a lower id, may still give it
+    /// another replica. It also waits, for up to `PULL_MAX`, while it may still pull entries from a
+    /// log replica.
     fn may_force(
         &self,
         survey: &Survey,
@@ -274,7 +284,8 @@ impl Coordinator<'_> {
         }
     }
 
-    /// The step that starts a group again, on a node that is meant to hold data if there is one.
+    /// Returns the request that recreates a group, and the node to send it to. A node that is meant
+    /// to hold data is preferred.
     fn recreate(&mut self, survey: &Survey, id: GroupId) -> Result<(NodeId, Request), Unfinished> {
         check_nothing_has_stopped(survey, id)?;
         self.rewind(survey, id);
@@ -305,7 +316,7 @@ impl Coordinator<'_> {
         Ok(self.take(requests).await?)
     }
 
-    /// Returns the request that takes a group's step, and the node that gets it.
+    /// Returns the request that executes a group's step, and the node to send it to.
     fn request(
         &mut self,
         (survey, leaders, fates): Found<'_>,
@@ -315,7 +326,8 @@ impl Coordinator<'_> {
         let part = |(group, position): PartId| &leaders[&group].parts[position];
         let source = |at| part(at).info.placement.source.clone();
         let schema = |at| part(at).schema.clone().expect("the group defines a partitioned table");
-        // The live table of the same name may be whole, so a note must not seem to be about that one.
+        // Mention if the table is set aside. The live table of the same name may be intact, and the
+        // note must not seem to refer to it.
         let describe = |group: GroupId, at| {
             let is_earlier = fates.get(&source(at).table.0) == Some(&Fate::SetAside);
             let remark = if is_earlier { ", which is set aside" } else { "" };
@@ -352,8 +364,9 @@ impl Coordinator<'_> {
                 Restore::Rescue(source(at), range, birth)
             }
             Step::Define(at) => {
-                // A home group gives away no table while it waits for a backfill. The partitions go on filling the
-                // index, and the rebuild after the recovery compares it.
+                // Mark added indexes as active, because a home group does not detach a table while
+                // it waits for a backfill. The partitions continue to fill the index, and the
+                // rebuild after the recovery checks it.
                 let mut schema = schema(at);
                 for added in schema.options.added_indexes.values_mut() {
                     added.active_since.get_or_insert(0);
@@ -381,7 +394,8 @@ impl Coordinator<'_> {
         write(restore::entry(&change, unix_ms()).map_err(|it| it.to_string()))
     }
 
-    /// Raises the feature level for a step that needs level 8. The cluster cannot do so by itself while nodes are lost.
+    /// Raises the feature level for a step that needs level 8. The cluster cannot raise it by
+    /// itself while nodes are lost.
     async fn raise_level(&self, leaders: &Leaders<'_>) -> Result<(), Unfinished> {
         let Identity { cluster, level, .. } = self.node.cluster().identity();
         if level >= FeatureLevel::EIGHTH {
@@ -397,7 +411,8 @@ impl Coordinator<'_> {
         Ok(self.take(vec![(leaders[&home].raft.member.node, Request::Write(home, entry))]).await?)
     }
 
-    /// The initial configuration of a child. For one that exists it names no store, so that the fork starts nothing.
+    /// Returns the initial configuration of a child group. If the child already exists, the
+    /// configuration names no stores, so that the fork starts no replicas.
     fn birth(&mut self, survey: &Survey, parent: &Replica, child: GroupId, exists: bool) -> Birth {
         let replicas = survey.groups[if exists { &child } else { &parent.group }].storage();
         let mut members: Vec<_> = replicas.into_iter().map(|it| it.raft.member).collect();
@@ -510,7 +525,8 @@ impl Coordinator<'_> {
     }
 }
 
-/// Refuses to replace a group that still has a storage replica which has stopped, because a restart may bring that back.
+/// Fails if the group still has a halted storage replica. The group must not be replaced then,
+/// because a restart may bring that replica back.
 fn check_nothing_has_stopped(survey: &Survey, id: GroupId) -> Result<(), Unfinished> {
     let mut replicas = survey.groups.get(&id).into_iter().flat_map(|it| &it.0);
     match replicas.find(|it| it.raft.is_halted && !it.raft.is_log) {

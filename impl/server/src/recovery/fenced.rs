@@ -1,4 +1,4 @@
-//! Stops a node that a recovery has given up, and keeps it from starting again.
+//! Stops a node that a recovery has declared lost, and keeps it from starting again.
 
 use super::Node;
 use crate::exit::Failure;
@@ -14,7 +14,8 @@ const FILE: &str = "fenced.txt";
 const REASON: &str = "this node is fenced: `ringleader recover` has given it up, and the cluster went on without it; \
                       move its data directory away, and start an empty node with --join";
 
-/// Stops the node as soon as a peer says that it is fenced.
+/// Registers a listener that writes a marker file and stops the node as soon as a peer reports that
+/// the node is fenced.
 pub(super) fn listen(node: &Node, data_dir: PathBuf) {
     let once = Cell::new(Some((node.clone(), data_dir)));
     node.listen(PeerService::Fenced.into(), move |from, _| {

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 /// The replica from which each group continues.
 pub(super) type Chosen<'s> = BTreeMap<GroupId, &'s Replica>;
 
-/// How much of a table's name is kept when it is set aside, so that the suffix fits.
+/// The maximum length of the part of a table's name that is kept when the table is set aside. This
+/// leaves room for the suffix.
 const KEPT_NAME_MAX: usize = 220;
 
 impl Survey {
@@ -20,7 +21,8 @@ impl Survey {
         GroupId(place(table, self.groups.range(..GroupId::CONTROL).count()) as u64)
     }
 
-    /// The name under which a table is set aside. It has the same home group as the old one, which may hold the items.
+    /// Returns the name under which a table is set aside. The new name maps to the same home group
+    /// as the old one, because that group may hold the items.
     pub(super) fn set_aside_name(&self, info: &PartitionInfo) -> TableName {
         let kept: String = info.name.as_str().chars().take(KEPT_NAME_MAX).collect();
         let first = kept + &suffix(info.placement.source.table);
@@ -67,7 +69,8 @@ impl Survey {
     }
 }
 
-/// Marks the name of a table that is set aside. A client cannot choose it, because a table gets its id at random.
+/// Returns the suffix that marks the name of a table that is set aside. A client cannot pick such a
+/// name by itself, because the suffix contains part of the table's random id.
 fn suffix(table: TableId) -> String {
     format!(".recovered-{:08x}", table.0 >> 96)
 }

@@ -1,4 +1,5 @@
-//! What the coordinator of a recovery says to the surviving nodes. The order of variants and fields is the wire form.
+//! The messages between the coordinator of a recovery and the surviving nodes. The order of the
+//! variants and fields is part of the wire format.
 
 use super::Node;
 use crate::control::messages::{decode, encode};
@@ -13,11 +14,11 @@ use ringleader_wire::Command;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What an operator asks for.
+/// The parameters of a recovery, as given by the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Order {
     pub(crate) lost: BTreeSet<NodeId>,
-    /// Whether a group without a survivor may start again empty.
+    /// Whether a group without a survivor may be recreated empty.
     pub(crate) create_empty: bool,
 }
 
@@ -34,43 +35,47 @@ pub(crate) enum Stage {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) state: Stage,
-    /// The present step, or why the recovery has failed.
+    /// A description of the current step, or the reason why the recovery has failed.
     pub(crate) detail: String,
-    /// What was given up beyond the latest writes.
+    /// Descriptions of the data that was lost in addition to the latest writes.
     pub(crate) notes: BTreeSet<String>,
 }
 
-/// The last recovery, as every node stores it.
+/// The state of the last recovery, which every node stores. The attempt is *open* until the
+/// recovery has finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Attempt {
     pub(super) recovery: Recovery,
     pub(super) is_open: bool,
-    /// While it is open: the groups that may have lost entries. They take no writes of clients.
+    /// The groups that may have lost entries. They accept no client writes while the attempt is
+    /// open.
     pub(super) rewound: BTreeSet<GroupId>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Only from the node itself.
+    /// Starts a recovery. A node accepts this request only from itself.
     Begin(Order),
     Progress,
-    /// Asks what the node knows about the cluster, and which of these nodes answer it.
+    /// Asks what the node knows about the cluster, and which of the given nodes it can still get an
+    /// answer from.
     Node(BTreeSet<NodeId>),
-    /// Asks for a page of the node's replicas, from this group on.
+    /// Asks for a page of the node's replicas, starting at this group.
     Replicas(GroupId),
-    /// Asks for a page of the control group's records, from this position on.
+    /// Asks for a page of the control group's records, starting at this position.
     Records(usize),
-    /// Is answered once the attempt is durable.
+    /// Stores the attempt. The node answers once the attempt is durable.
     Store(Attempt),
     Force(GroupId, Force),
     Recreate(GroupId, u64),
     /// Commits an entry in a group that the node leads.
     Write(GroupId, Command),
-    /// Earlier releases do not know this request.
+    /// Asks for the node's `Holdings`. Earlier releases do not know this request.
     Holdings,
-    /// Gives a replica a later peer list of its group. Earlier releases do not know this request either.
+    /// Gives a replica a later peer list of its group. Earlier releases do not know this request.
     Peers(GroupId, PeerList),
-    /// Asks for the creations that the node's replicas of home groups have applied. It is new with feature level 8.
+    /// Asks for the table creations that the node's home group replicas have applied. This request
+    /// needs feature level 8.
     Creations,
 }
 
@@ -100,27 +105,30 @@ pub(super) struct NodeFacts {
 pub(super) struct Replica {
     pub(super) group: GroupId,
     pub(super) raft: Survivor,
-    /// Whether it leads, and has applied its configuration and an entry of its own term.
+    /// Whether the replica is the leader, and has applied both its configuration and an entry of
+    /// its own term.
     pub(super) is_settled_leader: bool,
     pub(super) last_child: Option<GroupId>,
     pub(super) parts: Vec<Part>,
-    /// It comes in an answer of its own, which earlier releases do not give.
+    /// The table creations that the replica has applied. They arrive in a separate response, which
+    /// earlier releases do not send.
     #[serde(skip)]
     pub(super) creations: Creations,
 }
 
-/// What a node has or knows of beside its replicas.
+/// The other places that may hold data, besides a node's replicas, and whether the node's store is
+/// outdated.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Holdings {
-    /// Whether an operator has kept its store although that has forgotten data.
+    /// Whether an operator has kept the node's store even though it has lost data.
     pub(super) is_outdated: bool,
-    /// The directories of the stores that it has set aside.
+    /// The directories of the stores that the node has set aside.
     pub(super) set_aside: Vec<String>,
     pub(super) has_archive: bool,
     pub(super) has_regions: bool,
 }
 
-/// The answer of a node, or a sentence that says why there is none.
+/// Sends a request to a node, and returns its response or an error message for the operator.
 pub(super) async fn ask(node: &Node, to: NodeId, request: &Request) -> Result<Response, String> {
     match node.call(to, PeerService::Recovery.into(), encode(request)).await {
         Ok(answer) => decode(&answer).unwrap_or_else(|| Err(not_understood(to))),

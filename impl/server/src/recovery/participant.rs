@@ -1,7 +1,9 @@
-//! A node's part in a recovery: it stores the attempt, keeps the fence, and answers the coordinator.
+//! A node's part in a recovery: it stores the attempt, fences the lost nodes, and answers the
+//! coordinator.
 //!
-//! While an attempt is open the node runs no planner and takes no orders, also after a restart. The control plane's
-//! state may be outdated until the coordinator has rebuilt it.
+//! While an attempt is open, the node runs no planner and executes no orders, even after a restart.
+//! The reason is that the control plane's state may be outdated until the coordinator has rebuilt
+//! it.
 
 use super::coordinator::{self, VALUE};
 use super::messages::Holdings;
@@ -32,13 +34,13 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The store's record of the last [`Attempt`].
+/// The key of the store's record of the last [`Attempt`].
 const RECORD: &[u8] = b"crecovery";
 
-/// A node that is named as lost must stay silent for this long.
+/// How long a node that is named as lost must fail to answer a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// A page of replicas ends beyond this length.
+/// The size at which a page of replicas is cut off.
 const PAGE_BYTES: usize = 1 << 20;
 
 const PAGE_RECORDS: usize = 4096;
@@ -50,13 +52,15 @@ struct Participant {
     attempt: RefCell<Attempt>,
     progress: RefCell<Progress>,
     data_dir: PathBuf,
-    /// What follows from the configuration.
+    /// The fields of `Holdings` that follow from the configuration.
     holdings: Holdings,
-    /// Asks for a recovery while the node runs with an outdated store.
+    /// The notice that asks the operator for a recovery, while the node runs with an outdated
+    /// store.
     outdated: RefCell<Option<Notice>>,
 }
 
-/// Restores the fence of a node or a stand-alone router. Call it before the node's driver runs.
+/// Starts the participant on a node or a stand-alone router, and restores the stored fence. Call
+/// this before the node's driver runs.
 pub(crate) fn start(registry: &Registry, router: &Router, config: &Config, notices: &Notices) {
     let node = registry.node();
     let is_outdated = node.store().is_some() && files().exists(&config.data_dir.join(aside::KEPT));
@@ -95,7 +99,8 @@ pub(crate) fn start(registry: &Registry, router: &Router, config: &Config, notic
 }
 
 impl Participant {
-    /// Routers and new nodes learn the fence from the control plane. So does a survivor that missed the end.
+    /// Adopts each finished recovery that the control plane reports. This is how routers, new nodes
+    /// and survivors that missed the end of a recovery learn which nodes are fenced.
     async fn follow_control_plane(self: Rc<Self>) {
         let (mut changes, mut era) = (self.registry.changes(), self.registry.era());
         loop {
@@ -112,7 +117,7 @@ impl Participant {
         }
     }
 
-    /// Takes in an attempt, unless this node knows a later state of it.
+    /// Applies and stores an attempt, unless this node already has the same or a later state.
     fn adopt(&self, attempt: Attempt) {
         let rank = |it: &Attempt| {
             (it.recovery.number, !it.is_open, it.rewound.len(), it.recovery.fenced.len())
@@ -128,7 +133,7 @@ impl Participant {
         self.node.fence_nodes(&attempt.recovery.fenced, PeerService::Fenced.into());
         self.node.set_recovering(attempt.is_open.then(|| write_filter(attempt.rewound.clone())));
         self.router.enter_era(Era(attempt.recovery.number));
-        // The cache may name partitions that no survivor has heard of.
+        // Clear the router's cache, which may list partitions that no survivor has heard of.
         self.router.forget_all();
         if let Some(store) = self.node.store() {
             store.set_record(RECORD, Some(&encode(&attempt)));
@@ -214,7 +219,8 @@ impl Participant {
         while store.durable_version() < version {
             self.node.store_progress().await;
         }
-        // The attempt now names the groups that the outdated store may have rewound.
+        // Remove the marker of the outdated store. The durable attempt has taken over its role, by
+        // listing the groups that the store may have rewound.
         if attempt.is_open && self.outdated.borrow().is_some() {
             let data_dir = self.data_dir.clone();
             let removed =
@@ -228,7 +234,8 @@ impl Participant {
     }
 
     async fn facts(&self, lost: BTreeSet<NodeId>) -> NodeFacts {
-        // A connection to a machine without power stays open, so only an answer counts.
+        // Only an answer shows that a node is alive, because a connection to a machine that has
+        // lost power stays open.
         let probe = |other| {
             let node = self.node.clone();
             async move {
@@ -267,8 +274,10 @@ impl Participant {
     }
 }
 
-/// A rewound group may own tokens that belong to another, so it takes only the recovery's entries, and the background
-/// work that a detach waits for.
+/// Returns the filter that blocks client writes to the rewound groups.
+///
+/// A rewound group may own tokens that belong to another group. It therefore accepts only the
+/// recovery's own entries, and the background work that a detach waits for.
 fn write_filter(rewound: BTreeSet<GroupId>) -> WriteFilter {
     Box::new(move |group, entry: &Command| {
         !rewound.contains(&group)

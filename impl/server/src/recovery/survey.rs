@@ -16,10 +16,10 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The most nodes that may have joined without any survivor hearing of them.
+/// The assumed maximum number of nodes that have joined without any survivor hearing of them.
 const UNKNOWN_NODES_MAX: u64 = 32;
 
-/// How long a survey waits for replicas that are about to start, and how often it looks.
+/// How long a survey waits for replicas that are about to start.
 const START_MAX: Duration = Duration::from_secs(20);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -33,7 +33,9 @@ impl Group {
     }
 
     pub(super) fn verdict(&self) -> Verdict {
-        // A replica of another partition only counts as halted. It goes on leading, so the others would hold no election.
+        // A replica that holds a different partition under this group's id is only marked as
+        // halted, and really keeps running. If it is the leader, the others would never hold an
+        // election, so a configuration must be forced.
         let is_led_by_stranger = self.0.iter().any(|it| {
             it.raft.is_halted && it.is_settled_leader && Some(it.raft.term) == self.latest_term()
         });
@@ -48,7 +50,7 @@ impl Group {
         self.0.iter().find(|it| it.raft.member.node == node)
     }
 
-    /// The storage replicas that can take part.
+    /// Returns the storage replicas that can take part in the recovery.
     pub(super) fn storage(&self) -> Vec<&Replica> {
         usable(&self.survivors())
             .filter(|it| !it.is_log)
@@ -56,7 +58,8 @@ impl Group {
             .collect()
     }
 
-    /// Returns the latest peer list for each node whose replica is on that list but has an earlier one.
+    /// Finds the replicas that are on the latest peer list but hold an earlier one. Returns the
+    /// node of each, together with the latest list.
     pub(super) fn missed_peer_lists(&self) -> Vec<(NodeId, PeerList)> {
         let survivors = self.survivors();
         let Some(newest) = newest_peers(&survivors) else { return Vec::new() };
@@ -64,7 +67,7 @@ impl Group {
         behind.map(|it| (it.member.node, newest.clone())).collect()
     }
 
-    /// The leader, once no storage voter has a fork left to apply.
+    /// Returns the leader, once every storage voter has applied all of the leader's forks.
     pub(super) fn settled_leader(&self) -> Option<&Replica> {
         let storage = self.storage();
         let leader =
@@ -86,13 +89,13 @@ pub(super) struct Survey {
     pub(super) is_changing: bool,
     /// Whether the cluster is at feature level 6.
     pub(super) has_history: bool,
-    /// Only the first survey asks for these.
+    /// The `Holdings` of each node. Only the first survey asks for them.
     pub(super) holdings: BTreeMap<NodeId, Holdings>,
 }
 
 impl Survey {
-    /// Surveys the cluster at a moment when no replica is about to start. The items of a new partition are in no replica
-    /// until then, and would look lost.
+    /// Surveys the cluster at a moment when no replica is about to start. Until its replicas have
+    /// started, the items of a new partition are in no replica and would appear lost.
     pub(super) async fn first(node: &Node, lost: &BTreeSet<NodeId>) -> Result<Self, String> {
         let deadline = Instant::now() + START_MAX;
         loop {
@@ -107,7 +110,8 @@ impl Survey {
         }
     }
 
-    /// Asks every node that any survivor knows. Each must answer unless it is lost or drained, and no lost one may.
+    /// Surveys every node that any survivor knows. Fails if a node that is neither lost nor drained
+    /// does not answer, or if a node that is named as lost does answer.
     async fn of_all(node: &Node, lost: &BTreeSet<NodeId>) -> Result<Self, String> {
         if node.is_client() {
             return Err("this is a router; ask a surviving node".to_owned());
@@ -138,7 +142,8 @@ impl Survey {
                 survey.holdings.insert(other, holdings);
             }
         }
-        // The survivors may have been cut off while a lost node joined, so only an id that no node can have had is a mistake.
+        // A lost node may have joined while the survivors were cut off, so an unknown id is an
+        // error only if no node can have had it.
         let known = survey.known_nodes();
         let joined = NodeId::FIRST_JOINED.0..survey.possible_later_nodes().end;
         match lost.difference(&known).find(|it| !joined.contains(&it.0)) {
@@ -147,14 +152,15 @@ impl Survey {
         }
     }
 
-    /// Returns the ids that a lost control plane may have given out after the last one that a survivor knows.
+    /// Returns the node ids that a lost control plane may have assigned after the last id that a
+    /// survivor knows.
     pub(super) fn possible_later_nodes(&self) -> Range<u64> {
         let after_known = self.known_nodes().into_iter().map(|it| it.0 + 1);
         let first = after_known.fold(NodeId::FIRST_JOINED.0, u64::max);
         first..(first + UNKNOWN_NODES_MAX).next_multiple_of(100)
     }
 
-    /// Asks the same nodes again.
+    /// Repeats the survey with the same nodes.
     pub(super) async fn again(&self, node: &Node) -> Result<Self, String> {
         let mut survey = Self { lost: self.lost.clone(), ..Self::default() };
         survey.add(node, self.nodes.keys().copied().collect()).await?;
@@ -184,7 +190,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Counts the replicas as halted that have their group's id, but hold another partition.
+    /// Marks as halted each replica that holds a partition that no parent has forked, if another
+    /// replica with the same group id holds a forked one.
     fn exclude_strangers(&mut self) {
         let replicas = self.groups.values().flat_map(Group::storage);
         let parts: Vec<_> = replicas.clone().map(|it| (it.group, self.parts_of(it))).collect();
@@ -195,12 +202,12 @@ impl Survey {
         }
     }
 
-    /// The nodes that run with an outdated store.
+    /// Returns the nodes that run with an outdated store.
     pub(super) fn outdated_nodes(&self) -> BTreeSet<NodeId> {
         self.holdings.iter().filter(|it| it.1.is_outdated).map(|it| *it.0).collect()
     }
 
-    /// Every node that a survivor has heard of.
+    /// Returns every node that any survivor has heard of.
     pub(super) fn known_nodes(&self) -> BTreeSet<NodeId> {
         let mut known: BTreeSet<_> = self.nodes.keys().copied().collect();
         for facts in self.nodes.values() {
@@ -217,7 +224,7 @@ impl Survey {
         known
     }
 
-    /// The newest cache of the control plane's state.
+    /// Returns the newest of the survivors' caches of the control plane's state.
     pub(super) fn cache(&self) -> Overview {
         self.nodes
             .values()
@@ -227,7 +234,7 @@ impl Survey {
             .unwrap_or_default()
     }
 
-    /// What earlier attempts have left on any node.
+    /// Returns the merged state of the earlier attempts that the survivors have stored.
     pub(super) fn attempt(&self) -> Attempt {
         let mut all = Attempt::default();
         for Attempt { recovery, is_open, rewound } in self.nodes.values().map(|it| &it.attempt) {
@@ -240,12 +247,13 @@ impl Survey {
     }
 }
 
-/// The connected nodes and routers whose release does not support feature level 8.
+/// Returns the connected nodes and routers whose release does not support feature level 8.
 pub(super) fn outdated_peers(node: &Node) -> impl Iterator<Item = NodeId> {
     node.supported_levels().into_iter().filter(|it| it.1 < FeatureLevel::EIGHTH).map(|it| it.0)
 }
 
-/// What a node knows, its replicas, and whether those are changing.
+/// Asks one node for what it knows about the cluster, for its replicas, and whether its set of
+/// replicas is changing.
 async fn ask_node(
     node: Node,
     other: NodeId,
@@ -263,7 +271,8 @@ async fn ask_node(
     if facts.is_coordinator && other != node.id() {
         return Err(format!("node {other} is running a recovery; ask that node"));
     }
-    // The creations come first. If they were later than the replicas, a new table would look deleted.
+    // Ask for the creations before the replicas. In the other order, a table created between the
+    // two requests would appear to be deleted.
     let mut creations = match ask(&node, other, &Request::Creations).await {
         Ok(Response::Creations(creations)) => creations,
         _ if outdated_peers(&node).any(|it| it == other) => BTreeMap::new(),

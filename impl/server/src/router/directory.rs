@@ -1,7 +1,8 @@
-//! Filling the cache from the control plane's map.
+//! Fills the router's cache from the control plane's map of partitions.
 //!
-//! No request waits for this: redirects alone lead to every owner. A look-up runs beside the first requests
-//! for a table and saves later ones the walk. It also tells where moved partitions are.
+//! No request waits for a lookup, because redirects alone lead to every owner. A lookup runs
+//! concurrently with the first requests for a table, and saves later requests from following
+//! redirects. It also finds partitions that have moved to other nodes.
 
 use super::link::Link;
 use super::{Router, increment};
@@ -14,18 +15,19 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// A router begins a look-up of a table no sooner than this after its last one has ended.
+/// The minimum time between the end of one lookup of a table and the start of the next.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The routes of a table, with `None`, and of its global indexes. Any may be missing or stale.
+/// The routes of a table and of its global indexes. Each route comes with the name of its index, or
+/// `None` for the table itself. Any route may be missing or stale.
 pub(crate) type Routes = Rc<[(Option<String>, Route)]>;
 
-/// What the router asks of the control plane.
+/// The router's interface to the control plane.
 pub(crate) trait Directory {
-    /// The partitions of a table; none if the control plane does not answer.
+    /// Returns the partitions of a table. The result is empty if the control plane does not answer.
     fn routes(&self, table: TableId) -> LocalBoxFuture<Routes>;
 
-    /// The nodes with a storage replica of a home group, as last heard.
+    /// Returns the nodes that were last reported to have a storage replica of a home group.
     fn home_nodes(&self, group: GroupId) -> Vec<NodeId>;
 }
 
@@ -41,13 +43,16 @@ impl Directory for crate::control::Directory {
 }
 
 impl Router {
-    /// Lets the router ask the control plane.
+    /// Sets the directory through which the router asks the control plane.
     pub(crate) fn set_directory(&self, directory: impl Directory + 'static) {
         self.0.directory.replace(Some(Box::new(directory)));
     }
 
-    /// Changes where the node searches for a group that it has not reached. Hints may be stale and a search
-    /// among all peers may be long, so the two take turns for a home group.
+    /// Changes where the node searches for a group that it has failed to reach.
+    ///
+    /// Any current hints are dropped, so that the node searches among all peers. A home group
+    /// without hints gets those from the directory instead, so the two methods alternate: hints may
+    /// be stale, and searching all peers may be slow.
     pub(super) fn search_elsewhere(&self, link: &Link) {
         let directory = self.0.directory.borrow();
         let directory = directory.as_ref().filter(|_| link.group.is_home() && !link.has_hints());
@@ -57,7 +62,7 @@ impl Router {
         );
     }
 
-    /// Begins a look-up of a cached table, unless one is running or has just ended.
+    /// Starts a background lookup of a cached table, unless one is running or has just ended.
     pub(super) fn look_up(&self, table: &TableName) {
         let directory = self.0.directory.borrow();
         let Some((directory, schema)) = directory.as_ref().zip(self.cached_schema(table)) else {

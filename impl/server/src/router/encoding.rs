@@ -1,4 +1,4 @@
-//! Commands and reads as bytes, and their results from bytes, with the errors that a client gets.
+//! Encodes commands and reads, decodes their results, and converts failures to API errors.
 
 use crate::clock::{doubted_gap_ms, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
@@ -15,7 +15,7 @@ use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use serde::Serialize;
 use std::time::Duration;
 
-/// How to encode at the moment.
+/// The current parameters for encoding commands and reads, such as the feature level and the time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Encoder {
     level: FeatureLevel,
@@ -50,7 +50,8 @@ impl Encoder {
         self.now_unix_ms
     }
 
-    /// The encoder of a command of this session, if the cluster knows sessions.
+    /// Returns an encoder that attaches this session to its commands, if the cluster's feature
+    /// level supports sessions.
     pub(crate) fn with_session(self, session: Session) -> Self {
         Self { session: self.has_version_3().then_some(session), ..self }
     }
@@ -63,12 +64,12 @@ impl Encoder {
         self.session.is_some()
     }
 
-    /// The same, for commands that carry another time.
+    /// Returns an encoder whose commands carry the time `now_unix_ms`.
     pub(crate) fn at(self, now_unix_ms: u64) -> Self {
         Self { now_unix_ms, ..self }
     }
 
-    /// The log entry of an operation, in the version that the cluster's feature level allows.
+    /// Encodes an operation as a log entry, in the version that the cluster's feature level allows.
     pub(crate) fn command(self, mut operation: Operation) -> Result<Command, ApiError> {
         if let Operation::CreateTable(table) = &mut operation {
             table.1.generation =
@@ -80,11 +81,12 @@ impl Encoder {
         codec::encode_command(command, self.level).map_err(not_encodable)
     }
 
-    /// The same, once it is certain that replicas can decode it, and quickly: they stop at an entry that
-    /// they cannot decode, and send no heartbeat meanwhile.
+    /// Encodes an operation, and verifies that the entry can be decoded within a bounded effort. A
+    /// replica halts at an entry that it cannot decode, and sends no heartbeats while it is
+    /// decoding.
     pub(crate) fn checked_command(self, operation: Operation) -> Result<Command, ApiError> {
         let entry = self.command(operation)?;
-        // A tenth more, for the keys and paths around the largest expressions.
+        // Allow a tenth more than the largest expressions, for the keys and paths around them.
         allowance::within(EXPRESSION_STRUCTURE_MAX / 10 * 11, || self::operation(&entry))??;
         Ok(entry)
     }
@@ -93,7 +95,8 @@ impl Encoder {
         codec::encode_read(read, self.level).map_err(not_encodable)
     }
 
-    /// The same, asking for the replica's positions in some tables if the cluster may know how.
+    /// Encodes a read that also asks for the replica's position in each of `tables`. Below feature
+    /// level 3, encodes a plain read.
     pub(super) fn positioned_read(
         self,
         read: &Read,
@@ -106,7 +109,7 @@ impl Encoder {
     }
 }
 
-/// The operation in a log entry.
+/// Decodes the operation in a log entry.
 pub(crate) fn operation(entry: &Command) -> Result<Operation, ApiError> {
     codec::decode_command(entry.as_bytes()).map(|it| it.operation).map_err(|error| {
         ApiError::new(ErrorKind::Validation, format!("The request cannot be replicated: {error}"))
@@ -147,26 +150,26 @@ fn too_long(error: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorKind::Validation, message)
 }
 
-/// A part of a request in its wire form.
+/// Encodes a part of a request in the wire format.
 pub(crate) fn bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, ApiError> {
     ringleader_wire::codec::encode(value, COMMAND_LENGTH_MAX).map_err(too_long)
 }
 
-/// What applying a command returned, which may be a rejection or a redirect.
+/// Decodes the result of applying a command. The result may be a rejection or a redirect.
 pub(crate) fn answer(bytes: &Command) -> Result<Answer, ApiError> {
     codec::decode_answer(bytes.as_bytes()).map_err(|error| match error {
         NoResult::NotUnderstood => not_understood(),
-        // The command was applied, and its answer is lost.
+        // The command was applied, but its answer is lost.
         NoResult::TooLong | NoResult::Malformed | _ => ApiError::outcome_unknown(),
     })
 }
 
-/// What a read found, which may be a rejection or a redirect.
+/// Decodes the result of a read. The result may be a rejection or a redirect.
 pub(crate) fn found(bytes: &Command) -> Result<Found, ApiError> {
     positioned(bytes).map(|it| it.0)
 }
 
-/// The same with the positions that the replica has added.
+/// Decodes the result of a read together with the positions that the replica has added.
 pub(super) fn positioned(bytes: &Command) -> Result<(Found, Vec<Option<Position>>), ApiError> {
     codec::decode_positioned(bytes.as_bytes()).map_err(|error| match error {
         NoResult::TooLong => {

@@ -1,9 +1,11 @@
-//! A table's home group follows from its name, so every node knows where it is.
+//! Derives a table's home group from its name, so that every node can find the table without a
+//! lookup.
 
 use ring::digest::{SHA256, digest};
 use ringleader_item::TableName;
 
-/// In which of so many groups a table is. Stored tables rest on it: it never changes.
+/// Returns the number of a table's home group in a cluster with `groups` home groups. This function
+/// must never change, because stored tables would no longer be found.
 pub(crate) fn place(table: &TableName, groups: usize) -> usize {
     if groups == 1 {
         return 0;
@@ -27,6 +29,6 @@ mod tests {
         assert_eq!(places(4), PLACES_OF_FOUR);
     }
 
-    /// With other numbers, stored tables would not be found.
+    /// The expected home groups. If these numbers changed, stored tables would not be found.
     const PLACES_OF_FOUR: [usize; 6] = [2, 0, 3, 0, 0, 0];
 }

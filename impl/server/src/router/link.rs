@@ -1,7 +1,9 @@
-//! The way to one group, and the router's client sessions in it.
+//! A *link* is the router's connection to one group, together with the router's client sessions in
+//! that group.
 //!
-//! A session has one command outstanding. A link reuses the session that was freed last, so a group stores
-//! as many sessions of this router as it has had concurrent writes from it.
+//! A session has at most one command outstanding. A link reuses the most recently freed session, so
+//! the number of sessions that a group stores for this router equals the router's peak number of
+//! concurrent writes to it.
 
 use crate::system::Random;
 use ringleader_core::host::{GroupId, NodeId};
@@ -23,14 +25,15 @@ pub(super) struct Link {
     last_session: Cell<Option<u128>>,
 }
 
-/// The use of a session, until it is dropped.
+/// Exclusive use of a session. Dropping the guard returns the session to its link.
 pub(super) struct SessionGuard {
     pub(super) link: Rc<Link>,
     pub(super) session: u128,
 }
 
 impl Link {
-    /// Without `hints`, the node searches among all its peers.
+    /// Creates a link to `group`. If `hints` is empty, the node searches for the group among all
+    /// its peers.
     pub(super) fn new(node: &Node<NodeState>, group: GroupId, hints: &[NodeId]) -> Self {
         let hosted = node.group(group, hints);
         Self {
@@ -48,7 +51,7 @@ impl Link {
         Rc::clone(&self.handle.borrow())
     }
 
-    /// Sends a command to the group, once.
+    /// Sends a command to the group, without retrying.
     pub(super) async fn write(&self, entry: Command) -> Outcome {
         #[cfg(test)]
         if let Some(outcome) = super::tests::intercept(self.group, &entry).await {
@@ -79,8 +82,9 @@ impl Link {
 }
 
 impl Drop for SessionGuard {
-    /// The command may still be on its way. The session's next command has a higher number, so the group
-    /// applies this one before it or never.
+    /// Frees the session, even if its command is still in flight. That is safe because the
+    /// session's next command has a higher sequence number, so the group applies the earlier
+    /// command either before the next one or never.
     fn drop(&mut self) {
         self.link.free_sessions.borrow_mut().push(self.session);
     }

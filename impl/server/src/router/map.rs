@@ -1,4 +1,5 @@
-//! The router's cache of partitions, whose rules are those of [`ringleader_core::routing::Maps`].
+//! The router's cache of partitions. Its rules are implemented by
+//! [`ringleader_core::routing::Maps`].
 
 use super::link::Link;
 use super::{Router, Target, increment, monotonic};
@@ -22,7 +23,8 @@ fn report(from: GroupId, redirect: Redirect) -> Report<TableName, IndexName, Rc<
 }
 
 impl Router {
-    /// The group that owns a target, as far as the cache knows. A local index is in its table's partitions.
+    /// Returns the group that owns a target, according to the cache. A local index is stored in its
+    /// table's partitions.
     pub(crate) fn group_of(&self, target: &Target<'_>) -> GroupId {
         let cached = self.0.maps.borrow().table(target.table).and_then(|map| {
             let global = &map.schema.description.definition.global_indexes;
@@ -32,12 +34,14 @@ impl Router {
         cached.unwrap_or_else(|| self.home(target.table))
     }
 
-    /// The schema of a table that the cache knows to be partitioned. It may be stale.
+    /// Returns the cached schema of a table, if the cache knows that the table is partitioned. The
+    /// schema may be stale.
     pub(crate) fn cached_schema(&self, table: &TableName) -> Option<Rc<Schema>> {
         self.0.maps.borrow().table(table).map(|map| Rc::clone(&map.schema))
     }
 
-    /// The ranges of a table or a global index and their groups, as far as the cache knows.
+    /// Returns the key ranges of a table or a global index, and the group that owns each, according
+    /// to the cache.
     pub(crate) fn cached_partitions(
         &self,
         table: &TableName,
@@ -49,7 +53,7 @@ impl Router {
         }
     }
 
-    /// The same without the groups.
+    /// Returns the key ranges of a table or a global index, according to the cache.
     pub(crate) fn cached_ranges(
         &self,
         table: &TableName,
@@ -69,7 +73,8 @@ impl Router {
         Rc::new(Link::new(self.node(), route.group, &route.nodes))
     }
 
-    /// Changes the cache.
+    /// Runs `change` on the cache, and logs if the change may let eventually consistent reads go
+    /// back in time.
     pub(super) fn with_maps<T>(&self, change: impl FnOnce(&mut Maps) -> T) -> T {
         let mut maps = self.0.maps.borrow_mut();
         let result = change(&mut maps);
@@ -79,22 +84,24 @@ impl Router {
         result
     }
 
-    /// Takes what `from` knows of a table into the cache.
+    /// Adds what the group `from` has reported about a table to the cache.
     pub(super) fn learn(&self, from: GroupId, redirect: Redirect) {
         self.with_maps(|maps| maps.learn(report(from, redirect), |it| self.connect(it)));
     }
 
-    /// Learns from a redirect.
+    /// Updates the cache from a redirect, and counts a miss.
     pub(super) fn redirected(&self, from: GroupId, redirect: Redirect) {
         increment(&self.0.counters.misses);
         let report = report(from, redirect);
-        // The redirect of a partition says all that has changed. Only a cold cache needs the whole map.
+        // Look up the whole map only after a redirect from a home group, which means that the cache
+        // is cold. A partition's redirect already describes everything that has changed.
         let cold = from.is_home().then(|| report.table.clone());
         self.with_maps(|maps| maps.redirected(report, |it| self.connect(it)));
         cold.inspect(|table| self.look_up(table));
     }
 
-    /// Returns whether a table that a group does not have is missing. Otherwise the request has to be routed again.
+    /// Handles a "table not found" answer from the group `from`. Returns `true` if the table really
+    /// does not exist, and `false` if the cache was stale and the request must be routed again.
     pub(super) fn believes_missing(&self, from: GroupId, table: &TableName) -> bool {
         let is_missing = self.with_maps(|maps| maps.believes_missing(from, table));
         self.0.counters.misses.update(|it| it + u64::from(!is_missing));

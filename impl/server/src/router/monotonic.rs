@@ -1,7 +1,8 @@
-//! Keeps the eventual reads of items at one node or router from going back in time.
+//! Keeps the eventually consistent item reads through one node or router from going back in time.
 //!
-//! The replica that answers can change: one fails or moves, or the local one installs a snapshot. So each link has a
-//! floor, which is the latest state of its group that a client has been shown, and an older answer is not returned.
+//! The replica that answers can change: a replica may fail or move, or the local one may install a
+//! snapshot. Each link therefore has a *floor*, which is the latest state of its group that any
+//! client has been shown. An answer from a state below the floor is not returned.
 
 use super::link::Link;
 use super::read::Unread;
@@ -13,36 +14,40 @@ use ringleader_table::request::{Found, Read};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long a replica may take to reach the floor, which is two heartbeats. Asking the leader at once would raise the
-/// floor again, and a follower of a busy group would never reach it.
+/// How long a read waits for a replica to reach the floor: two heartbeat intervals. Asking the
+/// leader at once would raise the floor again, and a follower of a busy group would then never
+/// reach it.
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long a read then waits for a leader. Afterwards it returns the older state, because eventual reads must work
-/// without a majority.
+/// How long a read waits for the leader after `CATCH_UP_MAX` has passed. After that it returns the
+/// older state, because eventually consistent reads must work without a majority.
 const LEADER_MAX: Duration = Duration::from_secs(1);
 
-/// How long a leader has to confirm the map of a table. This is shorter than the timeouts of those who ask for schemas.
+/// How long a leader has to confirm the map of a table. This is shorter than the timeouts of the
+/// callers that ask for schemas.
 const CONFIRM_MAX: Duration = Duration::from_millis(200);
 
-/// What a replica has found, and the applied index of its state if it has found items.
+/// A replica's result and, if the result contains items, the applied index at which it was read.
 type Answer = (Found, Option<LogIndex>);
 
 impl Link {
-    /// Returns whether a state may be shown, and raises the floor to it if so.
+    /// Returns whether the state at `applied` may be shown to a client, and if so raises the floor
+    /// to it.
     pub(super) fn admits(&self, applied: LogIndex) -> bool {
         self.floor.update(|it| it.raised(applied));
         !self.floor.get().is_above(applied)
     }
 }
 
-/// Logs that a floor is given up.
+/// Logs that eventually consistent reads may go back in time, because a floor cannot be enforced.
 pub(super) fn log_lapse(cause: &str) {
     tracing::debug!(cause, "eventual reads may go back in time");
 }
 
 impl Router {
-    /// Asks a replica that has reached the link's floor, and otherwise the leader.
+    /// Reads from a replica that has reached the link's floor, or from the leader if no replica
+    /// does so in time.
     pub(super) async fn ask_monotonic(&self, link: &Link, read: &Read) -> Result<Found, Unread> {
         let (floor, tables) = (link.floor.get(), tracking::tables_of(read));
         let ask = async |read: &Read, consistency: Consistency| -> Result<Answer, Unread> {
@@ -64,7 +69,7 @@ impl Router {
                 break;
             }
             sleep(LOOK_INTERVAL).await;
-            // Items can be large, so only the position is polled.
+            // Poll only the replica's position, because the items may be large.
             if !ask(&Read::Applied, Consistency::Eventual).await.is_ok_and(|it| is_behind(&it)) {
                 answer = ask(read, Consistency::Eventual).await?;
             }
@@ -84,8 +89,11 @@ impl Router {
         Ok(answer.0)
     }
 
-    /// Returns whether an answer would start the map of a table, and may come from below the floor. The table may have been
-    /// deleted and created again since, and the floor does not apply to the old table's partitions.
+    /// Returns whether an answer would create the cached map of a table, and might come from a
+    /// state below the floor.
+    ///
+    /// Such an answer is unsafe. The table may have been deleted and created again since that
+    /// state, and the floor does not cover the old table's partitions.
     pub(super) fn may_map_a_deleted_table(&self, link: &Link, found: &Found) -> bool {
         let (schema, placement) = if let Found::Moved(redirect) = found {
             (&redirect.schema, &redirect.placement)
@@ -97,12 +105,13 @@ impl Router {
         let (name, id) = (&schema.description.definition.name, schema.description.id.0);
         let has_children = !placement.children.is_empty();
         let starts_map = self.0.maps.borrow().is_begun_by(link.group, name, id, has_children);
-        // Such an answer has no position, so only a local replica is known to have reached the floor.
+        // The answer carries no position, so it is known to be at or above the floor only if the
+        // local replica is.
         let applied = link.reader.read_eventual(|state| state.tables().applied());
         starts_map && link.floor.get().is_above(applied.unwrap_or_default())
     }
 
-    /// Returns what the leader finds, if the leader answers soon.
+    /// Reads from the leader. Returns `None` if the leader does not answer within `CONFIRM_MAX`.
     pub(super) async fn ask_leader_briefly(&self, link: &Link, read: &Read) -> Option<Found> {
         let asking = async {
             if let Some(tracker) = &self.1 {

@@ -1,4 +1,4 @@
-//! Sending reads: directly to the local replica where it can answer, and otherwise through the node.
+//! Sends reads: directly to the local replica if it can answer, and otherwise through the node.
 
 use super::encoding;
 use super::link::Link;
@@ -18,18 +18,20 @@ use ringleader_table::request::{Found, Read};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long a read of an index waits for this replica to catch up. Then it reads what is there.
+/// How long a read of an index waits for the local replica to catch up. After that, it reads the
+/// replica's current state.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(1);
 
-/// What a read must have seen.
+/// The writes that a read is guaranteed to see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Consistency {
-    /// Every write that was acknowledged before it.
+    /// The read sees every write that was acknowledged before it began.
     Strong,
-    /// Some prefix of the writes.
+    /// The read sees some prefix of the writes.
     Eventual,
-    /// Some prefix, and if the leader answers soon, every write that it has applied.
+    /// The read sees some prefix of the writes. If the leader answers quickly, that prefix includes
+    /// every write that the leader has applied.
     Fresh,
 }
 
@@ -41,7 +43,7 @@ impl Consistency {
 
 /// Why a group did not answer a read.
 pub(super) enum Unread {
-    /// The group has left the map.
+    /// The group is no longer in the router's map.
     Gone,
     Failed(ApiError),
 }
@@ -78,8 +80,10 @@ impl Router {
         }
     }
 
-    /// Reads from one group. `None` if the map was stale: the caller waits by [`Retries::redirected`] and
-    /// routes again. A rejection is an error.
+    /// Reads from one group. A rejection is returned as an error.
+    ///
+    /// Returns `None` if the map was stale. The caller must then wait with [`Retries::redirected`]
+    /// and route the read again.
     pub(crate) async fn read_in(
         &self,
         group: GroupId,
@@ -107,7 +111,8 @@ impl Router {
         Err(rejection.into())
     }
 
-    /// What `look` finds in the local replica of a target's group, if that replica can answer alone.
+    /// Runs `look` on the local replica of the target's group. Returns `None` if that replica
+    /// cannot answer on its own with this consistency.
     pub(crate) fn read_here<T>(
         &self,
         target: &Target<'_>,
@@ -123,7 +128,7 @@ impl Router {
         }
     }
 
-    /// What `look` finds in the local replica of a group, which may lag.
+    /// Runs `look` on the local replica of a group, which may lag behind the leader.
     pub(crate) fn read_replica<T>(
         &self,
         group: GroupId,
@@ -132,7 +137,7 @@ impl Router {
         self.link(group).reader.read_eventual(look)
     }
 
-    /// What a group finds, which may be a rejection or a redirect.
+    /// Reads from a group, and returns its result even if that is a rejection or a redirect.
     pub(super) async fn find(
         &self,
         link: &Link,
@@ -140,7 +145,8 @@ impl Router {
         mut consistency: Consistency,
     ) -> Result<Found, Unread> {
         if consistency == Consistency::Fresh && self.1.is_some() {
-            // The partitions of an index have no positions.
+            // A tracked request reads from the leader, because the partitions of an index have no
+            // positions for a session token.
             consistency = Consistency::Strong;
         } else if consistency == Consistency::Fresh {
             if let Some(found) = Box::pin(self.catch_up(link, read)).await {
@@ -149,7 +155,8 @@ impl Router {
             consistency = Consistency::Eventual;
         }
         let mut found = self.ask(link, read, consistency).await?;
-        // A strong read waits for the transaction that has locked its item. A read transaction goes on in rounds.
+        // A strong read waits for the transaction that has locked its item. A read transaction does
+        // not wait here, because it retries in its own rounds.
         let waits = !matches!(read, Read::Moment(_));
         let mut again = read.again(&found).filter(|_| waits);
         let mut retries = Retries::default();
@@ -201,7 +208,8 @@ impl Router {
         Ok(found)
     }
 
-    /// What one replica finds, and its position in each of `tables` at that moment.
+    /// Reads from one replica. Returns the result, and the replica's position in each of `tables`
+    /// at the time of the read.
     pub(super) async fn ask_group(
         &self,
         link: &Link,
@@ -216,7 +224,8 @@ impl Router {
         };
         let direct =
             if is_strong { link.reader.read(look) } else { link.reader.read_eventual(look) };
-        // The queued read knows who leads, waits for the disk, and ends the node if the store has failed.
+        // If the direct read does not succeed, fall back to the queued read below. That one finds
+        // the leader, waits for the disk, and stops the node if the store has failed.
         if let Some(Ok(found)) = direct
             && (is_strong || !loses(Hint::DirectRead))
         {
@@ -233,7 +242,8 @@ impl Router {
                 Outcome::Done(bytes) => {
                     let found =
                         workers::run(bytes.len(), move || encoding::positioned(&bytes)).await;
-                    // An earlier release reports no positions.
+                    // A replica of an earlier release does not understand the request for
+                    // positions. Retry without it.
                     if has_positions
                         && found.as_ref().is_err_and(|it| *it == encoding::not_understood())
                     {
@@ -253,12 +263,12 @@ impl Router {
         }
     }
 
-    /// Waits briefly until the local replica has applied what the leader has applied now. Without a local
-    /// replica, returns what the leader finds.
+    /// Waits briefly until the local replica has applied everything that the leader has applied so
+    /// far, and returns `None`. If there is no local replica, returns the leader's result instead.
     ///
-    /// A global index has no consistent reads, so without this a client could not find its own write
-    /// through a follower, which learns of a commit only with the next heartbeat. The follower still answers
-    /// from its own state, so its reads never go back in time.
+    /// A global index offers no consistent reads, and a follower learns of a commit only with the
+    /// next heartbeat. Without this wait, a client reading through a follower could miss its own
+    /// write. The follower still answers from its own state, so its reads never go back in time.
     async fn catch_up(&self, link: &Link, read: &Read) -> Option<Found> {
         let is_definition = matches!(read, Read::Table(_));
         let lags_on_purpose = !self.0.index_lag.is_zero() && !is_definition;
@@ -282,7 +292,8 @@ impl Router {
             }
             None
         };
-        // An eventually consistent read does not fail for want of a leader.
+        // Ignore a timeout, because an eventually consistent read must not fail for lack of a
+        // leader.
         timeout(CATCH_UP_MAX, catching_up).await.ok()?
     }
 }

@@ -1,4 +1,5 @@
-//! Waits between the attempts of a request, for as long as [`ringleader_core::routing`] says.
+//! Waits between the attempts of a request. The delays are computed by
+//! [`ringleader_core::routing`].
 
 use super::Router;
 use super::encoding;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-/// Measures the time since it was first read.
+/// A stopwatch that starts when it is first read.
 #[derive(Default)]
 pub(super) struct Stopwatch(Option<Instant>);
 
@@ -24,7 +25,7 @@ impl Stopwatch {
     }
 }
 
-/// Waits before an attempt. False if there is to be none.
+/// Waits for `delay` before an attempt. Returns `false` if there should be no further attempt.
 async fn pause(delay: Option<Duration>) -> bool {
     match delay {
         Some(Duration::ZERO) => yield_now().await,
@@ -34,17 +35,18 @@ async fn pause(delay: Option<Duration>) -> bool {
     delay == Some(Duration::ZERO) || !loses(Hint::Retry)
 }
 
-/// The failed attempts of one request.
+/// The retry state of one request.
 #[derive(Default)]
 pub(crate) struct Retries(Backoff, Stopwatch);
 
 impl Retries {
-    /// Waits before the next attempt. False if there is to be none.
+    /// Waits before the next attempt. Returns `false` if the request should give up.
     pub(crate) async fn wait(&mut self) -> bool {
         pause(self.0.next(self.1.read())).await
     }
 
-    /// Waits before the attempt that follows a redirect, unless the map has changed since the last one.
+    /// Waits before retrying after a redirect, and fails if the request should give up. There is no
+    /// delay if the map has changed since the last attempt.
     pub(crate) async fn redirected(&mut self, router: &Router) -> Result<(), ApiError> {
         let delay = router.with_maps(|maps| self.0.redirected(maps, || self.1.read()));
         let message = "no partition that owns the key was found";
@@ -53,7 +55,8 @@ impl Retries {
     }
 }
 
-/// A refusal that will not pass by itself goes back to the client, which must slow down.
+/// Classifies the node's refusal for the retry rules. A refusal that retrying will not cure becomes
+/// `Overloaded` and is returned to the client, which must slow down.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other refusals pass")]
 pub(super) fn miss_of(because: RefusedBecause) -> Miss {
     match because {
@@ -70,12 +73,13 @@ pub(super) fn miss_of(because: RefusedBecause) -> Miss {
 }
 
 impl Router {
-    /// Waits until the node has compared its clock with a peer's. A command carries the time of its router, and so
-    /// does a shard iterator.
+    /// Waits until the node has compared its clock with a peer's. The clock must be checked because
+    /// commands and shard iterators carry the router's time.
     pub(crate) async fn await_clock(&self) -> Result<(), ApiError> {
         let mut retries = Retries::default();
         while !clock::is_checked() {
-            // Without a peer there is no leader either.
+            // Unless the clocks disagree, the cause is that no peer answers. Report a missing
+            // leader, which follows from that.
             if !Box::pin(retries.wait()).await {
                 let disputed =
                     clock::dispute().map(|it| ApiError::new(ErrorKind::ServiceUnavailable, it));
@@ -85,7 +89,8 @@ impl Router {
         Ok(())
     }
 
-    /// Returns what follows a miss at a group, once its delay has passed. `cause` is the node's refusal, if any.
+    /// Decides what to do after a failed attempt at a group, waits for the delay, and returns that
+    /// decision. `cause` is the node's refusal, if there was one.
     pub(super) async fn after_miss(
         &self,
         link: &Link,

@@ -1,4 +1,4 @@
-//! The router as transactions and index feeds see it.
+//! Implements the routing interface that transactions and index feeds use.
 
 use super::encoding::not_understood;
 use super::{Consistency, Key, Retries, Router, Target};

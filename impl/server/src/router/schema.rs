@@ -1,7 +1,8 @@
-//! The schema of a table, for requests that the router validates itself.
+//! Fetches the schema of a table, for the requests that the router validates itself.
 //!
-//! A cached schema may be that of an earlier table of its name, and may lack an index or have one too many. It may
-//! route a request, but only a schema that was read for the request may refuse it or let a part of it through.
+//! A cached schema may belong to an earlier table of the same name, and may lack an index or have
+//! one that was deleted. It is good enough to route a request. To refuse a request, or to let a
+//! part of it through, the router must use a schema that it has read for that request.
 
 use super::encoding::not_understood;
 use super::{Consistency, Key, Router, Target};
@@ -18,7 +19,7 @@ use std::time::Duration;
 const PARTITION_MAX: Duration = Duration::from_secs(1);
 
 impl Router {
-    /// A schema that may be stale.
+    /// Returns a table's schema as cheaply as possible. The schema may be stale.
     pub(crate) async fn likely_schema(&self, table: &TableName) -> Result<Schema, ApiError> {
         if let Some(cached) = self.cached_schema(table) {
             return Ok(Schema::clone(&cached));
@@ -29,8 +30,8 @@ impl Router {
         }
     }
 
-    /// A schema with every change that was complete when the call began. The owner of `key` is asked first, so that
-    /// a partitioned table does not depend on its home group.
+    /// Returns a schema that includes every change that was complete when the call began. The owner
+    /// of `key` is asked first, so that a partitioned table does not depend on its home group.
     pub(crate) async fn current_schema(
         &self,
         table: &TableName,
@@ -43,7 +44,8 @@ impl Router {
         }
     }
 
-    /// The schema as the first partition of a table has it, if the cache knows one and it answers soon.
+    /// Reads the schema from the first partition of a table. Returns `None` if the cache knows no
+    /// partition, or if it does not answer in time.
     pub(crate) async fn schema_without_home(
         &self,
         table: &TableName,
@@ -75,7 +77,8 @@ impl Router {
         schema.ok_or_else(|| Refusal::TableNotFound(table.clone()).into())
     }
 
-    /// `None` if the group does not have the table, or is deleting it. The cache learns the group's children too.
+    /// Reads a table's schema from one group, and adds the group's children to the cache. Returns
+    /// `None` if the group does not have the table, or is deleting it.
     async fn schema_at(
         &self,
         group: GroupId,
@@ -83,7 +86,7 @@ impl Router {
         consistency: Consistency,
     ) -> Result<Option<Schema>, ApiError> {
         if !self.encoder().has_version_3() {
-            // No table has partitions yet.
+            // Below feature level 3, no table has partitions.
             let found = self.read_in(group, &Read::Table(table.clone()), consistency).await?;
             let Some(Found::Table(it)) = found else {
                 return Err(not_understood());

@@ -1,4 +1,5 @@
-//! About how many bytes commands and answers have, so that long ones are encoded on a worker.
+//! Estimates the sizes of commands and answers, so that long ones can be encoded on a worker
+//! thread.
 
 use crate::workers;
 use ringleader_api::{Answer, Request};
@@ -28,7 +29,8 @@ fn of_update(it: &Update) -> usize {
     it.key.size() + it.update.size() + of_condition(it.condition.as_ref())
 }
 
-/// Whether a request writes one item, and its command needs no worker.
+/// Returns whether a request writes a single item and is short enough to be encoded without a
+/// worker thread.
 #[expect(clippy::wildcard_enum_match_arm, reason = "no other request writes one item")]
 pub(crate) fn is_short_write(request: &Request) -> bool {
     match request {
@@ -56,7 +58,7 @@ pub(crate) fn of_operation(operation: &Operation) -> usize {
     }
 }
 
-/// Bytes that a write of a batch adds to a command.
+/// Returns the number of bytes that one write of a batch adds to a command.
 pub(crate) fn of_batched(write: &BatchedWrite) -> usize {
     match write {
         BatchedWrite::Put(item) => item.as_bytes().len(),

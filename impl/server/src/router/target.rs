@@ -1,4 +1,4 @@
-//! Which table, index and token a request is for.
+//! The table, index and token by which a request is routed.
 
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{BatchedWrite, IndexName, Item, PackedItem, Query, Scan, TableName};
@@ -6,7 +6,7 @@ use ringleader_table::partition::{Schema, token_of};
 use ringleader_table::request::Operation;
 use std::ops::Bound;
 
-/// What a request must be routed to. Its token is only computed if the table is partitioned.
+/// The destination of a request. Its token is computed only if the table is partitioned.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
     pub(crate) table: &'a TableName,
@@ -14,19 +14,19 @@ pub(crate) struct Target<'a> {
     pub(crate) key: Key<'a>,
 }
 
-/// What the token is computed from.
+/// The value from which a target's token is computed.
 #[derive(Clone, Copy)]
 pub(crate) enum Key<'a> {
     Token(Token),
     Item(&'a PackedItem),
     Attributes(&'a Item),
     Query(&'a Query),
-    /// Where a scan starts.
+    /// The position at which a scan starts.
     Scan(&'a Scan),
 }
 
 impl<'a> Target<'a> {
-    /// A key of a table, not of an index.
+    /// Creates a target for a key of the table itself, rather than of an index.
     pub(crate) fn new(table: &'a TableName, key: Key<'a>) -> Self {
         Self { table, index: None, key }
     }
@@ -38,7 +38,8 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// The item that a put, an update or a delete writes.
+    /// Returns the item that a put, an update or a delete writes, or `None` for any other
+    /// operation.
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other operation writes one item")]
     pub(super) fn of_write(operation: &'a Operation) -> Option<Self> {
         match operation {
@@ -49,7 +50,8 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// The token under a schema. A key that does not fit gets token 0, whose owner words the error.
+    /// Computes the target's token under a schema. A key that does not match the schema gets token
+    /// 0, and the owner of that token produces the error.
     pub(crate) fn token(&self, schema: &Schema) -> Token {
         let (definition, options) = (&schema.description.definition, &schema.options);
         let of_key = |key: ringleader_item::Key| token_of(key.as_bytes());

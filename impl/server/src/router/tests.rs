@@ -1,8 +1,9 @@
-//! A model check of the served router's resends. It has the groups of the catalog's `resend` model, each with room
-//! for one session, but [`Router`] itself sends the writes.
+//! A model check of how the production router resends writes. It uses the groups of the catalog's
+//! `resend` model, each with room for one session, but the real [`Router`] sends the writes.
 //!
-//! A router is a function of the replies that it has got. Its next step is found by running it again, in paused time,
-//! with one more reply. [`intercept`] stands in for the node that would carry its commands.
+//! A router's behavior is a function of the replies that it has received. The checker finds its
+//! next step by running it again from the start, in paused time, with one more reply. [`intercept`]
+//! stands in for the node that would carry the commands.
 //!
 //! | property | statement |
 //! |---|---|
@@ -38,10 +39,11 @@ use tokio::task::LocalSet;
 /// The table's home group, and the group that it moves to.
 const GROUPS: [GroupId; 2] = [GroupId(0), GroupId::FIRST_PARTITION];
 
-/// Routers number their commands from here. It is later than any clock, which then has no say.
+/// The first sequence number of a router's commands. It is above any clock reading, so the clock
+/// does not affect the numbers.
 const SEQUENCE_BASE: u64 = 1 << 62;
 
-/// Attempts that may fail in one run.
+/// The maximum number of failed attempts in one run.
 const FAILURES_MAX: u8 = 2;
 
 const WRITES: usize = 2;
@@ -52,7 +54,8 @@ const LENGTH_MAX: usize = 1 << 16;
 struct Sent {
     write: usize,
     group: usize,
-    /// The router, and how many sessions it had used before this one. Their real ids are random.
+    /// The number of the router, and how many sessions it had used before this one. This replaces
+    /// the real session id, which is random.
     session: (usize, usize),
     sequence: u64,
 }
@@ -68,7 +71,7 @@ enum Reply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Failure {
     Unknown,
-    /// The same, after the router's time for retries is over.
+    /// The outcome is unknown, and the router's time for retries has run out.
     Late,
     /// The client has gone, and its request is dropped.
     Cancelled,
@@ -78,7 +81,7 @@ enum Failure {
     Gone,
 }
 
-/// What a client learns.
+/// The result that a client receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Told {
     Done(usize),
@@ -86,10 +89,10 @@ enum Told {
     Unknown,
 }
 
-/// Where a router stands after some replies.
+/// The observable state of a router after some replies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Progress {
-    /// The command that waits for a reply. There is none once all writes have ended.
+    /// The command that is waiting for a reply, or `None` once all writes have ended.
     sending: Option<Sent>,
     told: Vec<(usize, Told)>,
 }
@@ -101,7 +104,7 @@ struct Script {
     replies: RefCell<VecDeque<Reply>>,
     sessions: RefCell<Vec<u128>>,
     unanswered: Cell<Option<Sent>>,
-    /// The current write gets no reply.
+    /// Notified when the current write will get no reply.
     stopped: Notify,
 }
 
@@ -109,7 +112,7 @@ thread_local! {
     static SCRIPT: RefCell<Option<Rc<Script>>> = const { RefCell::new(None) };
 }
 
-/// The outcome of a command, if a script runs on this thread.
+/// Returns the scripted outcome of a command, or `None` if no script is running on this thread.
 pub(super) async fn intercept(group: GroupId, entry: &Command) -> Option<Outcome> {
     let script = SCRIPT.with_borrow(Clone::clone)?;
     let (sent, reply) = (script.parse(group, entry), script.replies.borrow_mut().pop_front());
@@ -150,7 +153,8 @@ fn table() -> TableName {
     TableName::new("songs").unwrap()
 }
 
-/// Every write puts the same key, and its answer echoes the item.
+/// Returns the item of a write. All writes put the same key, and each answer echoes the item, which
+/// identifies the write.
 fn item(write: usize) -> PackedItem {
     PackedItem::pack(&Item::from([("id", "a".into()), ("write", ["0", "1"][write].into())]))
 }
@@ -159,14 +163,14 @@ fn write_of(found: &PackedItem) -> usize {
     (0..WRITES).find(|write| item(*write) == *found).unwrap()
 }
 
-/// What the home group says once the table has moved.
+/// Returns the redirect that the home group sends once the table has moved.
 fn redirect() -> Redirect {
     let key =
         KeySchema { partition: KeyAttribute { name: "id".into(), kind: KeyKind::S }, sort: None };
     let definition = TableDefinition::new(table(), key, BillingMode::PayPerRequest);
     let description =
         TableDescription { definition, id: TableId(1), created_unix_ms: 1, expiry_attribute: None };
-    // Only the tables make a placement, so this one is decoded from its fields.
+    // `Placement` has no constructor outside the tables, so decode one from its fields.
     let children = vec![(GROUPS[1], Descriptor::WHOLE, Vec::<NodeId>::new())];
     let fields =
         codec::encode(&(Source::table(TableId(1)), None::<Descriptor>, children), LENGTH_MAX);
@@ -204,7 +208,8 @@ impl Script {
         })
     }
 
-    /// The first write takes the router's path for single items, and the second that of all other commands.
+    /// Sends a write through the router. The first write takes the path for single items, and the
+    /// second takes the path for all other commands.
     async fn write(&self, write: usize) -> Told {
         let (table, item) = (table(), item(write));
         let put = Operation::Put(Put::new(table.clone(), item.clone()));
@@ -250,9 +255,11 @@ struct Resending {
 struct State {
     groups: [Sessions<Reply>; 2],
     owner: usize,
-    /// Each router, with the replies that it has got unless it has ended.
+    /// The progress of each router, and the replies that it has received. The replies are dropped
+    /// once the router has finished.
     routers: Vec<(Progress, Vec<Reply>)>,
-    /// Copies that no router waits for, and that may reach their group at any time.
+    /// Copies of commands that no router is waiting for, and that may reach their group at any
+    /// time.
     delayed: BTreeSet<Sent>,
     failures: u8,
     executions: [u8; WRITES],
@@ -330,7 +337,8 @@ impl Model for Resending {
             let Some(sent) = progress.sending else { continue };
             actions.push(Action::Answered(router));
             if state.failures < FAILURES_MAX {
-                // The time for retries counts from the first failure, and a home group never leaves the map.
+                // `Late` needs an earlier failure, because the time for retries starts at the first
+                // one. `Gone` needs a partition, because a home group never leaves the map.
                 let late = matches!(replies.last(), Some(Reply::Failed(_))).then_some(Late);
                 let all = [Unknown, Cancelled, NoLeader, Overloaded].into_iter().chain(late);
                 let all = all.chain((sent.group > 0).then_some(Gone));

@@ -1,4 +1,5 @@
-//! Reads that must not be older than a session token, by the rules of [`ringleader_core::session_token`].
+//! Reads that must not return a state older than a session token. The rules are in
+//! [`ringleader_core::session_token`].
 
 use super::link::Link;
 use super::read::Unread;
@@ -16,10 +17,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long the answer to a write waits for the leaders' positions. Its tables become untracked after that.
+/// How long the response to a write waits for the leaders' positions. After that, its tables are
+/// marked as untracked in the session token.
 const LOCATE_MAX: Duration = Duration::from_millis(500);
 
-/// The token of one request, and what the request has seen.
+/// The session token that a request has sent, and the positions that the request has seen since.
 pub(crate) struct Tracker {
     sent: SessionToken,
     seen: RefCell<SessionToken>,
@@ -28,7 +30,8 @@ pub(crate) struct Tracker {
 /// An item that a request names.
 pub(crate) struct NamedItem {
     pub(crate) table: TableName,
-    /// The table that had the name when the request began, and the key. `None` if the request does not fit it.
+    /// The id of the table that had this name when the request began, and the item's key. `None` if
+    /// the request does not match that table's schema.
     pub(crate) key: Option<(TableId, ringleader_item::Key)>,
 }
 
@@ -37,17 +40,20 @@ impl Tracker {
         Rc::new(Self { sent, seen: RefCell::default() })
     }
 
-    /// One whose reads all go to leaders.
+    /// Returns a tracker that sends all reads to the leaders.
     pub(crate) fn at_leaders() -> Rc<Self> {
         Self::new(SessionToken::UNTRACKED)
     }
 
-    /// Whether the request may return what was read at this position, however long ago.
+    /// Returns whether the request may return data that was read at this position, however long
+    /// ago.
     pub(crate) fn allows(&self, position: Option<Position>) -> bool {
         position.is_some_and(|it| self.sent.allows(&it))
     }
 
-    /// Notes a state of a table that is allowed, or that a leader has reported during the request.
+    /// Records that the request has seen a table at `position`. The position must be one that the
+    /// token allows, or one that a leader has reported during the request. `None` marks the table
+    /// as untracked.
     pub(crate) fn see(&self, table: &TableName, position: Option<Position>) {
         self.see_all(
             &position.map_or_else(|| SessionToken::untracking(name_hash(table)), Into::into),
@@ -62,7 +68,7 @@ impl Tracker {
         self.seen.borrow().clone()
     }
 
-    /// The token for the answer.
+    /// Returns the session token for the response.
     pub(crate) fn token(&self) -> SessionToken {
         let mut token = self.sent.clone();
         token.advance(&self.seen.borrow(), POSITIONS_MAX);
@@ -70,7 +76,7 @@ impl Tracker {
     }
 }
 
-/// The tables whose items a read returns.
+/// Returns the tables whose items a read returns.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other reads return no items to a client")]
 pub(super) fn tables_of(read: &Read) -> Vec<TableName> {
     match read {
@@ -89,12 +95,13 @@ pub(super) fn has_items(found: &Found) -> bool {
 }
 
 impl Router {
-    /// The same router, whose reads of items go by a tracker.
+    /// Returns a clone of this router whose item reads obey and update `tracker`.
     pub(crate) fn tracking(&self, tracker: &Rc<Tracker>) -> Self {
         Self(Rc::clone(&self.0), Some(Rc::clone(tracker)))
     }
 
-    /// Asks any replica if that may do, and otherwise the leader.
+    /// Reads from any replica if its position satisfies the session token, and otherwise from the
+    /// leader.
     pub(super) async fn ask_tracked(
         &self,
         tracker: &Tracker,
@@ -121,8 +128,9 @@ impl Router {
         Ok(found)
     }
 
-    /// Notes the leaders' positions for the items of a write or a transaction that has just ended. Its own answer has
-    /// none, so that requests without a token pay nothing.
+    /// Records the leaders' positions for the items of a write or a transaction that has just
+    /// finished. This takes an extra read, because a write's own answer carries no position. That
+    /// way, requests without a session token pay nothing.
     pub(crate) async fn locate(&self, tracker: &Rc<Tracker>, items: &[NamedItem]) {
         let mut groups: BTreeMap<GroupId, BTreeMap<TableName, Vec<_>>> = BTreeMap::new();
         for NamedItem { table, key } in items {
@@ -152,7 +160,8 @@ impl Router {
         let answer = paced_timeout(LOCATE_MAX, asking).await.ok().and_then(Result::ok);
         let mut positions = answer.into_iter().flat_map(|it| it.1);
         for (table, keys) in keys {
-            // The map may be stale by now.
+            // Use a position only if the group still owns all the keys, because the map may have
+            // become stale.
             let owns_all = |it: &Position| {
                 keys.iter()
                     .all(|&(id, token)| it.incarnation == incarnation(id) && it.owned.owns(token))

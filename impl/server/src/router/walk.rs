@@ -1,7 +1,8 @@
-//! Visiting every partition of a table, by following the tree of forks from its home group.
+//! Visits every partition of a table by following the tree of forks from its home group.
 //!
-//! Each partition names its children in the same answer in which it reports or changes itself. So a walk
-//! covers every token exactly once, whatever splits meanwhile.
+//! Each partition lists its children in the same answer in which it describes itself or applies a
+//! change. A walk therefore covers every token exactly once, even if partitions split during the
+//! walk.
 
 use super::encoding::{not_understood, refused};
 use super::link::Link;
@@ -22,20 +23,22 @@ use ringleader_table::request::{Answer, Found, Read};
 use ringleader_table::restore::Restore;
 use std::time::Duration;
 
-/// Partitions that a walk asks at once.
+/// The maximum number of partitions that a walk asks concurrently.
 const FAN_OUT_MAX: usize = 32;
 
-/// A walk that only counts reads so many partitions at their leaders. Strong reads wake idle groups.
+/// The number of partitions that a read-only walk reads at their leaders. Any further ones are read
+/// from any replica, because strong reads wake idle groups.
 const STRONG_READS_MAX: usize = 64;
 
-/// How long such a walk waits for one answer.
+/// How long a read-only walk waits for one partition's answer.
 const DESCRIBE_MAX: Duration = Duration::from_secs(2);
 
-/// How long the router waits for a home group that it only asks to check its map.
+/// How long the router waits for a home group when it only wants to revalidate its cached map.
 const REVALIDATION_MAX: Duration = Duration::from_millis(500);
 
 impl Router {
-    /// What one group holds of a table or a global index. `None` if it does not have the table.
+    /// Returns the schema and the partition that one group holds of a table or a global index.
+    /// Returns `None` if the group does not have the table.
     pub(super) async fn describe(
         &self,
         group: GroupId,
@@ -52,8 +55,8 @@ impl Router {
         }
     }
 
-    /// The groups that hold a table or one of its global indexes, with what each holds: the home group
-    /// alone if nothing was detached. Fills the cache on the way.
+    /// Returns the groups that hold a table or one of its global indexes, each with its partition.
+    /// If nothing was detached, that is only the home group. The walk also fills the cache.
     pub(crate) async fn partitions(
         &self,
         table: &TableName,
@@ -63,7 +66,8 @@ impl Router {
         failure.map_or(Ok(all), Err)
     }
 
-    /// The same without the groups that do not answer and their descendants, and the first failure.
+    /// Returns the partitions that can be reached, and the first failure. A group that does not
+    /// answer is left out together with its descendants.
     pub(crate) async fn reachable_partitions(
         &self,
         table: &TableName,
@@ -91,7 +95,8 @@ impl Router {
         (all, failure)
     }
 
-    /// Asks the leader if that is wanted and it answers soon, and otherwise any replica.
+    /// Describes one group's partition. If `is_strong` is set, asks the leader first, and falls
+    /// back to any replica if the leader does not answer in time.
     async fn describe_soon(
         &self,
         group: GroupId,
@@ -106,14 +111,17 @@ impl Router {
             answer = ask(Consistency::Eventual).await;
         }
         if answer.is_err() {
-            // The replicas may have moved, and the search for them may take longer than this waits.
+            // Ask the control plane, because the replicas may have moved and searching for them may
+            // take longer than the timeout.
             self.look_up(&source.0);
         }
         let silent = || ApiError::new(ErrorKind::ServiceUnavailable, "a partition does not answer");
         let (table, index) = source;
         match answer.map_err(|_| silent())?? {
             Some(described) => Ok(described),
-            // A partition without a leader counts as gone if another request has made the router forget its map.
+            // `None` need not mean that the table is missing. A leaderless partition also counts as
+            // gone if another request has made the router forget its map, so check with the home
+            // group.
             None if self.with_maps(|it| it.lacks(group))
                 && !self.live_roots(&table, index.as_ref()).await?.is_empty() =>
             {
@@ -123,8 +131,8 @@ impl Router {
         }
     }
 
-    /// A strong read of a deleted table's stream, which follows the forks from `child` to the owner of a token.
-    /// It caches nothing, because another table may have the name.
+    /// Performs a strong read of a deleted table's stream, following the forks from `child` to the
+    /// owner of `token`. Nothing is cached, because another table may have the same name by now.
     pub(crate) async fn read_deleted(
         &self,
         mut child: Child,
@@ -145,8 +153,8 @@ impl Router {
         }
     }
 
-    /// Returns a partition that has deleted a table or a global index which its home group still has. Only a rollback
-    /// of the home group leaves such a partition.
+    /// Looks for a partition that has deleted a table or a global index that its home group still
+    /// has. Only a rollback of the home group can leave such a partition.
     pub(crate) async fn deleted_partition(
         &self,
         table: &TableName,
@@ -160,7 +168,8 @@ impl Router {
             if let Found::Partition(partition::Found::Described(described)) = found {
                 left.extend(described.1.placement.children);
             } else if let Found::Rejected(Rejection::Refused(Refusal::TableNotFound(_))) = found {
-                // An ordinary deletion may have begun during the walk. The home group has it first.
+                // Check the home group again, because an ordinary deletion may have begun during
+                // the walk. Such a deletion reaches the home group first.
                 return Ok((self.live_roots(table, index).await? == roots).then_some(child.group));
             } else {
                 return Err(not_understood());
@@ -169,7 +178,8 @@ impl Router {
         Ok(None)
     }
 
-    /// Returns the home group's children for a table or a global index, and none once its deletion has begun.
+    /// Returns the home group's children for a table or a global index. The result is empty once
+    /// its deletion has begun.
     async fn live_roots(
         &self,
         table: &TableName,
@@ -191,7 +201,8 @@ impl Router {
             match self.find(&link, read, Consistency::Strong).await {
                 Ok(found) => return Ok(found),
                 Err(Unread::Failed(error)) => return Err(error),
-                // A group that is not in the map counts as gone whenever it has moved or has no leader.
+                // Retry. A group that is not in the map is reported as gone whenever it has moved
+                // or has no leader.
                 Err(Unread::Gone) => {}
             }
             if !retries.wait().await {
@@ -201,7 +212,8 @@ impl Router {
         }
     }
 
-    /// Forgets a table if its home group says that the cached partitions are not its partitions any more.
+    /// Checks the cached partitions of a table against its home group, and forgets the table if
+    /// they no longer belong to it.
     pub(crate) async fn revalidate(&self, table: &TableName) {
         let sources =
             self.with_maps(|it| Some(it.table(table)?.sources().cloned().collect::<Vec<_>>()));
@@ -214,8 +226,9 @@ impl Router {
         }
     }
 
-    /// Sends the unconfirmed schema changes of a home group to the partitions, and confirms them: those of
-    /// one table, or all. Any router may do this, at any time.
+    /// Sends a home group's unconfirmed schema changes to the partitions, and then confirms them.
+    /// This covers one table, or all tables if `table` is `None`. Any router may do this at any
+    /// time.
     pub(crate) async fn propagate_schemas(
         &self,
         home: GroupId,
@@ -255,7 +268,8 @@ impl Router {
         change: &SchemaChange,
         mut left: Vec<Child>,
     ) -> Result<(), ApiError> {
-        // A partition that is down holds back only its own descendants, and the confirmation.
+        // Continue after a failure. A partition that is down delays only its own descendants and
+        // the confirmation.
         let mut failure = None;
         while !left.is_empty() {
             let children = left.split_off(left.len().saturating_sub(FAN_OUT_MAX));

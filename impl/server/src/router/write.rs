@@ -1,9 +1,11 @@
-//! Sending commands.
+//! Sends commands to groups, so that each takes effect at most once.
 //!
-//! The rules are those of [`ringleader_core::resend`]. At feature level 3 a command carries a session, unless it writes one item of a group that this node leads.
-//! After an unknown outcome the router resends the same
-//! bytes to the same group until that group answers. Only a definite redirect lets it choose another
-//! group, so a command takes effect once, across leader changes and splits.
+//! The rules are in [`ringleader_core::resend`]. From feature level 3 on, a command carries a
+//! session, unless it writes a single item in a group that this node leads.
+//!
+//! After an unknown outcome, the router resends the same bytes to the same group until that group
+//! answers. It chooses another group only after a definite redirect. A command therefore takes
+//! effect only once, even across leader changes and splits.
 
 use super::encoding::{self, Encoder};
 use super::link::{Link, SessionGuard};
@@ -23,7 +25,7 @@ use ringleader_wire::Command;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// A command on its way to a group.
+/// An encoded command, together with the session and the link through which it is sent.
 pub(crate) struct Sent {
     guard: SessionGuard,
     pub(crate) entry: Command,
@@ -36,10 +38,10 @@ impl Sent {
     }
 }
 
-/// What the first outcome of a command means.
+/// The interpretation of a command's first outcome.
 pub(crate) enum Settled {
     Done(Result<Answer, ApiError>),
-    /// It must go to [`Router::finish_item`].
+    /// The outcome is not final, and must be passed to [`Router::finish_item`].
     Open(Outcome),
 }
 
@@ -67,7 +69,8 @@ impl Router {
         }
     }
 
-    /// The answer, if an outcome is short and final.
+    /// Turns an outcome into the final answer, if it is short and needs neither a retry nor further
+    /// work.
     pub(crate) fn settle(&self, outcome: Outcome) -> Settled {
         if let Outcome::Done(bytes) = &outcome
             && bytes.len() <= crate::limits::INLINE_BYTES_MAX
@@ -115,8 +118,10 @@ impl Router {
         }
     }
 
-    /// Applies an operation in one group. `None` if it had no effect because the map was stale: the caller
-    /// waits by [`Retries::redirected`] and routes again. A rejection is an error.
+    /// Applies an operation in one group. A rejection is returned as an error.
+    ///
+    /// Returns `None` if the operation had no effect because the map was stale. The caller must
+    /// then wait with [`Retries::redirected`] and route the operation again.
     pub(crate) async fn write_in(
         &self,
         group: GroupId,
@@ -141,8 +146,11 @@ impl Router {
         encode(self.borrow_in(self.link(group)), operation).await
     }
 
-    /// A write of one item gets no session if this node leads its group. The router would die with that
-    /// leader, so no router could resend the write, and every replica saves storing its answer.
+    /// Returns the session guard and the encoder for a single-item write.
+    ///
+    /// The write carries no session if this node leads its group. If that leader dies, this router
+    /// dies with it, so nobody could resend the write. Omitting the session saves every replica
+    /// from storing the answer.
     fn borrow_for_item(&self, group: GroupId) -> (SessionGuard, Encoder) {
         let (link, node) = (self.link(group), self.node());
         if node.leader(group) == Some(node.id()) {
@@ -151,7 +159,8 @@ impl Router {
         self.borrow_in(link)
     }
 
-    /// Resends a command to its group until the group answers. Returns as [`Router::write_in`].
+    /// Resends a command to its group until the group answers. The result has the same meaning as
+    /// that of [`Router::write_in`].
     async fn conclude(
         &self,
         sent: &mut Sent,
@@ -194,8 +203,12 @@ impl Router {
         }
     }
 
-    /// A global index of a command's table that has a key attribute. `DynamoDB` names such an index before a local one
-    /// when it refuses a value. The tables do the opposite, and their answers are part of the log's history.
+    /// Returns a global index of the command's table that has `attribute` in its key, to be named
+    /// in an error instead of `named`.
+    ///
+    /// When `DynamoDB` refuses the value of an index key, it names a global index in preference to
+    /// a local one. Our tables prefer the local one, and cannot be changed because their answers
+    /// are part of the log's history.
     async fn global_index_on(
         &self,
         sent: &Sent,
@@ -238,7 +251,7 @@ async fn encode(
     Ok(Sent { guard, entry, has_session: encoder.has_session() })
 }
 
-/// The tables of a write of one item, or of a batch.
+/// Returns the tables that a single-item write or a batch writes to.
 fn tables_written_by(operation: &Operation) -> BTreeSet<&TableName> {
     if let Operation::WriteBatch(batch) = operation {
         batch.tables.keys().collect()
@@ -251,7 +264,7 @@ fn item_of(operation: &Operation) -> Target<'_> {
     Target::of_write(operation).expect("the caller passes a put, an update or a delete")
 }
 
-/// The operation of a command, which the warm path does not keep.
+/// Decodes the operation of a command again. The fast path keeps only the encoded form.
 async fn operation_of(sent: &Sent) -> Result<Operation, ApiError> {
     let entry = sent.entry.clone();
     workers::run(entry.len(), move || encoding::operation(&entry)).await
@@ -265,7 +278,8 @@ fn missing_table(answer: &Answer) -> Option<&TableName> {
     }
 }
 
-/// The attribute and the index that an answer names, if it refuses the value of an index's key.
+/// Returns the attribute and the index that an answer names, if the answer refuses the value of an
+/// index key.
 fn bad_index_key(answer: &mut Answer) -> Option<(&str, &mut IndexName)> {
     let Answer::Rejected(Rejection::Refused(Refusal::Key(
         KeyError::IndexMismatch { name, index, .. } | KeyError::IndexEmpty { name, index, .. },

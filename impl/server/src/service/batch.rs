@@ -1,5 +1,6 @@
-//! Batches, split by group and into parts of a moderate length. Groups are asked at the same time, and
-//! the parts of one group in turn. A part that is redirected is divided again.
+//! Executes batches. A batch is split by group, and then into parts of moderate length. The groups
+//! are asked concurrently, and the parts of one group in turn. A part that is redirected is split
+//! again.
 
 use super::{AllWritten, Service, all_written};
 use crate::limits::BATCH_PART_BYTES_MAX;
@@ -25,14 +26,15 @@ type Keys = BTreeMap<TableName, KeysAndAttributes>;
 type Writes = BTreeMap<TableName, Vec<BatchedWrite>>;
 
 impl Service {
-    /// Reads strong and eventual tables apart, each in parts, up to the API's bytes in all.
+    /// Executes a `BatchGetItem` in parts, until the API's limit on the total size is reached.
+    /// Tables with strong reads and tables with eventually consistent reads go into separate parts.
     pub(super) async fn batch_get(
         &self,
         router: &Router,
         mut batch: BatchGet,
     ) -> Result<Answer, ApiError> {
         let mut read = ReadSoFar::default();
-        // Only the answer needs the text of a projection, which may be long.
+        // Set the projections' texts aside. They may be long, and only the answer needs them.
         let texts = batch
             .tables
             .iter_mut()
@@ -42,7 +44,8 @@ impl Service {
         let (mut unavailable, mut failure) = (Keys::new(), None);
         while !left.is_empty() && read.bytes < BATCH_GET_SIZE_MAX {
             let mut parts = self.reads_by_group(std::mem::take(&mut left));
-            // Each part may answer one item beyond its share, so the last bytes are read by one part.
+            // Each part may exceed its share by one item. Run fewer parts at once as the room
+            // shrinks, so that a single part reads the last bytes.
             let room = BATCH_GET_SIZE_MAX - read.bytes;
             let at_once = (room / (2 * ITEM_SIZE_MAX)).clamp(1, parts.len());
             for (_, later) in parts.split_off(at_once) {
@@ -86,7 +89,8 @@ impl Service {
                 tokio::task::yield_now().await;
             }
         }
-        // The keys of an unavailable group are unprocessed, unless no group has answered.
+        // Return the keys of an unavailable group as unprocessed. Fail only if no group has
+        // answered.
         if let Some(error) = failure.filter(|_| read.found.is_empty()) {
             return Err(error);
         }
@@ -98,7 +102,7 @@ impl Service {
         Ok(Answer::BatchGetItem { found, unprocessed: left, consumed, called: batch.called })
     }
 
-    /// Keys by their group, and by whether they are read strongly.
+    /// Splits keys by their group, and by whether they are read with strong consistency.
     fn reads_by_group(&self, tables: Keys) -> Vec<((GroupId, bool), Keys)> {
         let mut parts: BTreeMap<_, Keys> = BTreeMap::new();
         for (table, mut wanted) in tables {
@@ -111,7 +115,8 @@ impl Service {
         parts.into_iter().collect()
     }
 
-    /// Writes a batch. A bad key has the same words in a put as in a delete, also if an index shares its attribute.
+    /// Executes a `BatchWriteItem`. An invalid key gets the same error message in a put as in a
+    /// delete, even if the attribute is also part of an index's key.
     pub(super) async fn write_batch(&self, batch: BatchWrite) -> Result<Answer, ApiError> {
         let names: Vec<_> = batch.tables.keys().cloned().collect();
         let error = match self.write_in_parts(batch).await {
@@ -135,8 +140,11 @@ impl Service {
         Err(error.of_batch_write())
     }
 
-    /// Writes in parts. Once a part is written, those that cannot be are returned as unprocessed, except one of
-    /// unknown outcome. The write of a locked item is always returned as unprocessed.
+    /// Writes a batch in parts.
+    ///
+    /// Once any part has been written, the parts that fail are returned as unprocessed, but a part
+    /// with an unknown outcome still fails the request. The write of a locked item is always
+    /// returned as unprocessed.
     async fn write_in_parts(&self, mut batch: BatchWrite) -> Result<Answer, ApiError> {
         let (called, mut left) =
             (std::mem::take(&mut batch.called), std::mem::take(&mut batch.tables));
@@ -146,7 +154,8 @@ impl Service {
             let groups = self.groups_of(&left);
             let bytes = left.values().flatten().map(size::of_batched).sum();
             let is_divided = bytes > part_bytes_max() || groups.iter().any(|it| *it != groups[0]);
-            // The check sees the writes in the client's order, so it reports the error that one group would.
+            // Validate the whole batch before splitting it. The check sees the writes in the
+            // client's order, so it reports the same error as a single group would.
             if is_divided && !is_checked {
                 self.check_whole(BatchWrite { tables: left.clone(), ..batch.clone() }, bytes)
                     .await?;
@@ -182,16 +191,17 @@ impl Service {
         Ok(Answer::BatchWriteItem { unprocessed, collections, consumed, called })
     }
 
-    /// The group of each write, in order.
+    /// Returns the group of each write, in order.
     fn groups_of(&self, tables: &Writes) -> Vec<GroupId> {
         let writes = tables.iter().flat_map(|(table, all)| all.iter().map(move |it| (table, it)));
         writes.map(|(table, it)| self.router.group_of(&Target::of_batched(table, it))).collect()
     }
 
-    /// Refuses before any part is written what a table would refuse in one of them.
+    /// Validates a whole batch against the current schemas, so that an invalid write is refused
+    /// before any part is written.
     async fn check_whole(&self, whole: BatchWrite, bytes: usize) -> Result<(), ApiError> {
         let reading = whole.tables.iter().map(|(name, writes)| {
-            // The partition that is asked is one that the batch needs anyway.
+            // Read the schema from a partition that the batch needs anyway.
             let first = writes.first().zip(self.router.cached_schema(name));
             let token = first.map(|(write, it)| Target::of_batched(name, write).token(&it));
             let (router, name) = (self.router.clone(), name.clone());
@@ -226,10 +236,12 @@ fn writes_by_group(tables: Writes, groups: Vec<GroupId>) -> BTreeMap<GroupId, Wr
     parts
 }
 
-/// The answer of a group to some writes, as from [`Router::write_in`].
+/// A group's answer to some writes, as returned by [`Router::write_in`], together with those
+/// writes.
 type PartAnswer = (Result<Option<request::Answer>, ApiError>, Writes);
 
-/// Sends a part to its group. A locked item makes the group refuse the whole part, so each write is then sent alone.
+/// Sends a part to its group. A locked item makes the group refuse the whole part, in which case
+/// each write is sent again separately.
 async fn write_part(router: Router, group: GroupId, part: BatchWrite) -> Vec<PartAnswer> {
     let (capacity, metrics) = (part.capacity, part.metrics);
     let send = |tables: Writes| {
@@ -281,7 +293,7 @@ impl ReadSoFar {
     }
 }
 
-/// What has become of the writes of a batch so far.
+/// The results of a batch's writes so far.
 #[derive(Default)]
 struct Progress {
     consumed: BTreeMap<TableName, Consumed>,
@@ -293,7 +305,7 @@ struct Progress {
 }
 
 impl Progress {
-    /// Takes in the answer to some writes. Fails if their outcome is unknown.
+    /// Records the answer to some writes. Fails if their outcome is unknown.
     fn add(
         &mut self,
         answer: Result<request::Answer, ApiError>,
@@ -320,7 +332,7 @@ impl Progress {
         add_up(&mut self.consumed, consumed);
         for (table, collections) in collections {
             let known = self.collections.entry(table).or_default();
-            // The last write to a collection knows its size.
+            // Keep only the latest report for each collection, which has its current size.
             known.retain(|old| collections.iter().all(|new| new.key != old.key));
             known.extend(collections);
         }
@@ -336,7 +348,7 @@ pub(crate) fn add_up(sums: &mut BTreeMap<TableName, Consumed>, consumed: Vec<Con
     }
 }
 
-/// Splits a batch into parts of a moderate length; most are one.
+/// Splits a batch into parts of moderate length. Most batches fit into one part.
 fn parts_of(batch: BatchWrite) -> Vec<BatchWrite> {
     let BatchWrite { tables, capacity, metrics, called: _ } = batch;
     let empty = || BatchWrite { tables: BTreeMap::new(), capacity, metrics, called: Called::new() };

@@ -1,4 +1,5 @@
-//! A leader's work on change records: delivering them to global indexes, and trimming old ones.
+//! A leader's background work on change records: delivering them to global indexes, and trimming
+//! old ones.
 
 use super::streams::read_log;
 use crate::router::Router;
@@ -17,29 +18,32 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Steps after which a group goes to the back of the queue.
+/// The number of steps after which a group goes to the back of the queue.
 const STEPS_MAX: usize = 256;
 
-/// How long a partition waits for its turn to backfill. The updates of its other indexes wait too.
+/// How long a partition waits for its turn to backfill. The wait is limited because it also delays
+/// the updates of the partition's other indexes.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The longest rest after a step of a backfill.
+/// The longest pause after a step of a backfill.
 const REST_MAX: Duration = Duration::from_millis(100);
 
-/// Lets one partition of a node backfill at a time, so that requests wait behind one step and not behind one of each.
+/// A lock that lets only one partition of a node backfill at a time. A client request then waits
+/// behind one backfill step, rather than behind one step of every partition.
 pub(super) type BackfillTurn = Rc<Mutex<()>>;
 
 fn trim_time(state: &NodeState) -> Option<u64> {
     state.tables().trim_time_unix_ms(crate::clock::expiry_ms())
 }
 
-/// Whether [`work`] has something to do in a group.
+/// Returns whether [`work`] has something to do in a group.
 pub(super) fn is_due(router: &Router, group: GroupId) -> bool {
     let look = |state: &NodeState| state.tables().has_index_work() || trim_time(state).is_some();
     router.node().reader(group).read_eventual(look) == Some(true)
 }
 
-/// Works until the group has to wait for something. The work schedule then names it again.
+/// Processes a group's change records until the group has to wait for something. The work schedule
+/// then makes the group due again.
 pub(super) async fn work(router: Router, group: GroupId, turn: BackfillTurn) {
     for _ in 0..STEPS_MAX {
         if router.node().leader(group) != Some(router.node().id()) {
@@ -56,7 +60,8 @@ pub(super) async fn work(router: Router, group: GroupId, turn: BackfillTurn) {
     }
 }
 
-/// False if nothing could be done.
+/// Trims old records and delivers one batch of records to the indexes. Returns `false` if there was
+/// nothing to do.
 async fn step(router: &Router, group: GroupId, turn: &BackfillTurn) -> Result<bool, ApiError> {
     let (node, encoder) = (router.node(), router.encoder());
     let now_unix_ms = encoder.now_unix_ms();
@@ -96,7 +101,8 @@ async fn propose(
     }
 }
 
-/// This node as the leader of a group, whose work has about `length` bytes.
+/// This node in its role as the leader of `group`. `length` is the approximate size of the current
+/// work in bytes.
 struct Leader<'r> {
     router: &'r Router,
     group: GroupId,

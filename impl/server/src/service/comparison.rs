@@ -1,4 +1,5 @@
-//! What the comparisons of indexes and of regions share: reading one side, pacing, and counting differences.
+//! Helpers that the comparisons of indexes and of regions share: reading one side of a comparison,
+//! pacing, and counting differences.
 
 use crate::router::encoding::not_understood;
 use crate::router::{Consistency, Key, Retries, Router, Target};
@@ -13,25 +14,27 @@ use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How many differences of one comparison are named.
+/// The maximum number of differences that one comparison reports as examples.
 const EXAMPLES_MAX: usize = 10;
 
-/// No group answers for more keys at once.
+/// The maximum number of keys for which a group answers in one read.
 pub(crate) const KEYS_MAX: usize = 32;
 
-/// The longest rest after one page.
+/// The longest pause after one page.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// How often a comparison looks whether the writes on their way have arrived.
+/// How often a comparison checks whether the writes in flight have arrived.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) fn unavailable(cause: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorKind::ServiceUnavailable, cause.to_string())
 }
 
-/// Bounds the cost of a check. It has one read under way at a time, and rests after each page.
+/// Limits the cost of a check. A check has one read in progress at a time, and pauses after each
+/// page.
 pub(crate) struct Pace {
-    /// The rest is so many times as long as the work before it, so a busy cluster slows the check down.
+    /// The length of each pause as a multiple of the time that the preceding work took. A busy
+    /// cluster therefore slows the check down.
     rest: u32,
     resumed: Cell<Instant>,
     rows: Cell<u64>,
@@ -42,12 +45,12 @@ impl Pace {
         Self { rest, resumed: Cell::new(Instant::now()), rows: Cell::new(0) }
     }
 
-    /// How many items, index entries and records have been read.
+    /// Returns how many items, index entries and records have been read.
     pub(crate) fn rows(&self) -> u64 {
         self.rows.get()
     }
 
-    /// Counts a page, and rests.
+    /// Counts the rows of a page, and then pauses.
     pub(crate) async fn after_page(&self, rows: usize) {
         self.rows.update(|it| it + rows as u64);
         sleep((self.resumed.get().elapsed() * self.rest).min(REST_MAX)).await;
@@ -55,7 +58,7 @@ impl Pace {
     }
 }
 
-/// What one comparison has found.
+/// The differences that one comparison has found.
 #[derive(Debug, Default)]
 pub(crate) struct Differences {
     pub(crate) count: u64,
@@ -69,11 +72,12 @@ impl Differences {
     }
 }
 
-/// Reads one side of a table at the leaders of its groups.
+/// Reads one side of a comparison, such as a table or one of its indexes, from the leaders of its
+/// groups.
 pub(crate) struct Reader<'r> {
     router: &'r Router,
     pub(crate) subject: Subject,
-    /// The global index whose partitions hold the side, if it is one.
+    /// The name of the global index, if the side is one.
     index: Option<IndexName>,
 }
 
@@ -92,7 +96,7 @@ impl<'r> Reader<'r> {
         Target { table: &self.subject.name, index: self.index.as_ref(), key: Key::Token(token) }
     }
 
-    /// Reads from one group. `None` if the group does not own the keys.
+    /// Reads from one group. Returns `None` if the group does not own the keys.
     pub(crate) async fn read_in(
         &self,
         group: GroupId,
@@ -111,7 +115,7 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// Reads from the owner of a token, and returns that group too.
+    /// Reads from the owner of a token, and returns that group together with the result.
     pub(crate) async fn read_at(
         &self,
         token: Token,
@@ -127,14 +131,16 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// Returns the first rows from a key on, and the key at which the side goes on.
+    /// Returns a page of rows starting at the key `from`, and the key at which the next page
+    /// starts.
     pub(crate) async fn page(&self, from: &[u8]) -> Result<(Vec<Row>, Option<Vec<u8>>), ApiError> {
         let (_, found) =
             self.read_at(token_of(from), Read::Page(self.subject.clone(), from.to_vec())).await?;
         if let Found::Page(rows, next) = found { Ok((rows, next)) } else { Err(not_understood()) }
     }
 
-    /// Returns what the side holds for the first of these keys, and where and when that was read.
+    /// Returns what the side holds for a prefix of `keys`, together with the group and the moment
+    /// at which that was read.
     pub(crate) async fn first_held(
         &self,
         keys: &[Vec<u8>],
@@ -148,7 +154,8 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// Returns what the side holds for all of these keys. It takes fewer reads if they are in order.
+    /// Returns what the side holds for all of `keys`. This takes fewer reads if the keys are
+    /// sorted.
     pub(crate) async fn held(&self, keys: &[Vec<u8>]) -> Result<Vec<Held>, ApiError> {
         let mut all = Vec::new();
         while all.len() < keys.len() {

@@ -1,9 +1,10 @@
 //! The leaders' background work: propagating the outbox to global indexes, advancing tasks, removing expired
 //! items, and finishing schema changes whose requester has died.
 //!
-//! The state machine says what is next, and this has it committed. However often they are proposed, the
-//! commands have no effect beyond what is due. One timer serves all groups of the node: a group is looked
-//! at only when the [`WorkSchedule`] names it, so idle groups stay asleep.
+//! The state machine decides what to do next, and this module proposes the corresponding command. A
+//! command does only what is due, so proposing it more than once is harmless. One timer serves all
+//! groups of the node. A group is examined only when the [`WorkSchedule`] makes it due, so idle
+//! groups stay asleep.
 
 use super::changes;
 use super::redating::{may_redate, next_redating, redate};
@@ -26,29 +27,31 @@ use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Groups whose background work runs at the same time.
+/// The maximum number of groups for which one kind of background work runs concurrently.
 const BUSY_GROUPS_MAX: usize = 64;
 
-/// Commands after which a group goes to the back of the queue.
+/// The number of commands after which a group goes to the back of the queue.
 const STEPS_MAX: usize = 256;
 
-/// Groups that one tick looks at. After a start every group is due.
+/// The maximum number of groups that one tick examines. The limit matters after a start, when every
+/// group is due.
 const TICK_GROUPS_MAX: usize = 1_024;
 
-/// How long a schema change is left to its requester.
+/// How long the requester of a schema change gets to finish it before the background work does.
 const RECONCILE_DELAY: Duration = Duration::from_millis(500);
 
 /// The pause after a failed attempt to finish a schema change. Each attempt writes to every partition.
 const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
 
-/// The pause after an attempt to undo a wrong time.
+/// The pause after an attempt to re-timestamp data that a wrong clock has written.
 const REDATING_RETRY_MS: u64 = 500;
 
-/// How often a leader looks for times from the future. Another node's wrong clock leaves them without making work due.
+/// How often a leader searches for timestamps in the future. A search is needed because another
+/// node's wrong clock can write such timestamps without making any work due.
 const MISDATING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Proposes what is due in the groups that this node leads, for ever. `also` hears of each such group too.
-/// An expired item stays for `ttl_delay_ms`.
+/// Proposes the work that is due in the groups that this node leads. Never returns. `also` is
+/// called for each due group as well. An expired item is kept for another `ttl_delay_ms`.
 pub(crate) async fn run(
     router: Router,
     schedule: WorkSchedule,
@@ -56,21 +59,22 @@ pub(crate) async fn run(
     also: impl Fn(GroupId),
 ) {
     let node = router.node().clone();
-    // A follower drops its notes, so a new leader must look for itself.
+    // Make a group due whenever its replica changes. A follower drops the group from the schedule,
+    // so a new leader must check for work again.
     let notes = schedule.clone();
     node.on_change(move |group| notes.note(group, 0));
     let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
     let backfill_turn = changes::BackfillTurn::default();
     let (recovering, redating) = (Busy::default(), Busy::default());
-    // What has expired depends on the clock.
+    // Wait for a checked clock, because the time decides what has expired.
     while router.await_clock().await.is_err() {}
     let (mut previous_ms, mut could_redate) = (0_u64, may_redate(&node));
     let mut searched = Instant::now();
     loop {
-        // A dispute about the time can also begin later.
+        // Check again on every tick, because the clocks can start to disagree at any time.
         while router.await_clock().await.is_err() {}
         let now_ms = unix_ms();
-        // What the last tick put off is due also if the clock has been set back since.
+        // Work that the last tick postponed is due even if the clock has been set back since.
         let until_ms = if now_ms < previous_ms { previous_ms + 1 } else { now_ms };
         previous_ms = now_ms;
         let is_set_back = now_ms + AHEAD_MAX_MS < until_ms;
@@ -108,7 +112,7 @@ pub(crate) async fn run(
                     schedule.note(group, due_ms);
                     continue;
                 }
-                // Due, or the answer has to come from the disk first.
+                // Either work is due, or the answer must first be loaded from disk.
                 Some(Ok(Some(_)) | Err(_)) | None => schedule.note(group, now_ms + 1),
             }
             busy.spawn(group, Box::pin(work(router.clone(), group, ttl_delay_ms)));
@@ -123,12 +127,13 @@ pub(crate) async fn run(
             }
         }
         yield_now().await;
-        // Either end of the wait is a reason to look.
+        // Start the next tick after the interval, or earlier if urgent work arrives.
         let _ = timeout(MAINTENANCE_INTERVAL, schedule.urgent()).await;
     }
 }
 
-/// The groups whose task runs or waits. Tasks get their turn in the order in which they came.
+/// The groups that have a running or queued task of one kind. Tasks run in the order in which they
+/// were queued.
 struct Busy {
     groups: Rc<RefCell<BTreeSet<GroupId>>>,
     turns: Rc<Semaphore>,
@@ -141,7 +146,7 @@ impl Default for Busy {
 }
 
 impl Busy {
-    /// Queues a task, unless the group has one.
+    /// Queues a task, unless the group already has one.
     fn spawn(&self, group: GroupId, task: LocalBoxFuture<()>) {
         if self.groups.borrow_mut().insert(group) {
             let (groups, turns) = (Rc::clone(&self.groups), Rc::clone(&self.turns));
@@ -181,7 +186,8 @@ async fn work(router: Router, group: GroupId, ttl_delay_ms: u64) {
     }
 }
 
-/// Has the next command committed. `None` if there was nothing to do, or it did not work.
+/// Commits the next maintenance command. Returns `None` if there was nothing to do, or if the
+/// command failed.
 async fn step(router: &Router, group: GroupId, ttl_delay_ms: u64) -> Option<()> {
     let (node, encoder) = (router.node(), router.encoder());
     let now_unix_ms = expiry_ms().min(encoder.now_unix_ms()).saturating_sub(ttl_delay_ms);
@@ -193,7 +199,8 @@ async fn step(router: &Router, group: GroupId, ttl_delay_ms: u64) -> Option<()> 
     let Found::Maintenance(operation) = encoding::found(&found).ok()? else {
         return None;
     };
-    // Updates of indexes do not wait while the time is in doubt, because they delete nothing.
+    // Index updates use the current time even during a hold-down period, because they delete
+    // nothing.
     let propagation = |state: &NodeState| state.tables().due_propagation(encoder.now_unix_ms());
     let operation = operation.or_else(|| node.reader(group).read_eventual(propagation)?);
     let entry = encoder.command(operation?).ok()?;

@@ -1,10 +1,11 @@
-//! Conditions that a task of this node has found, and that the health report shows while they last.
+//! Problems that this node's tasks have detected. The health report shows each of them for as long
+//! as it lasts.
 
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
-/// The names are sent to other nodes.
+/// A kind of problem. The names of the variants are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Condition {
@@ -23,27 +24,27 @@ pub(crate) enum Condition {
     KeysDiffer,
     StartFails,
     Expiring,
-    /// One that only a later release knows.
+    /// A condition that only a later release knows.
     #[serde(other)]
     Other,
 }
 
 type Described = (Condition, String);
 
-/// Keeps a condition in the report until it is dropped.
+/// A guard that keeps a condition in the health report until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct Notice(
     #[expect(dead_code, reason = "the list holds only a weak reference")] Rc<Described>,
 );
 
-/// Clones are the same list.
+/// The list of this node's conditions. Clones share the list.
 #[derive(Clone, Default)]
 pub(crate) struct Notices {
     posted: Rc<RefCell<Vec<Weak<Described>>>>,
     watched: Rc<RefCell<Vec<(Condition, Look)>>>,
 }
 
-/// Describes a condition if it holds now.
+/// A function that describes a condition if it currently applies.
 type Look = Box<dyn Fn() -> Option<String>>;
 
 impl Notices {
@@ -54,7 +55,8 @@ impl Notices {
         Notice(described)
     }
 
-    /// Has each report ask `look` about a condition, for as long as `owner` exists.
+    /// Registers `look`, which each health report calls to check for a condition, for as long as
+    /// `owner` exists.
     pub(crate) fn watch<T: 'static>(
         &self,
         condition: Condition,
@@ -65,7 +67,8 @@ impl Notices {
         self.watched.borrow_mut().push((condition, Box::new(move || look(&*owner.upgrade()?))));
     }
 
-    /// Returns the first notice of each condition, and what the clock reports.
+    /// Returns the conditions that currently apply, including the clock's. Of several posted
+    /// notices for one condition, only the first is returned.
     pub(crate) fn current(&self) -> Vec<Described> {
         let mut current =
             Vec::from_iter(crate::clock::pending_step().map(|it| (Condition::ClockStep, it)));

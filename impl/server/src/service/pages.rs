@@ -1,5 +1,6 @@
-//! Pages of queries and scans. A query reads one partition. A page of a scan goes on through the
-//! partitions, in the order of their tokens, until it reaches the limits that an unsplit table has.
+//! Reads the pages of queries and scans. A query reads from one partition. A page of a scan
+//! continues through the partitions in token order, until it reaches the same limits as a page of
+//! an unsplit table.
 
 use super::Service;
 use crate::router::encoding::not_understood;
@@ -32,7 +33,8 @@ impl Service {
         let target =
             Target { table: &query.table, index: query.index.as_ref(), key: Key::Query(query) };
         match router.read_at(&target, &read, consistency).await {
-            // A table has one refusal for two faults, which the API tells apart.
+            // A table returns `StartOutside` whether the start key has the wrong partition key or
+            // the wrong sort key. The API has a separate message for the second case.
             Err(error)
                 if error == Refusal::Read(ReadError::StartOutside).into()
                     && Box::pin(self.starts_in_its_partition(query)).await? =>
@@ -44,7 +46,8 @@ impl Service {
         }
     }
 
-    /// Whether the start key of a query has the partition key that its condition asks for.
+    /// Returns whether the start key of a query has the partition key that the query's condition
+    /// asks for.
     async fn starts_in_its_partition(&self, query: &Query) -> Result<bool, ApiError> {
         let table = self.table_from_any_group(&query.table, Consistency::Fresh).await?;
         let layout = table.description().definition.layout(&table.options, query.index.as_ref());

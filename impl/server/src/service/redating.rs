@@ -1,4 +1,5 @@
-//! A leader's work after a clock has been ahead: it gives the present time to what that clock has dated.
+//! A leader's cleanup after a clock has been ahead: it replaces the future timestamps that this
+//! clock has written with the current time.
 
 use crate::clock;
 use crate::router::{Router, encoding};
@@ -8,12 +9,14 @@ use ringleader_state::NodeState;
 use ringleader_table::{check, request};
 use ringleader_wire::cluster::FeatureLevel;
 
-/// Whether this node is sure enough of the time to call a stored one wrong, and the cluster can undo it.
+/// Returns whether this node may re-timestamp data. It must be sure enough of the time to call a
+/// stored timestamp wrong, and the cluster's feature level must support the command.
 pub(crate) fn may_redate(node: &Node<NodeState>) -> bool {
     clock::is_settled() && node.cluster().identity().level >= FeatureLevel::SIXTH
 }
 
-/// Returns the first command that a group needs, if it holds a time from the future.
+/// Returns the first command that re-timestamps a group's data, if the group holds a timestamp in
+/// the future.
 pub(super) fn next_redating(router: &Router, group: GroupId) -> Option<check::Operation> {
     let (node, encoder) = (router.node(), router.encoder());
     let look = |state: &NodeState| {
@@ -22,7 +25,7 @@ pub(super) fn next_redating(router: &Router, group: GroupId) -> Option<check::Op
     may_redate(node).then(|| node.reader(group).read_eventual(look))??
 }
 
-/// Commits such commands until none is left, or one fails.
+/// Commits commands that re-timestamp a group's data, until none is left or one fails.
 pub(super) async fn redate(router: Router, group: GroupId) {
     tracing::warn!(group = group.0, "a clock has been ahead: undoing the times that it has left");
     let mut next = None;

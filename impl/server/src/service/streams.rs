@@ -1,7 +1,8 @@
 //! The operations of `DynamoDB` Streams.
 //!
-//! A table's home group lists its streams. A shard's records are at the owner of its first token. Every read
-//! is strong, so an iterator never goes back, whichever node it is sent to.
+//! A table's home group lists its streams. A shard's records are stored in the partition that owns
+//! the shard's first token. Every read is strongly consistent, so an iterator never goes back,
+//! whichever node it is sent to.
 
 use super::Service;
 use crate::clock::unix_ms;
@@ -23,25 +24,26 @@ use ringleader_table::changes::{Found, Read, Records, Shards};
 use ringleader_table::request;
 use std::ops::Range;
 
-/// Partitions that `DescribeStream` asks at the same time.
+/// The maximum number of partitions that `DescribeStream` asks concurrently.
 const FAN_OUT_MAX: usize = 32;
 
-/// A client that asks for an iterator at its present time may have a clock that is so far ahead.
+/// How far ahead a client's clock may be when the client asks for an iterator at its current time.
 const CLIENT_CLOCK_AHEAD_MAX_MS: u64 = 1_000;
 
-/// The age at which the removal of a record is overdue. A partition that can write removes the record a minute earlier.
+/// The age at which the removal of a record is overdue. A partition that is able to write removes
+/// the record a minute before that.
 const OVERDUE_AGE_MS: u64 = RETENTION_MS + 120_000;
 
 /// Returns the time before which records are overdue for removal.
 ///
-/// A new reader begins after such records, because they may go between two of its pages. A reader that has a position
-/// among them reads on for as long as they exist.
+/// A new reader starts after such records, because they could be removed between two of its pages.
+/// A reader that is already positioned among them continues for as long as they exist.
 fn overdue_before_ms() -> u64 {
     clock::expiry_ms().saturating_sub(OVERDUE_AGE_MS)
 }
 
-/// Reads from the group that holds the change records of a token. The table may be deleted, and another
-/// table may have its name now.
+/// Reads from the group that holds the change records of a token. This works even if the table has
+/// been deleted and another table has taken its name.
 pub(super) async fn read_log(
     router: &Router,
     (name, id): (&TableName, TableId),
@@ -51,7 +53,8 @@ pub(super) async fn read_log(
     let read = request::Read::Changes(read);
     let mut retries = Retries::default();
     let mut found = loop {
-        // A partition of another table would answer as if there were no records.
+        // Use the cached map only if it belongs to this table. A partition of another table would
+        // answer as if there were no records.
         let is_cached = router.cached_schema(name).is_some_and(|it| it.description.id == id);
         let target = Target::new(name, Key::Token(token));
         let group = if is_cached { router.group_of(&target) } else { router.home(name) };
@@ -66,16 +69,18 @@ pub(super) async fn read_log(
     if let request::Found::Changes(found) = found { Ok(found) } else { Err(not_understood()) }
 }
 
-/// The shards of a stream in the partition that owns a token.
+/// Returns the shards of a stream in the partition that owns a token.
 async fn shards(router: &Router, stream: &StreamDetails, token: Token) -> Result<Shards, ApiError> {
     let read = Read::Shards { table: stream.table_id, label: stream.stream.label, token };
     let found = read_log(router, (&stream.table, stream.table_id), token, read).await?;
     if let Found::Shards(shards) = found { Ok(shards) } else { Err(not_understood()) }
 }
 
-/// Asks the partitions of a range that once was one partition, in the order of their tokens. A shard's
-/// parent is in the same partition or an earlier one, and was closed when the shard began, so no concurrent
-/// split can hide it.
+/// Collects the shards of all partitions in `range`, in token order. The range must once have been
+/// a single partition.
+///
+/// A shard's parent is in the same partition or an earlier one, and was closed when the shard
+/// began. A concurrent split therefore cannot hide the parent.
 async fn walk(
     router: Router,
     stream: StreamDetails,
@@ -138,7 +143,7 @@ impl Service {
         let mut names = Vec::new();
         for home in self.router.homes() {
             if table.as_ref().is_none_or(|table| self.router.home(table) == home) {
-                // One more tells whether there is another page.
+                // Ask for one more than the limit, to find out whether there is another page.
                 let streams = self.streams_in(home, from.clone(), limit + 1).await?;
                 names.extend(streams.iter().map(StreamName::from));
             }
@@ -229,7 +234,8 @@ impl Service {
         Ok(encode_iterator(&self.issue(&stream, id, position)))
     }
 
-    /// A new iterator. Any node may get the next request, and an earlier release refuses an iterator with an ARN.
+    /// Creates an iterator. It includes the stream's ARN only if no peer runs an earlier release,
+    /// because any node may get the next request and an earlier release refuses such an iterator.
     fn issue(
         &self,
         stream: &StreamDetails,
@@ -240,8 +246,9 @@ impl Service {
         if clock::has_peer_of_earlier_release() { iterator } else { iterator.with_arn(&self.place) }
     }
 
-    /// The position of the first of these records that is not older than a time, or the position after them. Times
-    /// never fall within a shard, so this is a binary search.
+    /// Returns the position of the first record in `range` that is not older than `unix_ms`, or the
+    /// end of the range if there is none. Timestamps never decrease within a shard, so this is a
+    /// binary search.
     async fn first_record_since(
         &self,
         stream: &StreamDetails,
@@ -254,11 +261,12 @@ impl Service {
             let middle = range.start.midpoint(range.end - 1);
             let read = Read::Records { table, shard, position: Some(middle), limit: 1 };
             let found = read_log(&self.router, (&stream.table, table), shard.first, read).await?;
-            // Everything below this position is older.
+            // If the probed record is too old, `older` is the position below which all records are
+            // too old.
             let older = if let Found::Records(page) = found {
                 match page.records.first() {
                     Some(record) => (record.unix_ms < unix_ms).then_some(record.sequence + 1),
-                    // The page had only records that no stream shows.
+                    // The page held only records that are not visible in any stream.
                     None => page.next.filter(|next| (middle + 1..range.end).contains(next)),
                 }
             } else if found == Found::Trimmed {
@@ -284,7 +292,8 @@ impl Service {
         let ShardIterator { table_id: table, shard, .. } = *iterator;
         let read = Read::Records { table, shard, position, limit };
         match read_log(&self.router, (&iterator.stream.table, table), shard.first, read).await? {
-            // Access was granted by the name in the iterator, and the records were found by the id.
+            // Check that the iterator's name matches the records. Access was granted based on the
+            // name, but the records were found by the table's id.
             Found::Records(page) if StreamName::from(&page.stream) == iterator.stream => {
                 Ok(Some(page))
             }
@@ -317,7 +326,7 @@ impl Service {
         let rest = overdue.sequence + 1..shard.end.unwrap_or(found.next);
         let position = self.first_record_since(&page.stream, id, rest, since_ms).await?;
         match self.page(iterator, Some(position), limit).await? {
-            // The removal has passed that position, so no overdue record is left.
+            // Trimming has passed that position in the meantime, so no overdue record is left.
             None => self.page(iterator, None, limit).await,
             page => Ok(page),
         }

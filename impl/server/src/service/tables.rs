@@ -18,17 +18,18 @@ use ringleader_table::request::{self, Found, Operation, Read};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a creation of unknown outcome waits for a leader that can tell: a few elections.
+/// How long a `CreateTable` with an unknown outcome waits for a leader that can tell whether it
+/// succeeded. This allows for a few elections.
 const RECOVERY_MAX: Duration = Duration::from_secs(2);
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a request waits for a table's partitions to take its change.
+/// How long a request waits for a table's partitions to apply its schema change.
 const PARTITIONS_MAX: Duration = Duration::from_secs(5);
 
 /// How long a request waits for the home group if a partition could answer instead.
 const HOME_GROUP_MAX: Duration = Duration::from_secs(1);
 
-/// A UUID of version 4 made of random bits.
+/// Turns random bits into a version 4 UUID.
 fn table_id(random: u128) -> TableId {
     TableId(random & !(0xF << 76 | 0b11 << 62) | 4 << 76 | 0b10 << 62)
 }
@@ -38,7 +39,8 @@ impl Service {
         table_id(u128::from_le_bytes(self.random.bytes()))
     }
 
-    /// `invocation` is what an SDK sends with every attempt of one call.
+    /// Creates a table. `invocation` is the id that an SDK sends with every attempt of one call,
+    /// and is used to recognize a retry.
     pub(crate) async fn create_table(
         &self,
         (definition, mut options): (TableDefinition, TableOptions),
@@ -61,8 +63,8 @@ impl Service {
         Ok(encode_changed_table(&changed?, &self.place, unix_ms()))
     }
 
-    /// The table that a creation of unknown outcome made, if the next leader has it. A client that sends
-    /// no invocation id then has no reason to retry.
+    /// Returns the table that a creation with an unknown outcome has made, if the next leader has
+    /// it. A client that sends no invocation id then has no reason to retry.
     async fn created(&self, name: &TableName, id: TableId) -> Option<TableDetails> {
         loop {
             match self.table(name, Consistency::Strong).await {
@@ -78,7 +80,8 @@ impl Service {
         }
     }
 
-    /// Refuses throughput without a billing mode for an on-demand table. It precedes [`Service::update_table`].
+    /// Refuses a change that sets the throughput of an on-demand table without changing its billing
+    /// mode. Call this before [`Service::update_table`].
     pub(crate) async fn check_billing_mode(&self, change: &TableChange) -> Result<(), ApiError> {
         if change.update.keeps_mode {
             let table = self.table(&change.update.table, Consistency::Strong).await;
@@ -90,7 +93,8 @@ impl Service {
         Ok(())
     }
 
-    /// Gives the table's own key attributes their stored types in a change that adds an index, whatever it defines.
+    /// In a change that adds an index, resets the types of the table's own key attributes to their
+    /// stored types, whatever the request defines.
     pub(crate) async fn keep_key_types(&self, change: &mut TableChange) -> Result<(), ApiError> {
         let mut attributes = Vec::new();
         for update in &mut change.update.indexes {
@@ -125,7 +129,7 @@ impl Service {
             Ok(table) => table,
             Err(error) => return Err(self.naming_every_index(change, error).await),
         };
-        // Only this answer shows the removal of a limit.
+        // Echo the requested limits. The removal of a limit is visible only in this response.
         let shown = &mut table.options;
         shown.capacity.on_demand = change.capacity.on_demand.or(shown.capacity.on_demand);
         for (index, options) in &mut shown.indexes {
@@ -135,7 +139,8 @@ impl Service {
         Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
 
-    /// A table refuses a switch to provisioned mode for the first index that is given no throughput. This names all.
+    /// Extends the error for a switch to provisioned mode so that it names every index that was
+    /// given no throughput. The table's own error names only the first.
     async fn naming_every_index(&self, change: &TableChange, error: ApiError) -> ApiError {
         let update = &change.update;
         if error.kind() != ErrorKind::Validation
@@ -173,7 +178,7 @@ impl Service {
         Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
 
-    /// Applies an operation that is answered with the table's description.
+    /// Applies an operation to a table, and returns the table's description from the answer.
     pub(crate) async fn change(
         &self,
         name: &TableName,
@@ -214,8 +219,8 @@ impl Service {
         Ok(encode_table(&table, &self.place, unix_ms()))
     }
 
-    /// Replaces the home group's counts by the sums over the partitions, as far as they answer: counts
-    /// are advisory, and an unreachable partition must not hide the table's definition.
+    /// Replaces the home group's counts with the sums over the partitions that answer. Counts are
+    /// advisory, and an unreachable partition must not make the table's definition unavailable.
     async fn count_partitions(&self, report: &mut TableReport) {
         if !self.router.encoder().has_version_3() {
             return;
@@ -246,7 +251,7 @@ impl Service {
         }
     }
 
-    /// A table as its home group has it. The counts leave out what is detached.
+    /// Reads a table's details from its home group. The counts do not include detached partitions.
     pub(crate) async fn table(
         &self,
         name: &TableName,
@@ -259,15 +264,17 @@ impl Service {
         }
     }
 
-    /// The same from this node's replica, if that has the table and can answer at once.
+    /// Reads a table's details from this node's replica of its home group, if that replica has the
+    /// table and can answer at once.
     pub(crate) fn table_here(&self, name: &TableName) -> Option<TableDetails> {
         let (home, read) = (self.router.home(name), Read::Table(name.clone()));
         let found = self.router.read_replica(home, |state| state.tables().lookup(&read))?;
         if let Ok(Found::Table(table)) = found { Some(*table) } else { None }
     }
 
-    /// The same, or the schema of a partition if the home group does not answer soon. The partitions of a table
-    /// can serve its items without that group.
+    /// Reads a table's details from its home group, or takes the schema from a partition if the
+    /// home group does not answer in time. The partitions of a table can serve its items without
+    /// the home group.
     pub(crate) async fn table_from_any_group(
         &self,
         name: &TableName,

@@ -1,5 +1,6 @@
-//! Transactions. If all items lie in one group, a transaction is one log entry or one read. Otherwise it takes
-//! two-phase commit, or rounds of reads, which are in [`routed`].
+//! Transactions. If all items are in one group, a transaction is a single log entry or a single
+//! read. Otherwise it uses two-phase commit or several rounds of reads, which are implemented in
+//! [`routed`].
 
 pub(super) mod recovery;
 mod repeated;
@@ -29,9 +30,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How recent the schemas of a transaction must be.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Schemas {
-    /// Enough to locate its items. The groups check the rest.
+    /// Possibly stale schemas, which suffice to locate the items. The groups check the rest.
     Likely,
-    /// Enough to refuse it.
+    /// Current schemas, which are needed to refuse a transaction.
     Current,
 }
 
@@ -47,7 +48,7 @@ impl Service {
                 }
                 Ok(Some(_)) => return Err(not_understood()),
                 Ok(None) => retries.redirected(&self.router).await?,
-                // An item is locked.
+                // An item is locked, so fall back to reading in rounds.
                 Err(error) if error.kind() == ErrorKind::TransactionConflict => break,
                 Err(error) => return Err(error),
             }
@@ -61,8 +62,9 @@ impl Service {
         let bytes = size::of_transaction(&write);
         let (write, fingerprint) = workers::run(bytes, move || with_fingerprint(write)).await?;
         let targets: Vec<_> = write.parts.iter().map(target_of).collect();
-        // A group that knows the token answers without looking at the items, of which it may own only the first.
-        // Only the cost tells such an answer from that of a new transaction.
+        // A group that knows the token answers without looking at the items, although it may own
+        // only the first of them. Only the consumed capacity distinguishes such a repeat from a new
+        // transaction, so request it even if the client did not.
         let may_span = write.token.is_some() && write.parts.len() > 1;
         let hides_cost = may_span && write.capacity == ReturnCapacity::None;
         let capacity = if hides_cost { ReturnCapacity::Total } else { write.capacity };
@@ -71,7 +73,9 @@ impl Service {
             let sent = TransactWrite { capacity, ..write.clone() };
             let command = Operation::Transact { write: sent, fingerprint, now_unix_ms: unix_ms() };
             let answer = match self.router.write_in(group, command).await {
-                // A group that has given the first item away checks the request without knowing its token.
+                // A group that no longer owns the first item validates the request without knowing
+                // its token. Refresh the map, and accept the error only if the group is still the
+                // owner.
                 Err(error) if write.token.is_some() && error.is_invalid_request() => {
                     let Target { table, key, .. } = targets[0];
                     self.router.current_schema(table, key).await?;
@@ -109,7 +113,8 @@ impl Service {
         }
         match routed::read_in_two_rounds(&self.router, gets).await {
             Ok((items, consumed)) => Ok((items, by_table(consumed))),
-            // A group has seen only its own share of the request.
+            // Each group has seen only its own share of the request, so prefer the error from
+            // checking the whole request.
             Err(error) if error.is_invalid_request() => {
                 check(Schemas::Current).await.and(Err(error))
             }
@@ -117,14 +122,16 @@ impl Service {
         }
     }
 
-    /// The group that owns all items of a transaction, if the cached map has one.
+    /// Returns the group that owns all items of a transaction, if the cached map says that there is
+    /// one.
     fn only_group(&self, targets: &[Target<'_>]) -> Option<GroupId> {
         let mut groups = targets.iter().map(|target| self.router.group_of(target));
         let first = groups.next().unwrap_or_default();
         groups.all(|group| group == first).then_some(first)
     }
 
-    /// The schemas of some tables, read at the same time. The router learns where the tables are as well.
+    /// Reads the schemas of some tables concurrently. As a side effect, the router learns where the
+    /// tables are.
     async fn schemas(
         &self,
         names: impl Iterator<Item = &TableName>,
@@ -143,14 +150,14 @@ impl Service {
     }
 }
 
-/// Adds up what a transaction cost in each group.
+/// Sums the capacity that a transaction has consumed in each group, by table.
 fn by_table(consumed: Vec<Consumed>) -> Vec<Consumed> {
     let mut sums = BTreeMap::new();
     add_up(&mut sums, consumed);
     sums.into_values().collect()
 }
 
-/// The item that a part of a transaction works on.
+/// Returns the item that a part of a transaction works on.
 fn target_of(part: &TransactPart) -> Target<'_> {
     let key = match part {
         TransactPart::Put(put) => Key::Item(&put.item),
@@ -165,8 +172,9 @@ fn target_of_get(get: &Get) -> Target<'_> {
     Target::new(&get.table, Key::Attributes(&get.key))
 }
 
-/// A transaction and the fingerprint of what it asks. What it wants returned is not part of that. Stored tokens
-/// hold fingerprints, so their computation never changes.
+/// Returns the transaction together with a fingerprint of its contents. The fingerprint ignores
+/// whether the consumed capacity is to be returned. Its computation must never change, because
+/// stored request tokens contain fingerprints.
 fn with_fingerprint(mut write: TransactWrite) -> Result<(TransactWrite, u128), ApiError> {
     let capacity = std::mem::replace(&mut write.capacity, ReturnCapacity::None);
     let fingerprint = fingerprint(&encoding::bytes(&write)?);

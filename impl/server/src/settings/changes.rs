@@ -1,4 +1,4 @@
-//! How the cluster's settings are first recorded, and how they change.
+//! Records the cluster's settings for the first time, and applies later changes.
 
 use super::{ClusterSettings, INTERVAL, KEY, PEER_TIMEOUT, Report, master_key};
 use crate::config::Config;
@@ -22,8 +22,11 @@ pub(crate) enum ChangeError {
     Control(#[from] PutError),
 }
 
-/// The first record: the most common master key and value of each setting, but the longest grace period, and signatures
-/// if any node requires them. `None` while a node runs an older release, which does not report its values.
+/// Derives the first record of the settings from the nodes' reports.
+///
+/// The record takes the most common master key and the most common value of each setting. As
+/// exceptions, it takes the longest grace period, and requires signatures if any node does. Returns
+/// `None` while a node runs an older release, which does not report its values.
 fn first(reports: &BTreeMap<NodeId, Report>, is_everyone: bool) -> Option<Agreed> {
     let all: Vec<&Values> =
         reports.values().map(|it| it.running.as_ref()).collect::<Option<_>>()?;
@@ -51,7 +54,8 @@ fn first(reports: &BTreeMap<NodeId, Report>, is_everyone: bool) -> Option<Agreed
 }
 
 impl ClusterSettings {
-    /// Asks the nodes that are not removed.
+    /// Asks all nodes that are not removed for their reports. Returns the ids of those nodes, and
+    /// the reports that arrive.
     pub(super) async fn ask_all(&self) -> (Vec<NodeId>, BTreeMap<NodeId, Report>) {
         let nodes = self.registry.nodes().into_iter().filter(|it| it.state != NodeState::Removed);
         let nodes: Vec<_> = nodes.map(|it| it.id).collect();
@@ -59,7 +63,8 @@ impl ClusterSettings {
         (nodes, reports)
     }
 
-    /// The nodes that are neither removed nor dead.
+    /// Returns the nodes that are neither removed nor dead, or `None` if the control plane does not
+    /// answer.
     pub(super) async fn living(&self) -> Option<Vec<NodeId>> {
         let Response::Nodes(mut nodes) = self.registry.ask(&Request::Nodes, PEER_TIMEOUT).await?
         else {
@@ -77,7 +82,7 @@ impl ClusterSettings {
         Ok(())
     }
 
-    /// On the leader of the control group, makes the changes that need no operator.
+    /// Makes the automatic changes to the settings, whenever this node leads the control group.
     pub(super) async fn maintain(self: Rc<Self>) {
         let node = self.registry.node();
         loop {
@@ -87,7 +92,7 @@ impl ClusterSettings {
             }
             let (version, recorded) = self.recorded();
             if let Some(next) = self.successor(recorded).await {
-                // The next round tries again.
+                // Ignore a failure, because the next round tries again.
                 let _ = self.record(version, next).await;
             } else {
                 sleep(PEER_TIMEOUT).await;
@@ -96,7 +101,8 @@ impl ClusterSettings {
     }
 
     async fn successor(&self, recorded: Agreed) -> Option<Agreed> {
-        // After `dev` has changed the nodes' copies, or `recover` has set the control plane back.
+        // The local copy can be newer than the record after `dev` has rewritten the nodes' copies,
+        // or after `recover` has rolled the control plane back.
         if self.agreed.borrow().generation > recorded.generation {
             return Some(self.agreed.borrow().clone());
         }
@@ -109,8 +115,8 @@ impl ClusterSettings {
         if let Some(next) = self.after_key_change(&recorded).await {
             return Some(next);
         }
-        // Signatures become required when the last node gets credentials. An operator's `false` suspends that rule
-        // until the last node has dropped them.
+        // Signatures become required when the last node gets credentials. If an operator has set
+        // `false`, that rule is suspended until every node has dropped its credentials.
         let lacks = self.config.is_open();
         let signatures = match recorded.signatures {
             None if !lacks => Some(true),
@@ -126,10 +132,11 @@ impl ClusterSettings {
         })
     }
 
-    /// Makes an operator's changes, each `NAME=VALUE`: all of them or none.
+    /// Applies an operator's changes atomically. Each has the form `NAME=VALUE`.
     pub(crate) async fn change(&self, changes: &[String]) -> Result<(), ChangeError> {
         match self.try_change(changes).await {
-            // The leader has just recorded a change of keys or credentials.
+            // Retry once, because the leader may just have recorded an automatic change of keys or
+            // credentials.
             Err(ChangeError::Control(PutError::Conflict)) => self.try_change(changes).await,
             result => result,
         }
@@ -181,7 +188,8 @@ impl ClusterSettings {
             )));
         }
         self.record(version, next).await?;
-        // The operator may restart a node next, so the running nodes should have stored the change.
+        // Wait until the running nodes have stored the change, because the operator may restart one
+        // of them next.
         let deadline = Instant::now() + 5 * PEER_TIMEOUT;
         while Instant::now() < deadline
             && self.ask(&nodes).await.values().any(|it| it.stored_generation <= recorded.generation)
@@ -191,7 +199,7 @@ impl ClusterSettings {
         Ok(())
     }
 
-    /// The settings, and how each node differs from them.
+    /// Returns a JSON document with the settings and with how each node differs from them.
     pub(crate) async fn document(&self) -> Value {
         let (nodes, reports) = self.ask_all().await;
         let agreed = self.agreed.borrow();

@@ -1,4 +1,5 @@
-//! The promise behind `SSESpecification`: every node encrypts its files, and no other node may join.
+//! The guarantee behind `SSESpecification`: every node encrypts its files, and no unencrypted node
+//! may join.
 
 use super::{ClusterSettings, INTERVAL, KEY, PEER_TIMEOUT};
 use crate::config::agreed::Agreed;
@@ -8,7 +9,7 @@ use ringleader_core::host::NodeId;
 use ringleader_wire::cluster::FeatureLevel;
 use tokio::time::{Instant, sleep};
 
-/// Whether the cluster has made that promise.
+/// Returns whether the cluster has recorded the guarantee that all nodes are encrypted.
 pub(crate) fn requires_encryption(registry: &Registry) -> bool {
     registry.value(KEY).is_some_and(|(_, bytes)| {
         serde_json::from_slice(&bytes).is_ok_and(|it: Agreed| it.encryption)
@@ -16,7 +17,8 @@ pub(crate) fn requires_encryption(registry: &Registry) -> bool {
 }
 
 impl ClusterSettings {
-    /// Makes the promise, if it is true. The first time, every node has to answer.
+    /// Records the guarantee that all nodes are encrypted, and fails if they are not. The first
+    /// time, every node must answer.
     pub(crate) async fn require_encryption(&self) -> Result<(), ApiError> {
         let deadline = Instant::now() + 5 * PEER_TIMEOUT;
         while !self.agreed.borrow().encryption {
@@ -48,7 +50,8 @@ impl ClusterSettings {
                 "node {node} does not answer; start it, or drain it if it is gone"
             ));
         }
-        // From that level on, no node of a release without encryption can join.
+        // Require feature level 5, from which on a node of a release without encryption cannot
+        // join.
         if self.registry.node().cluster().identity().level < FeatureLevel::FIFTH
             || recorded.generation < self.agreed.borrow().generation.max(1)
         {

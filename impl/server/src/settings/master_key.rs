@@ -1,11 +1,12 @@
-//! The cluster's master key: how it is recorded, and which nodes it keeps out.
+//! The cluster's master key: how it is recorded, and which nodes are refused because of it.
 //!
-//! | from when | the cluster refuses |
+//! | once | the cluster refuses |
 //! |---|---|
-//! | one node has a key | a new or emptied node without that key, and a conversion with another key |
-//! | every node has a key | every node without one |
+//! | one node has a key | a new or wiped node without that key, and the encryption of a store with another key |
+//! | every node has a key | every node without a key |
 //!
-//! A rotation ends when every living node has the same new key on its first line. Only ids leave a node.
+//! A key rotation ends when every living node has the same new key on the first line of its key
+//! file. Nodes exchange only the ids of keys, never the keys.
 
 use super::{ClusterSettings, FIRST_INTERVAL, INTERVAL, Report};
 use crate::config::Config;
@@ -19,18 +20,20 @@ use tokio::time::sleep;
 /// The ids in each node's key file, the current one first.
 pub(super) type Held = BTreeMap<NodeId, Vec<String>>;
 
-/// Those of one node. It has none without a key file.
+/// Returns the ids in this node's key file, the current one first. The list is empty without a key
+/// file.
 pub(super) fn ids(config: &Config) -> Vec<String> {
     let keys = MasterKeys::read(config.encryption_key_file.as_deref()).ok().flatten();
     keys.as_ref().map(MasterKeys::ids).unwrap_or_default()
 }
 
-/// The ids of the nodes that have a key.
+/// Returns the list of key ids of each node that has a key.
 fn key_files(reports: &BTreeMap<NodeId, Report>) -> impl Iterator<Item = &Vec<String>> {
     reports.values().map(|it| &it.master_keys).filter(|it| !it.is_empty())
 }
 
-/// The key that the most nodes hold. Among those, it is the one that the most have as their current key.
+/// Returns the key that the most nodes hold. A tie goes to the key that the most nodes use as their
+/// current one.
 pub(super) fn most_held(reports: &BTreeMap<NodeId, Report>) -> Option<String> {
     let support = |key: &&String| {
         let holders = key_files(reports).filter(|it| it.contains(key));
@@ -39,13 +42,13 @@ pub(super) fn most_held(reports: &BTreeMap<NodeId, Report>) -> Option<String> {
     key_files(reports).flatten().max_by_key(support).cloned()
 }
 
-/// The current key of the nodes that have one, if it is the same for all.
+/// Returns the current key, if it is the same on all nodes that have one.
 fn common_current(reports: &BTreeMap<NodeId, Report>) -> Option<&String> {
     let key = &key_files(reports).next()?[0];
     key_files(reports).all(|it| it[0] == *key).then_some(key)
 }
 
-/// Says which nodes have which current key, unless all have the same.
+/// Describes which nodes have which current key. Returns `None` if all have the same.
 fn describe(held: &Held) -> Option<String> {
     let mut nodes = BTreeMap::<_, Vec<_>>::new();
     for (node, ids) in held {
@@ -61,8 +64,9 @@ fn describe(held: &Held) -> Option<String> {
     })
 }
 
-/// The key that a node with the keys `own` needs to begin encrypting. Before the cluster has recorded one, the current
-/// key of any peer will do, because an earlier release let each node have a key of its own.
+/// Returns the key that a node with the keys `own` must have to start encrypting. Until the cluster
+/// has recorded a key, the current key of any peer is acceptable, because an earlier release
+/// allowed each node to have its own.
 fn needed_key<'a>(peers: &'a [Report], own: &[String]) -> Option<&'a String> {
     let latest = peers.iter().map(|it| &it.agreed).max_by_key(|it| it.generation)?;
     let current = peers.iter().filter_map(|it| it.master_keys.first());
@@ -70,24 +74,26 @@ fn needed_key<'a>(peers: &'a [Report], own: &[String]) -> Option<&'a String> {
 }
 
 impl Report {
-    /// Refuses a node that is about to encrypt for the first time, if it lacks the key of these peers.
+    /// Fails if a node that is about to encrypt its store for the first time lacks the key of these
+    /// peers.
     pub(crate) fn check_first_key(peers: &[Self], config: &Config) -> Result<(), String> {
         let own = ids(config);
         let master_key = needed_key(peers, &own).cloned();
         Agreed { master_key, ..Agreed::default() }.check_master_key(&own)
     }
 
-    /// Refuses a node that is about to get a new store, if it lacks the key of this peer's cluster.
+    /// Fails if a node that is about to get a new store lacks the master key of this peer's
+    /// cluster.
     pub(crate) fn check_new_store(&self, config: &Config) -> Result<(), String> {
         let (agreed, own) = (&self.agreed, ids(config));
         if config.encryption_key_file.is_some() {
-            // Before the first record, the peer's key stands for the cluster's.
+            // Until the cluster has recorded its settings, take the peer's key as the cluster's.
             let of_peer = self.master_keys.first().filter(|_| agreed.generation == 0);
             let master_key = agreed.master_key.as_ref().or(of_peer).cloned();
             return Agreed { master_key, ..Agreed::default() }.check_master_key(&own);
         }
         let has_begun = agreed.master_key.is_some() || !self.master_keys.is_empty();
-        // A member that awaits its conversion may still be repaired.
+        // An existing member that has not been encrypted yet may still be repaired without a key.
         let is_member = files().exists(&config.data_dir.join(FILE));
         if has_begun && agreed.encrypted != Some(false) && !is_member {
             return Err(agreed.lacks_key_file());
@@ -104,7 +110,7 @@ impl ClusterSettings {
         describe(&held).filter(|_| !node.is_client())
     }
 
-    /// Ends, with the cause, if this node learns that it lacks the cluster's key.
+    /// Waits until this node learns that it lacks the cluster's key, and returns the error message.
     pub(crate) async fn lacks_key(&self) -> String {
         loop {
             if let Err(cause) = self.check_own_key() {
@@ -114,7 +120,9 @@ impl ClusterSettings {
         }
     }
 
-    /// The record may be older than a rotation, so it counts only if most peers do not know this node's key.
+    /// Fails if this node lacks the cluster's master key. The recorded key may predate a rotation,
+    /// so a mismatch counts only if more peers have the recorded key without this node's key than
+    /// have this node's key.
     fn check_own_key(&self) -> Result<(), String> {
         let (agreed, peers) = (self.agreed.borrow(), self.peer_keys.borrow());
         let Some((own, recorded)) = self.master_keys.first().zip(agreed.master_key.as_ref()) else {
@@ -125,7 +133,7 @@ impl ClusterSettings {
         if others > sharing { agreed.check_master_key(&self.master_keys) } else { Ok(()) }
     }
 
-    /// Whether these reports are from all nodes, including founders that have never run.
+    /// Returns whether these reports are from all nodes, including founders that have never run.
     pub(super) fn is_everyone(&self, reports: &BTreeMap<NodeId, Report>) -> bool {
         let records = self.registry.nodes();
         let is_removed =
@@ -134,23 +142,26 @@ impl ClusterSettings {
         all.all(|it| reports.contains_key(&it) || is_removed(&it))
     }
 
-    /// Whether these reports are from all nodes that are not dead. A node that has lost its disk leaves a dead one behind.
+    /// Returns whether these reports are from all nodes that are not dead. Dead nodes are ignored
+    /// because a node that has lost its disk leaves a dead record behind.
     async fn is_all_living(&self, reports: &BTreeMap<NodeId, Report>) -> bool {
         self.living().await.is_some_and(|all| all.iter().all(|it| reports.contains_key(it)))
     }
 
-    /// Whether the cluster's settings name a master key.
+    /// Returns whether the cluster's settings name a master key.
     fn has_master_key(&self) -> bool {
         self.agreed.borrow().master_key.is_some()
     }
 
-    /// Whether an operator has switched encryption off, and some node still has the master key.
+    /// Returns whether an operator has switched encryption off while some node still has the master
+    /// key.
     pub(crate) fn is_dropping_key(&self) -> bool {
         self.has_master_key() && self.agreed.borrow().encrypted == Some(false)
     }
 
-    /// Whether neither the settings nor a living node has a master key. The first node with a key may write encrypted
-    /// files before the settings name that key.
+    /// Returns whether neither the settings nor any living node has a master key. The nodes must be
+    /// asked too, because the first node with a key may write encrypted files before the settings
+    /// name that key.
     pub(crate) async fn is_keyless(&self) -> bool {
         if self.has_master_key() {
             return false;
@@ -159,9 +170,9 @@ impl ClusterSettings {
         key_files(&reports).next().is_none() && self.is_all_living(&reports).await
     }
 
-    /// The next record, if the nodes' keys call for one.
+    /// Returns the next record of the settings, if the nodes' keys require a change.
     pub(super) async fn after_key_change(&self, recorded: &Agreed) -> Option<Agreed> {
-        // This node's own keys rule out a change, which saves asking the others.
+        // Skip asking the other nodes if this node's own keys already rule out a change.
         let is_settled = self.master_keys.first() == recorded.master_key.as_ref()
             && match recorded.encrypted {
                 None => recorded.master_key.is_none() && self.differing_keys().is_none(),
@@ -179,7 +190,8 @@ impl ClusterSettings {
             next.encrypted.get_or_insert(true);
         }
         if recorded.master_key.is_none() {
-            // An earlier release let each node have a key of its own. Such nodes keep running.
+            // Record a key only if all nodes with keys hold it. An earlier release allowed each
+            // node to have its own key, and such nodes must keep running.
             let is_shared = |key: &String| key_files(&reports).all(|it| it.contains(key));
             if let Some(key) = most_held(&reports).filter(is_shared)
                 && (is_everyone || self.is_all_living(&reports).await)
@@ -200,7 +212,8 @@ impl ClusterSettings {
 mod tests {
     use super::*;
 
-    /// Each word is a node's key file, with a letter for each key.
+    /// Builds reports from a compact notation. Each word is a node's key file, with one letter for
+    /// each key.
     fn reports(files: &str) -> BTreeMap<NodeId, Report> {
         let report = |file: &str| Report {
             master_keys: file.matches(char::is_alphabetic).map(str::to_owned).collect(),

@@ -1,4 +1,4 @@
-//! Stores that were set aside in `DATA_DIR/damaged-N`, and putting one of them back.
+//! Sets stores aside in `DATA_DIR/damaged-N`, and puts one of them back.
 
 use super::encryption;
 use super::{
@@ -14,20 +14,22 @@ use crate::system::{copy_directory, files};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The note that an operator has kept an outdated store. It stays until a recovery begins.
+/// The marker file that says that an operator has kept an outdated store. It stays until a recovery
+/// begins.
 pub(crate) const KEPT: &str = "kept.txt";
 
-/// The files that say which node a store belongs to, beside `node.toml`.
+/// The files besides `node.toml` that say which node a store belongs to.
 const ORIGIN: [&str; 2] = [JOINED, FOUNDED];
 
-/// Explains such a directory, and shows that it has its copies of [`ORIGIN`]. Earlier releases made none.
+/// The file that explains a `damaged-N` directory. Its presence also shows that the directory has
+/// its copies of [`ORIGIN`], which earlier releases did not make.
 const README: &str = "README.txt";
 
 fn places(data_dir: &Path) -> impl Iterator<Item = PathBuf> {
     (1..u32::MAX).map(|number| data_dir.join(format!("damaged-{number}")))
 }
 
-/// The names of the directories that hold a store with tables.
+/// Returns the names of the `damaged-N` directories that hold a store with tables.
 pub(crate) fn list(data_dir: &Path) -> Vec<String> {
     let mut all = files().list(data_dir).unwrap_or_default();
     all.retain(|it| it.starts_with("damaged-") && holds_store(&data_dir.join(it)));
@@ -39,11 +41,12 @@ fn holds_store(path: &Path) -> bool {
     super::exists(path) && Directory(path).has_tables()
 }
 
-/// Returns the directory for the node's present store, with the copies of [`ORIGIN`] if there is such a store.
+/// Chooses the directory to which the node's current store will be moved. If there is a store,
+/// creates the directory and copies the files of [`ORIGIN`] into it.
 pub(super) fn prepare(config: &Config) -> io::Result<PathBuf> {
     let here = &config.data_dir;
     let present: Vec<_> = names(config).filter(|it| files().exists(&here.join(it))).collect();
-    // An interrupted move goes on, so that the store stays in one piece.
+    // Resume an interrupted move in the same directory, so that the store stays in one piece.
     let has_room = |place: &PathBuf| {
         files().exists(&place.join(README))
             && !present.is_empty()
@@ -61,7 +64,8 @@ pub(super) fn prepare(config: &Config) -> io::Result<PathBuf> {
     Ok(aside)
 }
 
-/// Gives one directory the files of [`ORIGIN`] that another has, and no others.
+/// Copies the files of [`ORIGIN`] from one directory to another, and removes from the target those
+/// that the source lacks.
 fn copy_origin(from: &Path, to: &Path) -> io::Result<()> {
     for name in ORIGIN {
         if files().exists(&from.join(name)) {
@@ -89,7 +93,8 @@ fn move_away(config: &Config) -> io::Result<Option<PathBuf>> {
     Ok(files().exists(&aside).then_some(aside))
 }
 
-/// Moves the store out of the way. Returns where it is now, if there was any of it.
+/// Moves the store to a `damaged-N` directory. Returns that directory, or `None` if there was
+/// nothing to move.
 pub(crate) fn set_aside(config: &Config) -> Result<Option<PathBuf>, Failure> {
     let directory = Directory(&config.data_dir);
     let _lock = directory.tree_disk(None)?;
@@ -97,7 +102,8 @@ pub(crate) fn set_aside(config: &Config) -> Result<Option<PathBuf>, Failure> {
     moved.map_err(|it| directory.failed("move the outdated store away:", it))
 }
 
-/// Makes the peers accept the node's store although it has forgotten data, and has the node ask for a recovery.
+/// Makes the peers accept the node's store even though it has lost data, and makes the node ask for
+/// a recovery.
 pub(crate) fn keep(data_dir: &Path, epoch: u64) -> Result<(), Failure> {
     let failed = |error| Directory(data_dir).failed("keep the store:", error);
     let text = "This node runs with an outdated store. Run `ringleader recover`.\n";
@@ -122,9 +128,11 @@ pub(crate) fn find(config: &Config, name: &Path) -> Result<PathBuf, Failure> {
     )))
 }
 
-/// Replaces the node's store by a copy of one that was set aside, and returns where the replaced store is now. The
-/// original stays, because the node deletes its replicas of the groups that have gone on without it. `node.toml` moves
-/// last, so the node cannot start in between.
+/// Replaces the node's store with a copy of one that was set aside, and returns where the replaced
+/// store has been moved.
+///
+/// The original is kept, because the node will delete its replicas of the groups that have
+/// continued without it. `node.toml` is moved last, so the node cannot start on a partial store.
 pub(crate) fn put_back(
     config: &Config,
     aside: &Path,
@@ -154,7 +162,7 @@ pub(crate) fn put_back(
     Ok(replaced)
 }
 
-/// The files of a store, beginning with `node.toml`.
+/// Returns the names of a store's files, beginning with `node.toml`.
 pub(super) fn names(config: &Config) -> impl DoubleEndedIterator<Item = String> + Clone {
     let trees = (0..config.groups).map(tree_name).flat_map(|it| [format!("{it}.staged"), it]);
     let names = [IDENTITY, LOG, runs::FILE, damage::NOTE].into_iter();
@@ -162,7 +170,7 @@ pub(super) fn names(config: &Config) -> impl DoubleEndedIterator<Item = String> 
     names.chain(Engine::ALL.map(Engine::file_name)).map(str::to_owned).chain(trees)
 }
 
-/// Durably, so that a power failure keeps the order of the moves.
+/// Renames a file durably, so that a power failure cannot reorder the moves.
 pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     to.parent().map_or(Ok(()), |it| files().create_directories(it))?;
     files().rename(from, to)?;

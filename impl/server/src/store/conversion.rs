@@ -1,10 +1,10 @@
-//! Encrypts the directory of a node, when it first starts with a key.
+//! Encrypts the data directory of a node when the node first starts with a key. The steps are:
 //!
 //! 1. The store is copied to [`COPY`] under a new data key, and read back.
-//! 2. The data key is stored. Before this step the node can still start unencrypted; after it, every start
-//!    repeats the following steps.
+//! 2. The data key is stored. Before this step the node can still start unencrypted. After it,
+//!    every start repeats the remaining steps until they are done.
 //! 3. The log is encrypted, and the old store is removed.
-//! 4. The copy gets the store's name.
+//! 4. The copy is renamed to become the store.
 
 use super::engine::{self, PROGRESS_INTERVAL};
 use super::{Directory, Space, wal_options};
@@ -21,7 +21,8 @@ use tokio::time::Instant;
 
 pub(super) const COPY: &str = "store.encrypted.copy";
 
-/// Leaves every file of the directory encrypted under the current master key, and returns the data key.
+/// Ensures that every file in the directory is encrypted under the current master key, and returns
+/// the data key.
 pub(super) fn run(config: &Config, master: &MasterKeys) -> Result<Key, Failure> {
     let directory = Directory(&config.data_dir);
     let disk = directory.tree_disk(None)?;
@@ -35,7 +36,7 @@ pub(super) fn run(config: &Config, master: &MasterKeys) -> Result<Key, Failure> 
     Ok(key)
 }
 
-/// Steps 1 and 2.
+/// Performs steps 1 and 2, and returns the new data key.
 fn begin(config: &Config, master: &MasterKeys, disk: &Arc<dyn Disk>) -> Result<Key, Failure> {
     let directory = Directory(&config.data_dir);
     let failed = |error: io::Error| directory.failed("encrypt:", error);
@@ -58,7 +59,7 @@ fn begin(config: &Config, master: &MasterKeys, disk: &Arc<dyn Disk>) -> Result<K
     };
     let copy = disk.create(COPY).map_err(failed)?;
     if let Err(error) = store.copy_encrypted(&copy, &data_key(&secret), &mut progress) {
-        // The next start removes it too.
+        // Ignore a failure to remove the copy, because the next start tries again.
         let _ = abandon(&directory);
         return Err(if matches!(error, StoreError::Damaged { .. }) {
             engine::failure(config, engine.file_name(), error, (&recovered, 0..config.groups))
@@ -69,7 +70,7 @@ fn begin(config: &Config, master: &MasterKeys, disk: &Arc<dyn Disk>) -> Result<K
     disk.sync_directory().and_then(|()| directory.write_key(master, &secret)).map_err(failed)
 }
 
-/// Removes a copy whose key was never stored. The caller holds the lock of the directory.
+/// Removes a copy whose key was never stored. The caller must hold the lock of the directory.
 pub(super) fn abandon(directory: &Directory<'_>) -> Result<(), Failure> {
     if directory.read_key(None)?.is_none() && directory.has(COPY) {
         files().remove_file(&directory.0.join(COPY)).map_err(|it| directory.failed(COPY, it))?;
@@ -77,7 +78,7 @@ pub(super) fn abandon(directory: &Directory<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Steps 3 and 4, unless they are done. The caller holds the lock of the directory.
+/// Performs steps 3 and 4, unless they are done. The caller must hold the lock of the directory.
 pub(super) fn finish(config: &Config, key: &Key) -> Result<(), Failure> {
     let (path, directory, files) = (&config.data_dir, Directory(&config.data_dir), files());
     let failed = |error: io::Error| directory.failed("encrypt:", error);

@@ -1,13 +1,14 @@
-//! Remembers that a running node has found damage, so that it does not come back and fail on the same block.
+//! Records that a running node has found damage in its store, so that the node does not restart
+//! only to fail on the same block again.
 
 use crate::config::Config;
 use crate::system::files;
 use ringleader_storage::store::{Store, StoreError};
 
-/// The file in the data directory that says what was found.
+/// The file in the data directory that describes the damage.
 pub(super) const NOTE: &str = "damage.txt";
 
-/// Leaves a note if the store has failed because of damage.
+/// Writes the damage file if the store has failed because of damage.
 pub(crate) fn note(config: &Config, store: &Store) {
     let Some(error @ StoreError::Damaged { .. }) = store.failure() else { return };
     let written = files().write(&config.data_dir.join(NOTE), format!("{error}\n").as_bytes());
@@ -16,7 +17,8 @@ pub(crate) fn note(config: &Config, store: &Store) {
     }
 }
 
-/// If there is a note, verifies the whole store. The note goes once the store is intact or was replaced.
+/// Verifies the whole store if the damage file exists. The file is removed once the store is intact
+/// or has been replaced.
 pub(super) fn check(config: &Config, store: &Store) -> Result<(), StoreError> {
     let path = config.data_dir.join(NOTE);
     if files().exists(&path) {

@@ -1,4 +1,5 @@
-//! The data key of a node. It encrypts the log and the store, and lies beside them, wrapped by the master key.
+//! The data key of a node. It encrypts the log and the store, and is kept in the same directory,
+//! wrapped by the master key.
 
 use super::{Directory, REPAIR_ADVICE, conversion, replace_durably};
 use crate::config::agreed::Agreed;
@@ -12,7 +13,7 @@ use std::io;
 
 pub(super) const KEY_FILE: &str = "data.key";
 
-/// The configured master keys.
+/// Reads the configured master keys.
 pub(crate) fn master_keys(config: &Config) -> Result<Option<MasterKeys>, Failure> {
     if config.encryption_key_file.is_some() && config.engine == Some(Engine::Lsm) {
         return Err(Failure::Configuration(
@@ -23,13 +24,15 @@ pub(crate) fn master_keys(config: &Config) -> Result<Option<MasterKeys>, Failure
     MasterKeys::read(config.encryption_key_file.as_deref()).map_err(Failure::Configuration)
 }
 
-/// Fails if the key is wrong or missing. It writes nothing, and leaves damage to those who open the store.
+/// Fails if the master key is wrong or missing. This writes nothing, and ignores damage, which is
+/// reported when the store is opened.
 pub(crate) fn check_key(config: &Config) -> Result<(), Failure> {
     let master = master_keys(config)?;
     match Directory(&config.data_dir).read_key(master.as_ref()) {
         Err(refusal @ Failure::Configuration(_)) => Err(refusal),
-        // A conversion cannot be undone. An encrypted node is left to its peers, because its copy of the settings may
-        // be older than a rotation.
+        // The store is about to be encrypted, which cannot be undone, so check the key against the
+        // stored settings. An already encrypted node is checked against its peers instead, because
+        // its copy of the settings may predate a rotation.
         Ok(None)
             if let Some((master, agreed)) = master.zip(Agreed::read(&config.data_dir).ok()) =>
         {
@@ -39,7 +42,8 @@ pub(crate) fn check_key(config: &Config) -> Result<(), Failure> {
     }
 }
 
-/// Whether the node has a key that neither its files nor its copy of the cluster's settings can confirm.
+/// Returns whether the node has a master key that neither its files nor its copy of the cluster's
+/// settings can confirm.
 pub(crate) fn has_unconfirmed_key(config: &Config) -> bool {
     config.encryption_key_file.is_some()
         && !Directory(&config.data_dir).is_encrypted()
@@ -61,7 +65,7 @@ impl Directory<'_> {
         self.has(KEY_FILE) || self.has(ENCRYPTED_FILE)
     }
 
-    /// The data key, if the directory is encrypted.
+    /// Returns the data key, or `None` if the directory is not encrypted.
     pub(super) fn read_key(&self, master: Option<&MasterKeys>) -> Result<Option<Key>, Failure> {
         if !self.is_encrypted() {
             return Ok(None);
@@ -85,14 +89,15 @@ impl Directory<'_> {
         }
     }
 
-    /// From then on the directory counts as encrypted.
+    /// Stores a new data key, wrapped by the current master key. From then on the directory counts
+    /// as encrypted.
     pub(super) fn write_key(&self, master: &MasterKeys, secret: &[u8; 32]) -> io::Result<Key> {
         assert!(!self.is_encrypted(), "a data key is never replaced");
         replace_durably(self.0, KEY_FILE, &master.current().seal(KEY_FILE, secret))?;
         Ok(data_key(secret))
     }
 
-    /// Brings the data key and the crash dumps under the current master key.
+    /// Re-encrypts the data key and the crash dumps under the current master key.
     pub(super) fn rewrap(&self, master: &MasterKeys) -> io::Result<()> {
         for name in files().list(self.0)? {
             let (path, is_of_group) = (self.0.join(&name), name.starts_with("group-"));
@@ -119,8 +124,9 @@ impl Directory<'_> {
         Ok(())
     }
 
-    /// An encrypted node does not run beside an unencrypted store. It may hold the only copy of some data, so only
-    /// the operator removes it.
+    /// Fails if the directory contains an earlier, unencrypted store, because an encrypted node
+    /// must not run beside one. That store may hold the only copy of some data, so only the
+    /// operator may remove it.
     pub(super) fn refuse_plaintext(&self) -> Result<(), Failure> {
         let is_converted = self.is_encrypted() && !self.has(conversion::COPY);
         let is_plain = |name: &String| {

@@ -26,7 +26,7 @@ pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 impl Engine {
     pub(super) const ALL: [Self; 2] = [Self::Lsm, Self::Btree];
 
-    /// The name of its file or directory.
+    /// Returns the name of this engine's file or directory.
     pub(super) fn file_name(self) -> &'static str {
         match self {
             Self::Lsm => LSM_DIRECTORY,
@@ -34,7 +34,8 @@ impl Engine {
         }
     }
 
-    /// The engine of the store in a data directory. The configuration may only confirm it.
+    /// Returns the engine of the store in the data directory, or the engine for a new store. Fails
+    /// if the configuration names a different engine than the existing store has.
     pub(crate) fn of(config: &Config) -> Result<Self, Failure> {
         let path = config.data_dir.display();
         let mut found = Self::ALL.into_iter().filter(|it| it.exists_in(&config.data_dir));
@@ -73,7 +74,7 @@ impl Engine {
     }
 }
 
-/// The most memory that the store leaves to the buffers of backups and restores.
+/// The maximum part of the memory budget that is set aside for the buffers of backups and restores.
 const BACKUP_BYTES_MAX: usize = 256 << 20;
 
 fn options(config: &Config, space: &Space) -> StoreOptions {
@@ -124,8 +125,10 @@ pub(super) fn open(
     Ok(store)
 }
 
-/// Whether the log holds all that these groups have ever applied. A founder's log that says nothing of a group does
-/// not: after a repair, only the store knows that the node is no longer an initial member of that group.
+/// Returns whether the log holds everything that these groups have ever applied.
+///
+/// A founder's log that has no record of a group does not count. After a repair, only the store
+/// knows that the node is no longer an initial member of that group.
 pub(super) fn can_rebuild(
     log: &Recovered,
     mut groups: std::ops::Range<u32>,

@@ -10,22 +10,23 @@ use std::fmt;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Marker {
-    /// The format of the directory, from 3 on. Earlier releases refuse the file and print the first key that
-    /// they do not know, so this key is their error message.
+    /// The format of the directory, which is recorded from format 3 on. Earlier releases refuse the
+    /// file and print the first key that they do not know, so the key's name serves as their error
+    /// message.
     #[serde(
         rename = "a_newer_release_wrote_format",
         default,
         skip_serializing_if = "Option::is_none"
     )]
     pub(super) format: Option<u64>,
-    /// The replica.
+    /// The id of this node's replica.
     pub(super) id: u8,
-    /// The members with which its group began, in ascending order.
+    /// The initial members of the group, in ascending order.
     group: Vec<u8>,
-    /// How many groups the node runs.
+    /// The number of home groups.
     #[serde(default = "crate::config::groups", skip_serializing_if = "is_one")]
     groups: u32,
-    /// Those of these members, and of itself, that hold no tables.
+    /// The log replicas among the initial members and this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     log_replicas: Vec<u8>,
     /// The cluster id in hexadecimal, once it is known.
@@ -42,8 +43,8 @@ fn is_one(groups: &u32) -> bool {
 }
 
 impl Marker {
-    /// The marker of a new store. A founding member begins at the highest feature level; a node that joins
-    /// later takes the level of its cluster.
+    /// Returns the marker for a new store. A founding member starts at the highest feature level,
+    /// and a node that joins later adopts the level of its cluster.
     pub(super) fn of(config: &Config) -> Self {
         let group: Vec<u8> = config.first_members().into_iter().collect();
         let is_fixed = |id: &u8| *id == config.id || group.contains(id);
@@ -61,13 +62,13 @@ impl Marker {
         }
     }
 
-    /// Whether both describe the same replica.
+    /// Returns whether both markers describe the same replica.
     pub(super) fn matches(&self, other: &Self) -> bool {
         (self.id, &self.group, self.groups, &self.log_replicas)
             == (other.id, &other.group, other.groups, &other.log_replicas)
     }
 
-    /// What the store knows about its cluster.
+    /// Returns the cluster's id and feature level, as far as the store knows them.
     pub(super) fn identity(&self) -> Result<Identity, String> {
         let cluster = self.cluster.as_deref().map(str::parse).transpose();
         let cluster = cluster.map_err(|error| format!("cluster: {error}"))?;

@@ -5,7 +5,7 @@ use ringleader_storage::store::StoreStats;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// The store's figures in Prometheus's text format.
+/// Returns the store's metrics in the Prometheus text format.
 pub(crate) fn text(stats: &StoreStats, disk: Option<DiskReport>) -> String {
     let seconds = |micros| Duration::from_micros(micros).as_secs_f64();
     let mut text = String::new();

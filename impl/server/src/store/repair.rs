@@ -1,8 +1,11 @@
-//! A new store beside one that is damaged or lost, and the exchange of the two.
+//! Builds a new store beside one that is damaged or lost, and then swaps the two.
 //!
-//! The new one is made in `DATA_DIR/repair`. Once it is whole, the old one moves to `DATA_DIR/damaged-N`,
-//! `node.toml` first, and the new one into its place, `node.toml` last. So a node starts from all of the
-//! one, all of the other, or not at all; and then the next repair begins anew.
+//! The new store is built in `DATA_DIR/repair`. Once it is complete, the old store moves to
+//! `DATA_DIR/damaged-N`, starting with `node.toml`. The new store then moves into place, ending
+//! with `node.toml`.
+//!
+//! A node therefore starts either from the whole old store or from the whole new one. If the swap
+//! is interrupted, the node does not start at all, and the next repair starts over.
 
 use super::aside::{self, names, rename};
 use super::{Directory, Engine, Marker, Space, Start, Store, damage};
@@ -18,14 +21,14 @@ use ringleader_wire::cluster::Identity;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A store that is being made for a node that had one.
+/// A new store that is being built to replace a node's old one.
 pub(crate) struct Renewal<'c> {
-    /// Empty at first.
+    /// The new store, which starts out empty.
     pub(crate) store: Store,
-    /// What the old `node.toml` says about the cluster, if it can be read.
+    /// The cluster's identity from the old `node.toml`, if that file can be read.
     pub(crate) old_identity: Option<Identity>,
     config: &'c Config,
-    /// Keeps the node from starting, and a second repair.
+    /// The lock of the data directory, which keeps out both the node and a second repair.
     lock: Arc<dyn Disk>,
 }
 
@@ -34,7 +37,7 @@ impl<'c> Renewal<'c> {
         let directory = Directory(&config.data_dir);
         encryption::check_key(config)?;
         let lock = directory.tree_disk(None)?;
-        // Anything may be wrong with the old store, but it must not be that of another node.
+        // Tolerate any damage in the old store, but refuse a store that belongs to another node.
         let old_identity = match directory.check_identity(&Marker::of(config), None) {
             Err(foreign @ Failure::Configuration(_)) => return Err(foreign),
             checked => checked.ok(),
@@ -47,7 +50,7 @@ impl<'c> Renewal<'c> {
                 log.display()
             )));
         }
-        // A running node holds the lock of its log.
+        // Check that the node is not running. If it were, it would hold the lock of its log.
         if files.is_directory(&log) {
             drop(directory.disk()?);
         }
@@ -64,7 +67,7 @@ impl<'c> Renewal<'c> {
         Ok(Self { store, old_identity, config, lock })
     }
 
-    /// The old store's data key, if it has one that can be read.
+    /// Returns the old store's data key, if it has one that can be read.
     fn old_key(&self) -> Result<Option<Key>, Failure> {
         let master = encryption::master_keys(self.config)?;
         Ok(Directory(&self.config.data_dir).read_key(master.as_ref()).ok().flatten())
@@ -79,13 +82,15 @@ impl<'c> Renewal<'c> {
         engine.open(config, (&disk, &Space::of(config, None))).ok()
     }
 
-    /// The addresses at which the node last knew its peers. They may be newer than all that its configuration names.
+    /// Returns the peer addresses that are recorded in the old store. They may be newer than any in
+    /// the configuration.
     pub(crate) fn old_addresses(&self) -> Vec<String> {
         let old = self.open_old(self.old_key().ok().flatten().as_ref());
         old.iter().flat_map(ringleader_node::repair::stored_addresses).collect()
     }
 
-    /// Copies what can be read of the old store's keys and hints of Dynamo mode. Peers may have no copy.
+    /// Copies the readable Dynamo mode keys and hints from the old store, because the peers may
+    /// have no copy of them.
     pub(crate) fn salvage(&self) -> Result<Salvaged, Failure> {
         let (config, directory, key) =
             (self.config, Directory(&self.config.data_dir), self.old_key()?);
@@ -109,7 +114,8 @@ impl<'c> Renewal<'c> {
         Ok(salvaged)
     }
 
-    /// Whether the node could probably start from its old store, given what could be read of that.
+    /// Returns whether the old store seems sound, judging by how much of it could be read. If so,
+    /// the node could probably still start from it.
     pub(crate) fn replaces_sound_store(&self, salvaged: &Salvaged) -> bool {
         let directory = Directory(&self.config.data_dir);
         self.old_identity.is_some()
@@ -118,14 +124,15 @@ impl<'c> Renewal<'c> {
             && !directory.has(damage::NOTE)
     }
 
-    /// Leaves the directory as it was.
+    /// Removes the new store, and leaves the data directory as it was.
     pub(crate) fn abandon(self) {
         drop(self.store);
-        // What stays, the next repair removes.
+        // Ignore a failure, because the next repair removes whatever is left.
         let _ = files().remove_directory(&Directory(&self.config.data_dir).renewal());
     }
 
-    /// Puts the new store in the place of the old one. Says where that is now, if there was any of it.
+    /// Replaces the old store with the new one. Returns the directory to which the old store was
+    /// moved, or `None` if nothing was left of it.
     pub(crate) fn finish(self, epoch: u64) -> Result<Option<PathBuf>, Failure> {
         let Self { store, config, lock: _lock, .. } = self;
         let directory = Directory(&config.data_dir);
@@ -141,7 +148,7 @@ impl<'c> Renewal<'c> {
     }
 }
 
-/// What moves where, in order.
+/// Returns the renames that swap the stores, in the order in which they must be made.
 fn moves(config: &Config, aside: &Path) -> Vec<(PathBuf, PathBuf)> {
     let (here, new) = (&config.data_dir, Directory(&config.data_dir).renewal());
     let names = names(config).chain([FORGOTTEN, aside::KEPT].map(str::to_owned));

@@ -1,9 +1,13 @@
-//! The id that a joining node gives its store before it makes it.
+//! Reserves the id of a joining node's store before that store is created.
 //!
-//! The cluster registers a node with the id of its store, and takes another id for a loss of data. So the id of the
-//! request must outlast a restart, so that the node gets the same node id again. It must also be the id of at most one
-//! store that serves. A process that finds a reservation cannot know whether its directory is an old copy, whose
-//! original has used that id since. So only the process that has made a reservation may give that id to a store.
+//! The cluster registers a node together with the id of its store, and treats a different id as
+//! data loss. This leads to two rules:
+//!
+//! - The id in a join request must survive a restart, so that a repeated request gets the same node
+//!   id.
+//! - At most one serving store may ever have that id. A process that finds a reservation cannot
+//!   know whether its directory is an old copy whose original has used the id since. Only the
+//!   process that made a reservation may therefore give the id to a store.
 
 use super::{Directory, write_durably};
 use crate::exit::Failure;
@@ -12,7 +16,8 @@ use std::path::Path;
 
 const FILE: &str = "joining.txt";
 
-/// The id that the next store in this directory gets.
+/// Returns the id for the next store in this directory, and durably reserves a new one if none is
+/// reserved.
 pub(crate) fn reserve_id(data_dir: &Path) -> Result<u64, Failure> {
     if let Some(id) = reserved(data_dir) {
         return Ok(id);
@@ -27,7 +32,7 @@ pub(crate) fn reserved(data_dir: &Path) -> Option<u64> {
     files().read_text(&data_dir.join(FILE)).ok()?.parse().ok()
 }
 
-/// Ends a reservation. A store that is made afterwards gets a new id.
+/// Removes the reservation. A store that is created afterwards gets a new id.
 pub(crate) fn release(data_dir: &Path) -> Result<(), Failure> {
     let path = data_dir.join(FILE);
     if !files().exists(&path) {

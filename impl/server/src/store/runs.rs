@@ -1,4 +1,5 @@
-//! `runs.json`: the latest starts of a node, by which its peers tell its directory from an old copy.
+//! The file `runs.json`, which lists the latest starts (*runs*) of a node. Its peers use them to
+//! tell the node's directory from an old copy.
 
 use super::{Directory, REPAIR_ADVICE, write_durably};
 use crate::exit::Failure;
@@ -9,7 +10,7 @@ use std::path::Path;
 
 pub(super) const FILE: &str = "runs.json";
 
-/// A directory of an earlier release has none.
+/// Reads the runs. A missing file, as in a directory of an earlier release, counts as no runs.
 pub(super) fn read(data_dir: &Path) -> Result<Runs, Failure> {
     let directory = Directory(data_dir);
     match files().read(&data_dir.join(FILE)) {
@@ -24,7 +25,8 @@ fn write(data_dir: &Path, runs: &Runs) -> io::Result<()> {
     write_durably(data_dir, FILE, &serde_json::to_string(runs)?)
 }
 
-/// Records a start with a log that ends at `end`. On a full disk the previous run goes on instead.
+/// Records a new run whose log initially ends at `end`. If the disk is full, the previous run
+/// continues instead.
 pub(crate) fn begin(data_dir: &Path, end: u64) -> Result<Runs, Failure> {
     let mut runs = read(data_dir)?;
     runs.begin(Random::seeded().next(), end);
@@ -36,7 +38,8 @@ pub(crate) fn begin(data_dir: &Path, end: u64) -> Result<Runs, Failure> {
     read(data_dir)
 }
 
-/// Declares that the log in the directory `new` safely replaces the one in `old`, so that peers accept it.
+/// Records that the log in the directory `new` is a legitimate replacement for the one in `old`, so
+/// that the peers accept it.
 pub(crate) fn renew(old: &Path, new: &Path, epoch: u64) -> Result<(), Failure> {
     let runs = read(old).unwrap_or_default().renewed(epoch);
     write(new, &runs).map_err(|it| Directory(new).failed("write runs.json:", it))

@@ -1,7 +1,8 @@
 //! How a node divides the space of its disks.
 //!
-//! Deleting data first takes space: in the log, in a flush, and in the compaction that frees it. The reserve
-//! covers that. On a small disk the files and the checkpoint interval shrink, so that the reserve can too.
+//! Deleting data needs space before it frees any: in the log, in a flush, and in the compaction
+//! that finally reclaims the space. The disk reserve covers that. On a small disk, the store's
+//! files and the checkpoint interval are made smaller, so that the reserve can be smaller too.
 
 use super::Directory;
 use crate::config::Config;
@@ -9,27 +10,30 @@ use crate::faults::Injected;
 use crate::system::files;
 use ringleader_storage::disk::Volume;
 
-/// A file of the store, and the commands between two checkpoints, take at most one part in this many of a disk.
+/// One file of the store, and likewise the commands between two checkpoints, may take at most
+/// `1 / PARTS` of a disk.
 const PARTS: u64 = 64;
 const PART_BYTES_MIN: u64 = 1 << 20;
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
-/// The segment that the log prepares ahead, and the next one.
+/// The space reserved for two log segments: the one that the log prepares in advance, and the next
+/// one.
 const SEGMENTS_BYTES: u64 = 32 << 20;
 
-/// The log grows by this many checkpoint intervals before it is trimmed.
+/// The number of checkpoint intervals by which the log grows before it is trimmed.
 const RESERVED_INTERVALS: u64 = 4;
 
-/// A compaction writes about this many files before it removes any.
+/// The approximate number of files that a compaction writes before it removes any.
 const RESERVED_FILES: u64 = 8;
 
-/// The default reserve is at most one part in this many of a disk.
+/// The default reserve is at most `1 / RESERVE_PARTS` of a disk.
 const RESERVE_PARTS: u64 = 3;
 
-/// Compaction leaves room for one segment of the log and a small flush.
+/// The space that compaction leaves free, which is enough for one log segment and a small flush.
 const SPARE_BYTES: u64 = 20 << 20;
 
-/// On a smaller disk, the segments that the log is using can leave less than the reserve.
+/// The smallest recommended disk for the log. On a smaller disk, the segments in use can leave less
+/// free space than the reserve.
 const LOG_DISK_BYTES_MIN: u64 = 128 << 20;
 
 /// The sizes that follow from a node's disks and its configuration.
@@ -38,7 +42,8 @@ pub(crate) struct Space {
     /// The disks to watch, each with its reserve.
     pub(crate) reserves: Vec<(Volume, u64)>,
     pub(crate) checkpoint_bytes: usize,
-    /// The most commands that the log keeps for a peer that is down. Deleting data cannot free them.
+    /// The maximum size of the commands that the log keeps for a peer that is down. It is limited
+    /// because deleting data cannot free this space.
     pub(crate) held_back_bytes: usize,
     pub(super) file_bytes: u64,
     pub(super) spare_bytes: u64,

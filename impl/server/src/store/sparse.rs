@@ -1,7 +1,8 @@
-//! A disk for a log in memory, on which the unused part of a segment takes no room.
+//! A disk for a log that is kept in memory. The unused part of a segment takes no space on this
+//! disk.
 //!
-//! The log fills each new segment with zeros, so that its commits are fast and cannot find the disk full. In memory that
-//! would cost 32 MiB for each empty database.
+//! The log fills each new segment with zeros, so that its commits are fast and cannot fail on a
+//! full disk. In memory, that would cost 32 MiB for each empty database.
 
 use ringleader_storage::disk::{Disk, DiskFile};
 use std::io;
@@ -37,7 +38,7 @@ impl Disk for SparseDisk {
     }
 }
 
-/// A file that skips writing zeros where it has never been written.
+/// A file that skips writes of zeros beyond the last byte that was really written.
 #[derive(Debug)]
 struct NewFile {
     file: Arc<dyn DiskFile>,

@@ -1,4 +1,5 @@
-//! Copies a directory on the real file system. No simulated command needs that.
+//! Copies a directory. This always uses the real file system, because no simulated command needs
+//! it.
 
 use std::fs::{self, File};
 use std::io;

@@ -15,7 +15,8 @@ pub(crate) struct MasterKeys {
     keys: Vec<Key>,
 }
 
-/// Why an envelope cannot be opened. The text follows the name of its file.
+/// The reason why an encrypted envelope cannot be opened. The message is worded to follow the name
+/// of the envelope's file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
     #[error("is encrypted with the master key {0}, and encryption_key_file {1}")]
@@ -24,7 +25,7 @@ pub(crate) enum OpenError {
     Damaged,
 }
 
-/// The bytes of a new key.
+/// Returns the random bytes for a new key.
 pub(crate) fn new_secret() -> io::Result<[u8; 32]> {
     let mut secret = [0; 32];
     fill_random(&mut secret).map(|()| secret)
@@ -34,7 +35,7 @@ pub(crate) fn data_key(secret: &[u8; 32]) -> Key {
     Key::new(secret, fill_random)
 }
 
-/// No error repeats any of the text.
+/// Parses a key file. Error messages never quote the file's text, which is secret.
 fn parse(bytes: &[u8]) -> Result<Vec<Key>, String> {
     let (text, ..) = encoding_rs::UTF_8.decode(bytes);
     let lines = (1..).zip(text.lines().map(|it| it.trim_start_matches('\u{feff}').trim()));
@@ -57,7 +58,7 @@ impl MasterKeys {
     pub(crate) fn read(path: Option<&Path>) -> Result<Option<Self>, String> {
         let Some(path) = path else { return Ok(None) };
         let unusable = |why| format!("encryption_key_file {}: {why}", path.display());
-        // A device or a pipe has no length, and may never end.
+        // Check the length first, because a device or a pipe has none and may never end.
         let keys = match files().length(path) {
             Some(0) => Err("it is empty, or no regular file".to_owned()),
             Some(length) if length > FILE_BYTES_MAX => Err(format!("it has {length} bytes")),
@@ -72,17 +73,17 @@ impl MasterKeys {
         &self.keys[0]
     }
 
-    /// The current key comes first.
+    /// Returns all keys, the current one first.
     pub(crate) fn all(&self) -> &[Key] {
         &self.keys
     }
 
-    /// The ids of all keys, the current one first.
+    /// Returns the ids of all keys, the current one first.
     pub(crate) fn ids(&self) -> Vec<String> {
         self.keys.iter().map(|it| it.id().to_string()).collect()
     }
 
-    /// Says what the file holds, for an error about a key that it lacks.
+    /// Describes which keys the file holds, for an error about a key that it lacks.
     pub(crate) fn mismatch(&self) -> String {
         format!("{} holds the wrong key ({})", self.path.display(), self.ids().join(", "))
     }

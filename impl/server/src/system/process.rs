@@ -1,4 +1,5 @@
-//! The process as a whole: its cores, its output, the mode and the owner of its files, and its limit of file descriptors.
+//! Process-wide resources: the cores, the standard streams, the mode and owner of new files, and
+//! the limit on file descriptors.
 
 use crate::exit::Failure;
 use crate::limits::{
@@ -12,13 +13,14 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
-/// The cores that the process may use. A simulated one has one.
+/// Returns the number of cores that the process may use. A simulated process has one.
 pub(crate) fn cores() -> usize {
     let cores = simulated().is_none().then(std::thread::available_parallelism);
     cores.and_then(Result::ok).map_or(1, usize::from)
 }
 
-/// Prints a line on standard output. The reader may have closed the pipe, and that is no reason to stop.
+/// Prints a line to standard output. Errors are ignored, because the process should keep running if
+/// the reader has closed the pipe.
 pub(crate) fn print(line: &str) {
     write_line(&mut io::stdout(), line);
 }
@@ -41,14 +43,15 @@ pub(crate) fn create_private_files() {
     umask(Mode::RWXG | Mode::RWXO);
 }
 
-/// How many files the store may have open.
+/// Returns how many files the store may have open.
 pub(crate) fn store_files() -> u64 {
     let limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
     STORE_FILES_MAX.min(limit / DESCRIPTORS_PER_STORE_FILE)
 }
 
-/// Raises the soft limit of descriptors as far as the node can use it, and returns how many client
-/// connections fit beside what the storage, the peers, the links to other regions and the front-end threads need.
+/// Raises the soft limit on file descriptors as far as the node can use them, and returns how many
+/// client connections fit. The rest is reserved for the storage, the peers, the links to other
+/// regions and the front-end threads.
 pub(crate) fn client_connections(
     groups: u32,
     regions: usize,
@@ -80,17 +83,19 @@ pub(crate) fn client_connections(
     Ok(connections.min(CONNECTIONS_MAX))
 }
 
-/// Whether a path leads to something other than a regular file, such as a pipe.
+/// Returns whether a path leads to something other than a regular file, such as a pipe.
 pub(crate) fn is_special_file(path: &Path) -> bool {
     simulated().is_none() && std::fs::metadata(path).is_ok_and(|it| !it.is_file())
 }
 
-/// Gives the files of a directory that root has made to the user who owns the directory, once this is dropped. A service
-/// that runs as that user could not read them otherwise. It does nothing unless this process runs as root.
+/// A guard that, when dropped, gives the files that root has created in a directory to the
+/// directory's owner. A service that runs as that user could not read them otherwise. The guard
+/// does nothing unless this process runs as root.
 pub(crate) struct ReturnToOwner(Option<(PathBuf, u32, u32)>);
 
 impl ReturnToOwner {
-    /// If the directory is gone, the owner of its nearest parent counts.
+    /// Creates the guard for a directory. If the directory does not exist, the owner of its nearest
+    /// existing ancestor is used.
     pub(crate) fn of(directory: &Path) -> Self {
         let is_root = simulated().is_none() && geteuid().is_root();
         let directory = std::path::absolute(directory).ok().filter(|_| is_root);
@@ -106,7 +111,7 @@ impl ReturnToOwner {
 impl Drop for ReturnToOwner {
     fn drop(&mut self) {
         let Some((directory, user, group)) = &self.0 else { return };
-        // The data directory itself may be a link.
+        // Resolve the path first, because the data directory itself may be a symbolic link.
         let Ok(directory) = directory.canonicalize() else { return };
         if let Err(error) = give(&directory, (*user, *group)) {
             let directory = directory.display();
@@ -117,8 +122,9 @@ impl Drop for ReturnToOwner {
     }
 }
 
-/// Changes the owner of what belongs to root at and below a path. It follows no link, and leaves a file with several names
-/// alone, because the other name may be outside the directory.
+/// Changes the owner of everything that belongs to root at and below `path`. Symbolic links are not
+/// followed. A file with several hard links is skipped, because another link may be outside the
+/// directory.
 fn give(path: &Path, owner: (u32, u32)) -> io::Result<()> {
     let found = std::fs::symlink_metadata(path)?;
     if found.is_dir() {

@@ -1,9 +1,10 @@
-//! Random numbers for names: request ids, table ids, incarnations.
+//! Random numbers for identifiers: request ids, table ids and incarnations.
 
 use ringleader_node::system::fill_random;
 use std::cell::Cell;
 
-/// A generator (splitmix64, Steele et al. 2014), seeded by the operating system. Not for secrets.
+/// A pseudorandom generator (splitmix64, Steele et al. 2014) that is seeded by the operating
+/// system. It is not suitable for secrets.
 #[derive(Debug)]
 pub(crate) struct Random(Cell<u64>);
 
@@ -12,7 +13,7 @@ impl Random {
         Self(Cell::new(u64::from_le_bytes(Self::secret())))
     }
 
-    /// Bytes straight from the operating system, fit for secrets.
+    /// Returns random bytes directly from the operating system. They are suitable for secrets.
     pub(crate) fn secret<const N: usize>() -> [u8; N] {
         let mut bytes = [0; N];
         fill_random(&mut bytes).expect("the system has random numbers");
@@ -27,12 +28,12 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// So many random numbers.
+    /// Returns `N` pseudorandom numbers.
     pub(crate) fn numbers<const N: usize>(&self) -> [u64; N] {
         std::array::from_fn(|_| self.next())
     }
 
-    /// So many random bytes.
+    /// Returns `N` pseudorandom bytes.
     pub(crate) fn bytes<const N: usize>(&self) -> [u8; N] {
         let mut bytes = [0; N];
         for chunk in bytes.chunks_mut(8) {

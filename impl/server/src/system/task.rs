@@ -1,7 +1,7 @@
 //! Tasks, and threads that run them.
 //!
-//! The compiler copies tokio's task machinery for each type that is spawned. These functions box their argument, so
-//! that one copy serves all callers.
+//! The compiler generates a copy of Tokio's task machinery for each type of future that is spawned.
+//! These functions box their argument, so that one copy serves all callers.
 
 use ringleader_node::LocalBoxFuture;
 use ringleader_node::system::simulated;
@@ -10,7 +10,8 @@ use std::io;
 use std::rc::Rc;
 use tokio::task::{JoinHandle, JoinSet, LocalSet};
 
-/// As much as the main thread usually has, so that a request needs no more on either.
+/// The stack size of new threads. It equals the usual size for the main thread, so that a request
+/// that fits on one fits on the other.
 pub(crate) const STACK_BYTES: usize = 8 << 20;
 
 /// Runs a task on this thread.
@@ -18,7 +19,8 @@ pub(crate) fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> 
     tokio::task::spawn_local::<LocalBoxFuture<()>>(Box::pin(task))
 }
 
-/// Runs a task, and all that it spawns, on a new thread. A simulated process has only one, which runs them too.
+/// Runs a task, and all tasks that it spawns, on a new thread. A simulated process has only one
+/// thread, so there the task runs on the current one.
 pub(crate) fn spawn_thread(
     name: &str,
     task: impl FnOnce() -> LocalBoxFuture<()> + Send + 'static,
@@ -55,7 +57,8 @@ pub(crate) fn spawn_until_stopped(
     });
 }
 
-/// Runs futures at the same time, and returns their results in order. Dropping the call cancels them.
+/// Runs futures concurrently, and returns their results in order. Dropping the returned future
+/// cancels them.
 pub(crate) async fn concurrently<T: 'static>(
     mut futures: Vec<impl Future<Output = T> + 'static>,
 ) -> Vec<T> {

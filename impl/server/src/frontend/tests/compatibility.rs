@@ -1,4 +1,5 @@
-//! Answers that tools and other people's tests expect of `DynamoDB`, and the `/kv` API's own description.
+//! Tests of the responses that tools and third-party test suites expect of `DynamoDB`, and of the
+//! `/kv` API's self-description.
 
 use super::*;
 use serde_json::{Value, json};
@@ -18,7 +19,8 @@ fn shelf(more: &Value) -> Value {
     table
 }
 
-/// Sends requests to the table `shelf`. Each answer must begin with a status and contain some words.
+/// Sends requests to the table `shelf`, and checks that each response has the expected status and
+/// contains the expected text.
 fn expect_all(steps: Vec<(&'static str, Value, u16, &'static str)>) {
     with_node(|address| async move {
         let limits =

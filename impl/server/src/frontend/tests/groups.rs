@@ -20,7 +20,7 @@ async fn make_tables(address: SocketAddr) {
         let table = format!(
             r#"{{"TableName":"{name}","KeySchema":[{{"AttributeName":"id","KeyType":"HASH"}}],"AttributeDefinitions":[{{"AttributeName":"id","AttributeType":"S"}}],"BillingMode":"PAY_PER_REQUEST"}}"#
         );
-        // Until the group has a leader.
+        // Retry until the group has a leader.
         while !call(address, "CreateTable", &table).await.0.starts_with("HTTP/1.1 200") {}
     }
 }
@@ -70,7 +70,7 @@ fn batches_and_transactions_reach_every_group() {
             });
             format!(r#"{{"TransactItems":[{}]}}"#, puts.join(","))
         };
-        // Of four groups, events and songs are in one, and orders in another.
+        // With four groups, `events` and `songs` are in the same group, and `orders` is in another.
         let (head, body) =
             call(address, "TransactWriteItems", &transact(["events", "songs"])).await;
         assert!(head.starts_with("HTTP/1.1 200"), "{body}");

@@ -1,11 +1,12 @@
-//! The HTTP details of the API: codings, origins, limits, and what an unsigned client learns.
+//! Tests of the API's HTTP details: content codings, origins, limits, and what an unauthenticated
+//! client can learn.
 
 use super::*;
 use crate::frontend::http::coding::{Coding, deflate, inflate};
 
 const LIST: &str = "x-amz-target: DynamoDB_20120810.ListTables\r\n";
 
-/// Sends a request with this line, these further headers and this body.
+/// Sends a request with the given request line, extra headers and body.
 async fn send(address: SocketAddr, line: &str, headers: &str, body: &[u8]) -> (String, Vec<u8>) {
     let host = if headers.contains("host: ") { "" } else { "host: test\r\n" };
     let head = format!(
@@ -24,7 +25,8 @@ fn bodies_may_be_compressed_both_ways() {
     with_node(|address| async move {
         let target = "x-amz-target: DynamoDB_20120810.";
         call(address, "CreateTable", TABLE).await;
-        // Short enough to stay as it is, compressed on this thread, and compressed by a worker.
+        // The three cases: too short to be compressed, compressed on this thread, and compressed by
+        // a worker.
         for (coding, length) in
             [(Coding::Gzip, 3_000), (Coding::Deflate, 5_000), (Coding::Gzip, 200_000)]
         {
@@ -67,7 +69,7 @@ fn long_bodies_that_never_come_take_no_memory() {
             );
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(head.as_bytes()).await.unwrap();
-            // It gets `100 Continue` once its body is being read.
+            // The client receives `100 Continue` once the server has started to read the body.
             stream.read_u8().await.unwrap();
             silent.push(stream);
         }

@@ -1,4 +1,4 @@
-//! The native protocol, spoken by the client that is made for it.
+//! Tests of the native protocol, using the native client.
 
 use super::*;
 use ringleader_api::native::{Challenge, NativeAnswer, NativeRequest, proof};
@@ -28,7 +28,7 @@ async fn connected(address: SocketAddr) -> Native {
     Native::connect(address, TIMEOUT).await.unwrap()
 }
 
-/// With the table.
+/// Connects to a node and creates the table `songs`.
 async fn prepared(address: SocketAddr) -> Native {
     let node = connected(address).await;
     let table = json!({
@@ -152,7 +152,7 @@ fn what_fails_is_told_as_over_http() {
     });
 }
 
-/// A certificate that is its own authority, and what answers with it.
+/// Returns a self-signed certificate, and a TLS acceptor that presents it.
 fn identity(directory: &std::path::Path) -> (Vec<u8>, TlsAcceptor) {
     let names = ["db.example".to_owned(), "127.0.0.1".to_owned()];
     let ours = rcgen::generate_simple_self_signed(names).unwrap();
@@ -199,7 +199,7 @@ fn a_connection_may_be_encrypted_and_somebodys() {
             assert!(error.to_string().contains("invalid peer certificate"), "{error}");
         }
 
-        // A client that is refused for good does not ask again and again.
+        // A client does not keep retrying after a permanent refusal.
         let stranger = access(None).signing_in("A", "t", None);
         let cluster = Cluster::new([address], TIMEOUT).with_access(stranger);
         assert_eq!(refused(cluster.get(get("a")).await), "not signed in");
@@ -241,7 +241,7 @@ fn a_challenge_is_good_for_one_attempt() {
     });
 }
 
-/// Asks without the client.
+/// Sends a request directly on a socket, without the native client, and returns the response.
 async fn ask(stream: &mut TcpStream, request: &NativeRequest) -> NativeAnswer {
     let (mut sent, mut arrived) = (Vec::new(), BytesMut::new());
     exchange::request_into(7, request, &mut sent).unwrap();
@@ -254,7 +254,7 @@ async fn ask(stream: &mut TcpStream, request: &NativeRequest) -> NativeAnswer {
     }
 }
 
-/// Bytes that are encoded as they are.
+/// Bytes that are serialized verbatim, without a length prefix.
 struct Raw<'a>(&'a [u8]);
 
 impl Serialize for Raw<'_> {
@@ -293,7 +293,7 @@ fn damaged_requests_are_refused_and_end_at_most_their_own_connection() {
                 answers += 1;
             }
         }
-        // A frame that is none ends the connection, and no other one.
+        // An invalid frame closes its own connection, and leaves other connections open.
         stream.write_all(b"Real text, and no frame").await.unwrap();
         assert_eq!(stream.read_buf(&mut arrived).await.unwrap(), 0);
         assert!(matches!(node.get(get("b")).await, Outcome::Ok(_)));

@@ -1,4 +1,4 @@
-//! Every operation once, from request to answer.
+//! Tests that run every operation once, from request to response.
 
 use super::*;
 
@@ -61,7 +61,7 @@ fn items_are_written_and_read_by_every_operation() {
     });
 }
 
-/// The global index follows by what the leader does of its own accord.
+/// The leader's background work keeps the global index up to date.
 #[test]
 fn a_global_index_is_followed_by_the_leader() {
     with_node(|address| async move {

@@ -1,4 +1,4 @@
-//! The router over a table that splits behind its back.
+//! Tests of the router with a table that is split without the router's knowledge.
 
 mod coordinator;
 mod deletion;
@@ -64,8 +64,9 @@ impl Shop {
         shop
     }
 
-    /// Returns a shop whose API's router has cached `orders` in `prepare`, and has missed the change. The node's
-    /// background work shares that router and sometimes notices the change, so this makes several attempts.
+    /// Returns a shop whose API router has a stale cache: the router cached `orders` during
+    /// `prepare`, and missed `change`. This takes several attempts, because the node's background
+    /// work shares that router and sometimes notices the change.
     async fn with_stale_cache(prepare: impl AsyncFn(&Self), change: impl AsyncFn(&Self)) -> Self {
         let attempt = async || {
             let shop = Self::start().await;
@@ -104,12 +105,14 @@ impl Shop {
         serde_json::from_str(if body.is_empty() { "null" } else { &body }).unwrap()
     }
 
-    /// Detaches the table, or splits the owner of a token.
+    /// Detaches `orders` if it is still in its home group, and otherwise splits the partition that
+    /// owns the token `after`.
     async fn fork(&self, after: u128) {
         self.fork_onto(&orders(), after, self.other.node().store().unwrap().id()).await;
     }
 
-    /// The new group starts only if `store` is the node's.
+    /// Detaches or splits `table` into a new group on the store `store`. The group starts only if
+    /// that is the id of the node's store.
     async fn fork_onto(&self, table: &TableName, after: u128, store: u64) {
         let (after, all) = (Token(after), self.other.partitions(table, None).await.unwrap());
         let owner = all.into_iter().find(|(_, it)| it.placement.owned.unwrap().owns(after));
@@ -140,14 +143,15 @@ impl Shop {
         assert!(made["TableDescription"].is_object(), "{made}");
     }
 
-    /// Returns the stream's resource name.
+    /// Enables a stream on `orders`, and returns its ARN.
     async fn enable_stream(&self) -> Value {
         let stream = json!({"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"});
         let update = json!({"TableName": "orders", "StreamSpecification": stream});
         self.ask("UpdateTable", &update).await["TableDescription"]["LatestStreamArn"].take()
     }
 
-    /// Updates or deletes a table as another node would, so that the cache of the API's router stays as it is.
+    /// Updates or deletes a table as another node would, so that the API router's cache is not
+    /// updated.
     async fn change_elsewhere(&self, operation: &str, request: &Value) {
         let (target, body) = (format!("DynamoDB_20120810.{operation}"), request.to_string());
         let call = parse_call(&target, body.as_bytes(), Wording::Latest).unwrap();
@@ -241,7 +245,7 @@ fn request(number: u64) -> (&'static str, Value) {
                     "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}},
             ], "ClientRequestToken": format!("token-{number}")}),
         ),
-        // One bad key, so nothing is written.
+        // The batch has one invalid key, so nothing is written.
         _ => {
             let items = some.map(item).chain([json!({"customer": {"N": "1"}, "n": {"N": "1"}})]);
             let puts: Vec<_> = items.map(|item| json!({"PutRequest": {"Item": item}})).collect();
@@ -261,7 +265,8 @@ fn a_table_that_splits_answers_as_one_that_does_not() {
         let (whole, split) = (Shop::start().await, Shop::start().await);
         let scattered = |step: u128| step.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
         for step in 0..260_u64 {
-            // Twelve kinds of requests, so each is the first after some fork.
+            // Fork every 19 steps. There are twelve kinds of requests, so each kind is at some
+            // point the first after a fork.
             if step % 19 == 18 {
                 split.fork(scattered(step.into())).await;
             }
@@ -337,7 +342,7 @@ fn native_requests_follow_redirects_and_then_hit_the_map() {
     });
 }
 
-/// A control plane that counts its look-ups, and never answers without routes.
+/// A mock control plane that counts its lookups. If `routes` is `None`, it never answers.
 struct Listing {
     routes: Option<Routes>,
     asked: Rc<Cell<u32>>,
@@ -369,10 +374,12 @@ fn a_cold_router_asks_the_control_plane_once_and_never_waits_for_it() {
             };
             let routes = is_up.then(|| all.into_iter().map(route).collect());
             let asked = Rc::new(Cell::new(0));
-            // The node's background work shares the API's router, and may have filled its cache.
+            // Use a new router, because the node's background work shares the API's router and may
+            // have filled its cache.
             let cold = Router::new(shop.router.node().clone(), 1, Duration::ZERO);
             cold.set_directory(Listing { routes, asked: Rc::clone(&asked) });
-            // The first partition owns the first page, so no redirect tells of the others.
+            // The first page lies in the first partition, so no redirect reveals the other
+            // partitions.
             let schema = shop.other.cached_schema(&orders()).unwrap();
             let index = schema.description.definition.local_indexes[0].name.clone();
             let reader = Reader::new(&cold, &schema.description, Side::Index(index));
@@ -409,7 +416,7 @@ fn the_leader_finishes_a_deletion_and_a_stale_router_finds_the_new_table() {
         let shop = Shop::start().await;
         shop.split_in_four().await;
         shop.fill(item).await;
-        // The requester has died before it reached any partition.
+        // Simulate a requester that died before it reached any partition.
         shop.other.write_in(GroupId(0), request::Operation::DeleteTable(orders())).await.unwrap();
         until(async || shop.describe().await.to_string().contains("ResourceNotFound")).await;
         shop.create("buyer").await;

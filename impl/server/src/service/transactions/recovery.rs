@@ -1,4 +1,4 @@
-//! A leader's watch over the unfinished transactions of its group.
+//! A leader's background task that finishes the stalled transactions of its group.
 
 use crate::router::Router;
 use ringleader_core::host::GroupId;
@@ -11,14 +11,15 @@ use tokio::time::{Instant, sleep};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The unfinished transactions of a group, if this node leads it and there are any.
+/// Returns the unfinished transactions of a group, if this node leads the group and there are any.
 fn unfinished(router: &Router, group: GroupId) -> Option<BTreeMap<TransactionId, Unfinished>> {
     let node = router.node();
     let all = node.reader(group).read_eventual(|state| state.tables().unfinished_transactions())?;
     (node.leader(group) == Some(node.id()) && !all.is_empty()).then_some(all)
 }
 
-/// Runs while this node leads the group, and the group has unfinished transactions.
+/// Finishes stalled transactions, for as long as this node leads the group and the group has
+/// unfinished ones.
 pub(crate) async fn run(router: Router, group: GroupId) {
     let (mut watch, start) = (Watch::default(), Instant::now());
     while let Some(all) = unfinished(&router, group) {

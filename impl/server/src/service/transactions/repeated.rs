@@ -1,7 +1,9 @@
-//! The answer to a request whose token says that its transaction has committed before.
+//! Answers a repeated request whose token shows that its transaction has already committed.
 //!
-//! The first coordinator may have died after the decision, so some parts may still be locked. A client that hears
-//! of a commit must find it in every query and scan, and those do not wait for locks. A strong read of an item does.
+//! The first coordinator may have died after the commit decision, so some parts may still be
+//! locked. A client that is told of the commit must see it in every query and scan, but those do
+//! not wait for locks. A strong read of an item does wait, so each item is read before the request
+//! is answered.
 
 use super::{Schemas, by_table};
 use crate::router::{Consistency, Key, Router, Target};
@@ -16,13 +18,15 @@ use ringleader_table::partition::Schema;
 use ringleader_table::request::{Found, Read};
 use std::collections::BTreeMap;
 
-/// Items that are read at the same time.
+/// The maximum number of items that are read concurrently.
 const FAN_OUT_MAX: usize = 25;
 
 impl Service {
-    /// Waits until every part is applied. The request costs what reading its items costs.
+    /// Waits until every part of the transaction is applied, and then answers. The request is
+    /// charged as a read of its items.
     pub(super) async fn answer_repeated(&self, write: &TransactWrite) -> Result<Answer, ApiError> {
-        // Any other error would say that the transaction has not committed.
+        // Report a failure as "in progress". Any other error would tell the client that the
+        // transaction has not committed.
         let in_progress = |_| ApiError::from(Refusal::TransactionInProgress);
         let names = write.parts.iter().map(TransactPart::table);
         let schemas = self.schemas(names, Schemas::Current).await;
@@ -44,7 +48,7 @@ impl Service {
     }
 }
 
-/// The size of an item, once the transaction that holds it now has finished.
+/// Returns the size of an item, after waiting for any transaction that currently locks it.
 async fn size_of_item(router: Router, get: Get) -> Result<usize, ApiError> {
     let (target, read) =
         (Target::new(&get.table, Key::Attributes(&get.key)), Read::Item(get.clone()));

@@ -1,4 +1,5 @@
-//! A write transaction over several groups: its attempts, and the client's answer.
+//! Runs a write transaction that spans several groups: makes the attempts, and builds the client's
+//! answer.
 
 use super::{Schemas, by_table};
 use crate::clock::unix_ms;
@@ -12,7 +13,8 @@ use ringleader_table::partition::Schema;
 use ringleader_table::two_phase;
 use tokio::sync::oneshot;
 
-/// Attempts after which a transaction that groups ask to begin again is refused.
+/// The maximum number of attempts. A transaction that the groups keep asking to restart is canceled
+/// after this many.
 const ATTEMPTS_MAX: usize = 5;
 
 impl Service {
@@ -56,7 +58,7 @@ impl Service {
         write: TransactWrite,
     ) -> Result<Ended, ApiError> {
         let (router, (report, ended)) = (self.router.clone(), oneshot::channel());
-        // A task of its own releases the locks even if the client hangs up.
+        // Run in a separate task, so that the locks are released even if the client disconnects.
         spawn(async move {
             drop(report.send(transaction.run(&router, &write).await));
             drop(write);
@@ -65,7 +67,8 @@ impl Service {
         ended.await.map_err(|_| ApiError::outcome_unknown())?
     }
 
-    /// What one group would find wrong with the whole request before it evaluates any part.
+    /// Returns the error that a single group would report for the whole request before it evaluates
+    /// any part.
     async fn first_error(&self, write: &TransactWrite) -> Option<ApiError> {
         let names = write.parts.iter().map(TransactPart::table);
         let schemas = self.schemas(names, Schemas::Current).await.ok()?;
@@ -73,7 +76,8 @@ impl Service {
     }
 }
 
-/// The groups check index keys themselves, against their own schemas, and only after the request token.
+/// Removes the indexes from a schema. The groups validate index keys themselves, against their own
+/// schemas, and only after they have checked the request token.
 fn without_indexes(mut schema: Schema) -> Schema {
     schema.description.definition.global_indexes.clear();
     schema.description.definition.local_indexes.clear();

@@ -1,4 +1,5 @@
-//! The steps of a coordinator that dies.
+//! Test helpers that take the individual steps of a transaction coordinator, to simulate one that
+//! dies midway.
 
 use super::*;
 use crate::clock::unix_ms;
@@ -9,7 +10,7 @@ use ringleader_state::routed::routing::Routing as _;
 use ringleader_table::partition::Schema;
 use ringleader_table::two_phase::{self, Location};
 
-/// The put of an item with the key `id`.
+/// Returns a put of an item whose key attribute is `id`.
 pub(super) fn simple(table: &str, id: &str) -> Put {
     Put::new(TableName::new(table).unwrap(), PackedItem::pack(&Item::from([("id", id.into())])))
 }
@@ -50,7 +51,8 @@ impl Shop {
         two_phase::locate(&write_of(put), &[schema]).unwrap().remove(0)
     }
 
-    /// The item of one part, if it is locked now.
+    /// Tries to lock the item of one put for a transaction, and returns the item's location on
+    /// success.
     pub(super) async fn lock(
         &self,
         transaction: TransactionId,
@@ -64,7 +66,7 @@ impl Shop {
         matches!(self.step(&item, prepare).await, two_phase::Answer::Prepared(..)).then_some(item)
     }
 
-    /// Locks the items of two puts, of which the first is the primary.
+    /// Locks the items of two puts for a new transaction. The first item is the primary.
     pub(super) async fn prepare(&self, puts: [Put; 2]) -> Option<(TransactionId, Vec<Location>)> {
         let (transaction, primary) =
             (TransactionId::new(unix_ms() * 1_000, 1), self.locate(&puts[0]).await);
@@ -75,7 +77,9 @@ impl Shop {
         Some((transaction, all))
     }
 
-    /// The same, and commits. An item of another group stays locked. On a slow machine recovery may abort it.
+    /// Locks the items of two puts and commits the transaction, but leaves an item in another group
+    /// than the primary's locked. Returns whether it committed: on a slow machine, transaction
+    /// recovery may abort it first.
     pub(super) async fn commit(&self, puts: [Put; 2]) -> bool {
         let Some((transaction, items)) = self.prepare(puts).await else { return false };
         let (primary, proposal) = (items[0].clone(), Decision::Commit);

@@ -1,4 +1,5 @@
-//! What outlasts a partitioned table: its streams, and the outcomes of its transactions.
+//! Tests of what outlives a deleted partitioned table: its streams, and the outcomes of its
+//! transactions.
 
 use super::coordinator::{entry, order};
 use super::*;
@@ -72,10 +73,11 @@ fn an_undecided_transaction_is_aborted_once_the_table_of_its_primary_is_gone() {
 fn a_commit_is_finished_although_its_recovery_knows_an_earlier_table_of_that_name() {
     local(async {
         let shop = Shop::start().await;
-        // The partitions of a deleted table stay for its stream.
+        // Enable a stream, so that the partitions are kept after the table is deleted.
         shop.enable_stream().await;
         shop.split_in_four().await;
-        // The node's background work would refresh the cache of the node's own router.
+        // Use a separate router, because the node's background work would refresh the cache of the
+        // node's own router.
         let stale = Router::new(shop.other.node().clone(), 1, Duration::ZERO);
         stale.partitions(&orders(), None).await.unwrap();
         let earlier = stale.cached_schema(&orders()).unwrap();

@@ -1,4 +1,4 @@
-//! Requests and background work that meet the locks of a transaction.
+//! Tests of requests and background work that run into the locks of a transaction.
 
 use super::coordinator::{entry, order, simple};
 use super::*;
@@ -10,7 +10,8 @@ use ringleader_table::two_phase::{self, Location};
 const STUCK: TransactionId = TransactionId::new(1, 1);
 
 impl Shop {
-    /// Locks the ledger's entry for a transaction whose primary is in a group that never starts.
+    /// Locks the item in `ledger` permanently, for a transaction whose primary is in a group that
+    /// never starts.
     async fn lock_for_good(&self) -> Location {
         self.create_simple("void").await;
         let primary = self.locate(&simple("void", "primary")).await;
@@ -35,7 +36,8 @@ fn order_key() -> Value {
 #[test]
 fn a_repeated_token_is_answered_only_once_every_part_is_visible() {
     local(async {
-        // A router that does not know of the split sends the repetition to the home group as one entry.
+        // A router that does not know about the split sends the repeated request to the home group
+        // as a single entry.
         for knows_the_split in [false, true] {
             let shop = Shop::start().await;
             shop.create_simple("ledger").await;
@@ -49,7 +51,7 @@ fn a_repeated_token_is_answered_only_once_every_part_is_visible() {
             if knows_the_split {
                 shop.describe().await;
             }
-            // This stands for the first attempt, whose coordinator has died after the decision.
+            // Simulate the first attempt, whose coordinator died after the commit decision.
             until(async || shop.commit([entry(), order()]).await).await;
             until(async || shop.ask("TransactWriteItems", &request).await == json!({})).await;
             let scan = json!({"TableName": "orders", "ConsistentRead": true});
@@ -118,7 +120,7 @@ fn a_read_transaction_passes_undecided_locks_and_never_sees_half_of_a_commit() {
             json!({"Get": {"TableName": "ledger", "Key": id("entry")}}),
             json!({"Get": {"TableName": "orders", "Key": order_key()}}),
         ];
-        // In one group, and across groups.
+        // Read first within one group, and then across groups.
         for count in [1, 2] {
             let read = json!({"TransactItems": gets[..count]});
             until(async || {

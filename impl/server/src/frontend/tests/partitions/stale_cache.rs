@@ -1,10 +1,12 @@
-//! Requests through a router whose cache is cold, or is that of an earlier schema, table or index.
+//! Tests of requests through a router whose cache is empty, or holds an earlier schema, table or
+//! index.
 
 use super::*;
 use ringleader_core::keyspace::Descriptor;
 
 impl Shop {
-    /// A split table that the API's router has cached, and a ledger.
+    /// Returns a shop with the table `ledger`, and with `orders` split and cached by the API's
+    /// router.
     async fn cached() -> Self {
         let shop = Self::start().await;
         shop.split_and_cache().await;
@@ -30,7 +32,7 @@ impl Shop {
     }
 }
 
-/// An order that the index refuses.
+/// Returns an order that is invalid for the index, because its `colour` is a number.
 fn numbered_colour() -> Value {
     let mut item = item(1);
     item["colour"] = json!({"N": "1"});
@@ -174,7 +176,8 @@ fn a_router_ignores_the_partitions_of_an_earlier_source_that_the_control_plane_s
         let groups = || -> Vec<_> {
             shop.router.cached_partitions(&orders(), None).iter().map(|it| it.1).collect()
         };
-        // The map is watched throughout, because a router later forgets a map whose partitions it cannot find.
+        // Watch the map throughout, because a router eventually forgets a map whose partitions it
+        // cannot find.
         let is_misled = async || groups().contains(&GroupId(500));
         tokio::select! {
             () = shop.fill(item) => {}

@@ -53,7 +53,7 @@ fn an_iterator_lacks_its_arn_while_a_peer_runs_an_earlier_release() {
         let start = json!({"StreamArn": arn, "ShardId": shard, "ShardIteratorType": "LATEST"});
         let has_arn = |iterator: &Value| iterator.as_str().unwrap().starts_with("arn:");
         for is_earlier in [true, false] {
-            // The next comparison of clocks forgets a peer that the node does not have.
+            // Repeat in a loop, because the next clock comparison removes this made-up peer again.
             until(async || {
                 crate::clock::note_release(NodeId(9), is_earlier);
                 let first = shop.ask("GetShardIterator", &start).await;
