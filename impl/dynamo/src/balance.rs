@@ -1,4 +1,5 @@
-//! How evenly three placement schemes spread keys, and how many keys move when a node joins.
+//! Measures how evenly three placement schemes spread keys, and how many keys move when a node
+//! joins.
 
 use ringleader_core::dynamo::{Member, Ring, SLOTS, mix};
 use ringleader_core::host::NodeId;
@@ -19,9 +20,9 @@ pub enum Scheme {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Balance {
-    /// What the fullest node holds, relative to an equal share.
+    /// The number of copies on the fullest node, relative to an equal share.
     pub fullest: f64,
-    /// What the emptiest node holds, relative to an equal share.
+    /// The number of copies on the emptiest node, relative to an equal share.
     pub emptiest: f64,
     /// The share of all copies that change node when one more node joins.
     pub moved: f64,
@@ -29,7 +30,7 @@ pub struct Balance {
     pub taken: f64,
 }
 
-/// Measures a scheme for a cluster of equal nodes, assigned to `zones` zones in turn.
+/// Measures a scheme for a cluster of equal nodes, which are assigned to `zones` zones round-robin.
 #[must_use]
 pub fn measure(scheme: Scheme, nodes: u32, zones: u32, replicas: u32) -> Balance {
     let mut ring = Ring::default();

@@ -1,5 +1,5 @@
-//! Runs a peer: its timers, its messages to itself, the inputs that wait for the store, and the
-//! messages that wait for the journal.
+//! Drives a peer. The driver runs the peer's timers, delivers its messages to itself, and holds
+//! back the inputs that wait for the store and the messages that wait for the journal.
 
 use crate::Error;
 use crate::packet::Packets;
@@ -20,12 +20,12 @@ pub const TICK: Duration = Duration::from_millis(100);
 /// A node gossips once a second.
 const GOSSIP_TICKS: u64 = 10;
 
-/// Bounds on the messages that wait for the store or the journal. Further ones are dropped, and their
-/// senders repeat them.
+/// Bounds on the messages that wait for the store or the journal. Further messages are dropped, and
+/// their senders repeat them.
 const WAITING_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
-/// New writes wait while more than this is not yet in a journal record.
+/// New writes wait while more than this many bytes of changes are not yet in a journal record.
 const REDO_BYTES_MAX: usize = 4 << 20;
 
 /// What a driver has done since it started.
@@ -44,8 +44,9 @@ pub struct Stats {
 
 /// One node's Dynamo mode. Times are wall-clock microseconds.
 ///
-/// After any call, the owner appends [`Driver::take_record`] to the journal, sends
-/// [`Driver::take_packets`], passes on [`Driver::take_answers`] and runs the store's jobs.
+/// After any call, the owner must append the record from [`Driver::take_record`] to the journal,
+/// send the packets from [`Driver::take_packets`], deliver the answers from
+/// [`Driver::take_answers`], and run the store's jobs.
 pub struct Driver {
     peer: Peer,
     storage: JournaledView,
@@ -56,7 +57,7 @@ pub struct Driver {
     /// Inputs that need data from the disk, or room in the store.
     deferred: Vec<(Input, usize)>,
     deferred_bytes: usize,
-    /// Messages that leave once the change with this index is durable.
+    /// Outgoing messages, each held back until the change with the given index is durable.
     held: VecDeque<(u64, NodeId, Envelope)>,
     ticks: u64,
     seed: u64,
@@ -125,11 +126,12 @@ impl Driver {
         self.run(now);
     }
 
-    /// Runs the timers that are due. To be called every [`TICK`].
+    /// Runs the timers that are due. Call this every [`TICK`].
     pub fn tick(&mut self, now: u64) {
         self.ticks += 1;
         let random = |purpose| mix(mix(self.seed, self.ticks), purpose);
-        // Each table is compared with some peer once a second, up to ten tables.
+        // Run anti-entropy so that each table is compared with some peer once a second. With more
+        // than ten tables, each is compared less often.
         let repair_ticks =
             GOSSIP_TICKS / (self.peer.layout().tables.len() as u64).clamp(1, GOSSIP_TICKS);
         let mut timers =
@@ -152,14 +154,16 @@ impl Driver {
         }
     }
 
-    /// Repeats the inputs that waited for the store. To be called after a job of the store completed.
+    /// Retries the inputs that were waiting for the store. Call this after a job of the store has
+    /// completed.
     pub fn resume(&mut self, now: u64) {
         self.ready.extend(self.deferred.drain(..));
         self.deferred_bytes = 0;
         self.run(now);
     }
 
-    /// Every change up to `index` is durable, in the journal or in the store.
+    /// Reports that every change up to `index` is durable, in the journal or in the store. Sends
+    /// the messages that were waiting for those changes.
     pub fn set_durable(&mut self, now: u64, index: u64) {
         self.storage.set_durable(index);
         while let Some((_, to, envelope)) = self.held.pop_front_if(|held| held.0 <= index) {
@@ -198,7 +202,8 @@ impl Driver {
     }
 
     fn defer(&mut self, input: Input, bytes: usize) {
-        // Background work continues after the next fetch, or it would make one fetch per tick.
+        // Resume background work right after the next fetch. Otherwise it would advance by only one
+        // fetch per tick.
         if let Some(timer) = continuation(&input).map(Input::Timer)
             && !self.deferred.iter().any(|deferred| deferred.0 == timer)
         {
@@ -226,51 +231,54 @@ impl Driver {
         }
     }
 
-    /// Whether inputs wait for [`Driver::resume`].
+    /// Returns whether any input is waiting for [`Driver::resume`].
     #[must_use]
     pub fn awaits_store(&self) -> bool {
         !self.deferred.is_empty()
     }
 
-    /// Whether the store or the journal is so far behind that writes have to wait.
+    /// Returns whether the store or the journal is so far behind that writes have to wait.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         self.storage.redo_bytes > REDO_BYTES_MAX || self.storage.view.store().is_full()
     }
 
-    /// The next record for the journal, and the index to pass to [`Driver::set_durable`] for it.
+    /// Takes the next record for the journal, with the index to pass to [`Driver::set_durable`]
+    /// once the record is durable.
     pub fn take_record(&mut self) -> Option<(u64, Vec<u8>)> {
         self.storage.take_record()
     }
 
-    /// The packets to send.
+    /// Takes the packets to send.
     pub fn take_packets(&mut self) -> Vec<(NodeId, Vec<u8>)> {
         self.packets.take()
     }
 
-    /// The requests that have ended.
+    /// Takes the results of the requests that have ended.
     pub fn take_answers(&mut self) -> Vec<(u64, Result<Answer, Failure>)> {
         std::mem::take(&mut self.answers)
     }
 
-    /// The index of the last change.
+    /// Returns the index of the last change.
     #[must_use]
     pub fn written(&self) -> u64 {
         self.storage.view.applied()
     }
 
-    /// The index up to which changes are durable.
+    /// Returns the index up to which changes are durable.
     #[must_use]
     pub fn durable(&self) -> u64 {
         self.storage.durable
     }
 
-    /// The index up to which the store has flushed. Earlier journal records are no longer needed.
+    /// Returns the index up to which the store has flushed. The journal records up to that index
+    /// are not needed anymore.
     pub fn flushed(&mut self) -> u64 {
         self.storage.view.checkpointed().unwrap_or(0)
     }
 
-    /// The failure after which this driver sends nothing more.
+    /// Returns the failure that has stopped this driver, if any. A failed driver sends no more
+    /// messages.
     #[must_use]
     pub fn failure(&self) -> Option<Error> {
         self.storage.failure.borrow().clone()
@@ -281,26 +289,26 @@ impl Driver {
         self.peer.set_hint_bytes_max(bytes);
     }
 
-    /// The state machine.
+    /// Returns the peer's state machine.
     #[must_use]
     pub fn peer(&self) -> &Peer {
         &self.peer
     }
 
-    /// Its storage, for inspection.
+    /// Returns the peer's storage, for inspection.
     #[must_use]
     pub fn storage(&self) -> &dyn ringleader_core::dynamo::Storage {
         &self.storage
     }
 
-    /// The counters.
+    /// Returns the driver's counters.
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.stats
     }
 }
 
-/// Whether an input may add much to the store.
+/// Returns whether an input may add a significant amount of data to the store.
 fn writes(input: &Input) -> bool {
     let Input::Receive(_, Envelope { message, .. }) = input else { return false };
     matches!(
@@ -312,7 +320,7 @@ fn writes(input: &Input) -> bool {
     )
 }
 
-/// The timer that continues the background work of an input that had to wait.
+/// Returns the timer that resumes the background work of an input that had to wait.
 fn continuation(input: &Input) -> Option<Timer> {
     match input {
         Input::Timer(timer @ (Timer::Handoff | Timer::Collect | Timer::Discard)) => Some(*timer),

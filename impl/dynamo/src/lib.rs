@@ -20,19 +20,20 @@ use md5::{Digest, Md5};
 use ringleader_core::dynamo::Key;
 use ringleader_storage::store::StoreError;
 
-/// Why a driver cannot go on.
+/// Why a driver cannot continue.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Stored data has a form that this version does not know.
+    /// Stored data is in a format that this version cannot read.
     #[error("a {0} of Dynamo mode is damaged or was written by a later version")]
     Unreadable(&'static str),
 }
 
-/// A key of a table. Its slot is the first two bytes of the MD5 hash of its name.
+/// Builds the key for `name` in a table. The key's slot is the first two bytes of the MD5 hash of
+/// `name`.
 #[must_use]
 pub fn key(table: u64, name: &[u8]) -> Key {
     let hash = Md5::digest(name);

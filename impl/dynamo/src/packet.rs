@@ -1,5 +1,6 @@
-//! Packets between nodes. The messages of one turn travel together, and a batch that is too long for
-//! one packet is sent in parts: `batch number | part | parts | bytes`.
+//! Packets between nodes. The messages that one turn produces for a node are sent together as a
+//! batch. A batch that is too long for one packet is split into parts. Each packet has the form
+//! `batch number | part | parts | bytes`.
 
 use crate::codec;
 use ringleader_core::dynamo::Envelope;
@@ -13,7 +14,8 @@ const HEADER_BYTES: usize = 6;
 pub(crate) struct Packets {
     outgoing: BTreeMap<NodeId, Vec<u8>>,
     batches: u16,
-    /// For each sender, the number and next part of the batch that is arriving, and its bytes so far.
+    /// The partly received batch of each sender: its batch number, the next expected part, and the
+    /// bytes so far.
     incoming: BTreeMap<NodeId, ([u16; 2], Vec<u8>)>,
 }
 
@@ -35,8 +37,8 @@ impl Packets {
         packets
     }
 
-    /// The messages that a packet completes, each with its encoded length. A batch that lost a part
-    /// is dropped.
+    /// Accepts a packet. If it completes a batch, returns the batch's messages, each with its
+    /// encoded length. A batch that has lost a part is dropped.
     pub(crate) fn receive(&mut self, from: NodeId, packet: &[u8]) -> Vec<(Envelope, usize)> {
         let Some((header, bytes)) = packet.split_first_chunk::<HEADER_BYTES>() else {
             return Vec::new();

@@ -1,7 +1,7 @@
 //! Recovers from the loss of some or all of a node's store.
 //!
-//! A key may have no other copy, so whatever can be read is kept. Everything that is derived from the keys is
-//! then computed again, and anti-entropy brings back the rest.
+//! A key may have no other copy, so everything that can still be read is kept. The data that is
+//! derived from the keys is then recomputed, and anti-entropy restores the rest from other nodes.
 
 use crate::storage::{
     COUNTERS, HINT, LAYOUT, LEAF, REPLICA, TOMBSTONE, decode_place, decode_redo, encode_place,
@@ -13,25 +13,28 @@ use ringleader_storage::engine::{Change, Engine};
 use ringleader_storage::store::{StoreError, View};
 use std::ops::Bound::{Excluded, Included};
 
-/// Little is read at once, because all of it is lost if a part is damaged.
+/// The number of bytes to read at a time. It is small because a whole page is lost if any part of
+/// it is damaged.
 const PAGE_BYTES: usize = 4 << 10;
 
-/// The first bytes of the keys that are copied, each with the number of bytes that follow before a key's name.
+/// The areas to copy. Each is given by the first byte of its keys, and the number of bytes between
+/// that byte and a key's name.
 const AREAS: [(u8, usize); 4] = [(LAYOUT, 0), (COUNTERS, 0), (REPLICA, 10), (HINT, 18)];
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// What [`salvage`] has achieved.
+/// The result of [`salvage`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Salvaged {
     /// The number of replicas and hints in the new view.
     pub records: u64,
-    /// Whether the old view could be read completely, and the journal continued it.
+    /// Whether the old view could be read completely, and the journal continued it without a gap.
     pub is_complete: bool,
 }
 
-/// The next rows from `start` on that have its first byte.
+/// Reads the next page of rows from `start` on, staying within the area of `start` (the keys with
+/// the same first byte).
 fn page(view: &View, start: &[u8]) -> Result<Rows, StoreError> {
     let (mut rows, mut bytes) = (Rows::new(), 0);
     view.store().blocking(|| {
@@ -96,7 +99,8 @@ pub(crate) fn recount(view: &mut View) -> Result<u64, Error> {
     Ok(records)
 }
 
-/// A view that may be damaged. Its store fails at the first damage, and is then opened again.
+/// A view that may be damaged. A store stops working at the first damage that it finds, so the view
+/// is reopened after each failure.
 struct Damaged<F> {
     open: F,
     view: Option<View>,
@@ -110,7 +114,8 @@ impl<F: FnMut() -> Option<View>> Damaged<F> {
         Some(rows)
     }
 
-    /// The first slot after the unreadable key `start` from which reading succeeds, found by bisection.
+    /// Finds by bisection the first slot after the unreadable key `start` from which reading
+    /// succeeds.
     fn skip(&mut self, start: &[u8], length: usize) -> Option<Vec<u8>> {
         let mut unreadable = [&start[..1], &vec![0; length]].concat();
         let mut readable = None;
@@ -127,7 +132,8 @@ impl<F: FnMut() -> Option<View>> Damaged<F> {
     }
 }
 
-/// Copies changes, without the dots that the old store has issued: it may have issued later ones that are lost.
+/// Applies changes to the new view, clearing each record's last issued dot. That dot cannot be
+/// trusted, because the old store may have issued later dots that are lost.
 fn copy(new: &mut View, mut changes: Vec<Change>) -> Result<(), Error> {
     for change in &mut changes {
         if let Change::Put { key, value } = change
@@ -146,8 +152,9 @@ fn copy(new: &mut View, mut changes: Vec<Change>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Fills the empty view of a new store with whatever can be read of a node's old view and its journal. `open`
-/// opens the old view, if it can. It is called again after each failure. This waits for the disk.
+/// Fills the empty view of a new store with whatever can be read from a node's old view and its
+/// journal. `open` opens the old view if it can, and is called again after each failure. This
+/// function blocks on the disk.
 ///
 /// # Errors
 /// When the new store fails, or a record was written by a later release.
@@ -180,7 +187,7 @@ pub fn salvage(
             copy(new, changes)?;
         }
     }
-    // A node without Dynamo mode stores nothing for it.
+    // Store no counters on a node that has never used Dynamo mode.
     let records = if applied == 0 { 0 } else { recount(new)? };
     Ok(Salvaged { records, is_complete })
 }
@@ -201,7 +208,7 @@ mod tests {
         Store::open_lsm(directory.path(), StoreOptions::new(1 << 20, 1)).unwrap().view(0)
     }
 
-    /// Two keys share each slot, and every tenth is a hint.
+    /// Returns the row for key `number`. Two keys share each slot, and every tenth row is a hint.
     fn row(number: u16) -> (Place, Record) {
         let area = if number % 10 == 9 { Area::Hints(NodeId(5)) } else { Area::Replicas };
         let (mut record, dot) = (Record::default(), Dot::new(1, number.into(), 1));
@@ -210,7 +217,7 @@ mod tests {
         ((area, Key::new(1 << 60, number % (KEYS / 2) * 400, number.to_string())), record)
     }
 
-    /// Writes all keys as a peer would, and returns the journal, which has a record for each.
+    /// Writes all keys as a peer would, and returns the journal, which has one record per key.
     fn written(directory: &TempDir) -> Vec<Vec<u8>> {
         let (mut storage, mut durable) =
             JournaledView::open(view(directory), [].into_iter()).unwrap();
@@ -227,7 +234,8 @@ mod tests {
         journal
     }
 
-    /// The keys that a view holds. Its leaves and counters must be exactly theirs.
+    /// Returns the keys that a view holds, and checks that its Merkle leaves and counters match
+    /// exactly those keys.
     fn held(view: View, journal: &[Vec<u8>]) -> Vec<u16> {
         let store = view.store().clone();
         let (storage, durable) =

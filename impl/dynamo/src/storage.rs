@@ -67,7 +67,8 @@ pub(crate) fn leaf_key((table, slot): (u64, u16)) -> Vec<u8> {
     [&[LEAF][..], &table.to_be_bytes(), &slot.to_be_bytes()].concat()
 }
 
-/// The index of the view before and after a journal record, and its changes.
+/// Decodes a journal record into the view's indexes before and after the record, and the record's
+/// changes.
 pub(crate) fn decode_redo(record: &[u8]) -> Result<(Range<u64>, Vec<Change>), Error> {
     let (index, changes): Redo =
         codec::decode(record).ok_or(Error::Unreadable("journal record"))?;
@@ -83,12 +84,12 @@ fn change((key, value): &(Blob, Option<Blob>)) -> Change {
 
 pub(crate) struct JournaledView {
     pub(crate) view: View,
-    /// The changes that are not in a journal record yet, and their size.
+    /// The changes that are not in a journal record yet. `redo_bytes` is their size.
     redo: Vec<(Blob, Option<Blob>)>,
     pub(crate) redo_bytes: usize,
-    /// Every change up to this index is durable.
+    /// The index up to which every change is durable.
     pub(crate) durable: u64,
-    /// The index of the last change of each record that is not durable.
+    /// For each record that has a change that is not durable yet, the index of its last change.
     unsynced: BTreeMap<Place, u64>,
     /// The first failure. The peer sees it as [`Pending`], and the driver stops.
     pub(crate) failure: RefCell<Option<Error>>,
@@ -109,8 +110,9 @@ impl JournaledView {
                 view.apply(indexes.end, &changes)?;
             }
         }
-        // The store was lost, and the journal holds only its latest changes. Their Merkle leaves count keys
-        // that are gone, which anti-entropy would never bring back.
+        // A gap means that the store was lost, and the journal holds only the latest changes. The
+        // Merkle leaves in those changes still count the lost keys, so anti-entropy would never
+        // restore them. Recompute the leaves.
         if has_gap {
             recovery::recount(&mut view)?;
         }
@@ -146,7 +148,8 @@ impl JournaledView {
         ))
     }
 
-    /// The changes since the last call, as a journal record, and the index that it makes durable.
+    /// Takes the changes since the last call as a journal record, with the index that the record
+    /// makes durable.
     pub(crate) fn take_record(&mut self) -> Option<(u64, Vec<u8>)> {
         let redo: Redo = (self.view.applied(), std::mem::take(&mut self.redo));
         self.redo_bytes = 0;

@@ -1,10 +1,11 @@
-//! How many records a second a log makes durable, and how long it takes to open again.
+//! Measures how many records per second a log makes durable, and how long the log takes to reopen.
 //!
-//! Question: what does our log add to the bare disk? Workload: records of 1 KB, committed in groups
-//! of 1 and of 128; beside it the raw loop that writes the same number of blocks, zero-filled file,
-//! same flags, nothing encoded. The log is trimmed on the way, as on a node. Machine and noise: two
-//! shared cores; identical runs differ by 20 %.
-//! An idle processor adds up to 4 ms to a lone sync; run it quiet and compare only within one run.
+//! The benchmark shows how much overhead the log adds to the bare disk. It commits records of 1 KB
+//! in groups of 1 and of 128, and trims the log as a node does. For comparison, a raw loop writes
+//! the same number of blocks to a zero-filled file, with the same flags and no encoding.
+//!
+//! On two shared cores, identical runs differ by 20 %, and an idle processor adds up to 4 ms to a
+//! single sync. Run the benchmark on a quiet machine, and compare figures only within one run.
 //!
 //! `cargo bench -p ringleader-storage [-- DIRECTORY]`
 
@@ -19,11 +20,11 @@ const RECORD_LENGTH: usize = 1024;
 const TURN: Duration = Duration::from_millis(100);
 const TURNS: usize = 20;
 const RAW_FILE_LENGTH: usize = 64 << 20;
-/// The log is trimmed each time it has grown by so much.
+/// The log is trimmed each time it has grown by this many bytes.
 const KEPT_BYTES: u64 = 32 << 20;
 
 fn main() {
-    // Cargo adds `--bench`.
+    // Skip flags, because Cargo passes `--bench`.
     let place = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
     let place = place.map_or_else(|| PathBuf::from("."), PathBuf::from);
     let directory = tempfile::tempdir_in(place).expect("the directory can be written to");
@@ -51,7 +52,7 @@ fn main() {
 struct Measured(Vec<Duration>);
 
 impl Measured {
-    /// Commits a second, of the time spent in commits.
+    /// Returns the commits per second, counting only the time spent in commits.
     fn rate(&self) -> f64 {
         let count = f64::from(u32::try_from(self.0.len()).expect("a few seconds"));
         count / self.0.iter().sum::<Duration>().as_secs_f64()
@@ -81,13 +82,14 @@ impl Measured {
     }
 }
 
-/// The log and the raw loop in turns, so that both see the same neighbours.
+/// Measures the log and the raw loop in alternating turns, so that both see the same background
+/// load.
 fn measure(disk: &Arc<dyn Disk>, batch: u32) -> (Measured, Measured) {
     let (mut wal, _) = Wal::open(disk, Options::new(1)).expect("nothing was damaged");
     wal.prepare_ahead();
     let payload = [7; RECORD_LENGTH];
 
-    // The same number of blocks, round and round in one prepared file.
+    // The raw loop writes the same number of blocks, cycling through one preallocated file.
     let file = disk.create(&format!("raw-{batch}")).expect("the directory can be written to");
     file.write_at(0, &vec![0; RAW_FILE_LENGTH]).expect("the disk works");
     file.sync().expect("the disk works");
@@ -105,7 +107,7 @@ fn measure(disk: &Arc<dyn Disk>, batch: u32) -> (Measured, Measured) {
                 wal.append(1, &payload);
             }
             let end = wal.commit().expect("the disk works");
-            // As on a node, where trees are checkpointed: what is not needed is used again.
+            // Trim as a node does after a checkpoint, so that old segments are reused.
             if end.0 - kept.0 > KEPT_BYTES {
                 trimmer.trim(kept).expect("the disk works");
                 kept = end;

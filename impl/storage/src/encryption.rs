@@ -1,8 +1,8 @@
-//! The keys and the cipher of encryption at rest. This module is no part of the stable interface.
+//! The keys and the cipher for encryption at rest. This module is not part of the stable interface.
 //!
-//! No [`Key`] encrypts anything itself. Each write derives an AES-256-GCM key from it and a new salt, with
-//! HKDF-SHA-256, and takes its position in the file as the nonce. So there is no counter that a crash, a copied
-//! directory or a recycled segment could set back.
+//! A [`Key`] never encrypts data directly. Each write derives its own AES-256-GCM key from the
+//! `Key` and a fresh salt, using HKDF-SHA-256, and uses its position in the file as the nonce.
+//! There is thus no counter that a crash, a copied directory or a recycled segment could reset.
 
 use std::{fmt, io};
 
@@ -13,13 +13,15 @@ use ring::hmac::{self, HMAC_SHA256};
 pub(crate) const SALT_LENGTH: usize = 16;
 pub(crate) const TAG_LENGTH: usize = 16;
 
-/// Begins an envelope. The last byte is the format's version.
+/// The first bytes of an envelope, which is a small file encrypted as a whole. The last byte is the
+/// format version.
 const MAGIC: &[u8; 8] = b"RLCRYPT1";
 
-/// Fills a buffer with random bytes that are fit for secrets.
+/// A function that fills a buffer with cryptographically secure random bytes.
 pub type Randomness = fn(&mut [u8]) -> io::Result<()>;
 
-/// Separates the keys that are derived from one. The numbers are part of the format.
+/// The purpose of a derived key, which keeps the keys derived from one secret distinct. The numbers
+/// are part of the storage format.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose {
     Id = 0,
@@ -29,18 +31,19 @@ pub(crate) enum Purpose {
     EnvelopeSalt = 4,
 }
 
-/// Names a key without revealing it.
+/// Identifies a key without revealing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyId([u8; 8]);
 
 impl KeyId {
-    /// The key that an envelope needs. `None` if the bytes are no envelope.
+    /// Returns the id of the key that an envelope was sealed with, or `None` if the bytes are not
+    /// an envelope.
     #[must_use]
     pub fn of_envelope(envelope: &[u8]) -> Option<Self> {
         envelope.strip_prefix(MAGIC)?.first_chunk().copied().map(Self)
     }
 
-    /// Its stored form.
+    /// Returns the id in its stored form.
     #[must_use]
     pub fn bytes(self) -> [u8; 8] {
         self.0
@@ -67,20 +70,21 @@ impl fmt::Debug for Key {
 }
 
 impl Key {
-    /// The key with these bytes, which takes its salts from `randomness`.
+    /// Creates a key from its secret bytes. Salts are drawn from `randomness`.
     #[must_use]
     pub fn new(secret: &[u8; 32], randomness: Randomness) -> Self {
         Self { secret: Prk::new_less_safe(HKDF_SHA256, secret), randomness }
     }
 
-    /// Its id.
+    /// Returns the key's id.
     #[must_use]
     pub fn id(&self) -> KeyId {
         KeyId(self.digest(Purpose::Id, &[]))
     }
 
-    /// Encrypts a small file as a whole: the magic, the key's id, a salt, the tag and the ciphertext. The salt is
-    /// a keyed hash of the name and the content, so a repeated write stores the same bytes.
+    /// Encrypts a small file as a whole, and returns the *envelope*: the magic bytes, the key's id,
+    /// a salt, the tag and the ciphertext. The salt is a keyed hash of the name and the content, so
+    /// a repeated write stores the same bytes.
     #[must_use]
     pub fn seal(&self, name: &str, content: &[u8]) -> Vec<u8> {
         let hashed = [&(name.len() as u64).to_le_bytes(), name.as_bytes(), content];
@@ -93,7 +97,8 @@ impl Key {
         envelope
     }
 
-    /// The content of an envelope, if this key sealed it under this name and it has not changed.
+    /// Decrypts an envelope. Returns `None` unless this key sealed the envelope under this name and
+    /// the envelope is unmodified.
     #[must_use]
     pub fn open(&self, name: &str, envelope: &[u8]) -> Option<Vec<u8>> {
         let rest = envelope.strip_prefix(MAGIC)?.strip_prefix(&self.id().0)?;
@@ -103,7 +108,7 @@ impl Key {
         cipher.decrypt(0, name.as_bytes(), &mut content, tag).then_some(content)
     }
 
-    /// Fills `salt` with a new one, and returns its cipher.
+    /// Fills `salt` with random bytes, and returns the cipher that is derived from it.
     pub(crate) fn new_cipher(&self, purpose: Purpose, salt: &mut [u8]) -> io::Result<Cipher> {
         (self.randomness)(salt).map(|()| self.cipher(purpose, salt))
     }

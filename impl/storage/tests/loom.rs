@@ -1,5 +1,5 @@
-//! The interleavings of a log's writer, reader and trimmer, while trimmed segments are reused or removed, and those
-//! of a flush that a job shares with a blocking caller.
+//! Loom tests of two kinds of concurrency: a log's writer, reader and trimmer while trimmed
+//! segments are reused or removed, and a flush that a job shares with a blocking caller.
 //!
 //! `RUSTFLAGS="--cfg loom" cargo test -p ringleader-storage --test loom`. Loom switches threads at the log's locks and
 //! at every disk operation, and preempts a running thread at most twice in one execution.
@@ -14,10 +14,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-/// Each commit fills a segment.
+/// Log options with segments so small that each commit fills one.
 const OPTIONS: Options = Options { owner: 3, segment_length: 2 * 4096 };
 
-/// A disk or a file whose operations conflict with each other, as far as loom can tell.
+/// Wraps a disk or a file so that loom sees all its operations as conflicting, and explores their
+/// orders.
 #[derive(Debug)]
 struct Scheduled<T>(T, Arc<AtomicUsize>);
 
@@ -53,7 +54,8 @@ impl Disk for Scheduled<SimulatedDisk> {
         self.turn().remove(name)
     }
 
-    // No crash happens here, so no thread can tell when a sync does.
+    // Syncs need no scheduling point. These tests have no crashes, so no thread can observe when a
+    // sync happens.
     fn sync_directory(&self) -> io::Result<()> {
         self.0.sync_directory()
     }
@@ -97,7 +99,7 @@ fn outcomes<T: Ord + Send + 'static>(body: fn() -> T) -> BTreeSet<T> {
     std::mem::take(&mut all.lock().unwrap())
 }
 
-/// Loom's default stack is too small for a disk operation.
+/// Spawns a loom thread with a larger stack, because the default is too small for a disk operation.
 fn spawn<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> thread::JoinHandle<T> {
     thread::Builder::new().stack_size(1 << 18).spawn(body).unwrap()
 }
@@ -108,7 +110,7 @@ fn commit(wal: &mut Wal, number: u8) -> Lsn {
     lsn
 }
 
-/// A log with so many records, and their positions.
+/// Creates a log with `records` records, and returns it with its disk and the records' positions.
 fn log(records: u8) -> (Arc<dyn Disk>, Wal, Vec<Lsn>) {
     let disk: Arc<dyn Disk> = Arc::new(Scheduled(SimulatedDisk::new(), Arc::default()));
     let mut wal = Wal::create(&disk, OPTIONS).unwrap();
@@ -116,7 +118,7 @@ fn log(records: u8) -> (Arc<dyn Disk>, Wal, Vec<Lsn>) {
     (disk, wal, positions)
 }
 
-/// The number of a record, or `None` if it was trimmed. Nothing else may happen to a read.
+/// Returns the number in a record, or `None` if the record was trimmed. Panics on any other error.
 fn number(read: Result<Record, ReadError>) -> Option<u8> {
     match read {
         Ok(Record { payload, .. }) => Some(payload[0]),

@@ -1,4 +1,4 @@
-//! A real directory, locked for this process.
+//! A disk that is backed by a real directory, which this process locks.
 //!
 //! On Linux, durable writes go through a second descriptor opened with `O_DIRECT | O_DSYNC` (one system call,
 //! no copy in the page cache). Where the file system refuses direct writes (some network, overlay and
@@ -17,10 +17,12 @@ use rustix::io::Errno;
 
 use super::{Disk, DiskFile, platform};
 
-/// Held for as long as the disk is open: two processes on one log would destroy it.
+/// The name of the lock file. The lock is held for as long as the disk is open, because two
+/// processes on one log would destroy it.
 const LOCK_NAME: &str = "lock";
 
-/// Length, offset and address that every direct write is a multiple of. 4,096 serves all devices.
+/// The alignment of the length, file offset and memory address of every direct write. 4,096 bytes
+/// suffice for all devices.
 const DIRECT_ALIGNMENT: usize = 4096;
 
 const DIRECTORY_MODE: u32 = 0o700;
@@ -29,7 +31,8 @@ const FILE_MODE: u32 = 0o600;
 /// The sticky bit marks a directory that many users share, such as `/tmp`.
 const STICKY: u32 = 0o1000;
 
-/// Gives a file or directory this mode, unless it belongs to another user or is shared on purpose.
+/// Sets the mode of a file or directory, unless it belongs to another user or is deliberately
+/// shared.
 fn make_private(file: &File, mode: u32) -> io::Result<()> {
     let found = file.metadata()?;
     let is_ours = found.uid() == rustix::process::geteuid().as_raw() && found.mode() & STICKY == 0;
@@ -45,20 +48,21 @@ fn make_private(file: &File, mode: u32) -> io::Result<()> {
     })
 }
 
-/// Opens a file for reading and writing. One that is created is private from the start.
+/// Opens a file for reading and writing. A newly created file is private from the start.
 fn open_private(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     let file = options.read(true).write(true).mode(FILE_MODE).open(path)?;
     make_private(&file, FILE_MODE)?;
     Ok(file)
 }
 
-/// A directory of the file system. It holds two descriptors.
+/// A directory of the file system. It keeps two file descriptors open.
 #[derive(Debug)]
 pub struct DirectoryDisk {
     path: PathBuf,
-    /// Kept open, so that syncing it cannot fail for lack of descriptors.
+    /// The directory itself. It is kept open, so that syncing it cannot fail for lack of file
+    /// descriptors.
     directory: File,
-    /// Dropping it unlocks the directory.
+    /// The lock file. Dropping it unlocks the directory.
     _lock: File,
 }
 
@@ -66,14 +70,15 @@ impl DirectoryDisk {
     /// Opens a directory, creating it if it does not exist, makes it private, and locks it.
     ///
     /// # Errors
-    /// `ResourceBusy` when another process holds it, or what the file system reports.
+    /// `ResourceBusy` when another process holds the lock, or any other error of the file system.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path.as_ref().to_path_buf();
         DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(&path)?;
         let directory = File::open(&path)?;
         make_private(&directory, DIRECTORY_MODE)?;
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            // The directory's own name must survive a crash as well as what is in it.
+            // Sync the parent, because the directory's own entry must survive a crash just like its
+            // contents.
             platform::sync_all(&File::open(parent)?)?;
         }
         let lock = open_private(&path.join(LOCK_NAME), OpenOptions::new().create(true))?;
@@ -132,17 +137,19 @@ impl Disk for DirectoryDisk {
 
 #[derive(Debug)]
 struct DirectoryFile {
-    /// Reads, and writes through the page cache.
+    /// The descriptor for reads, and for writes through the page cache.
     file: File,
-    /// Direct synchronous writes; opened at the first one, `None` where the file system has none.
+    /// The descriptor for direct synchronous writes. It is opened at the first such write, and is
+    /// `None` if the file system does not support them.
     direct: OnceLock<Option<File>>,
-    /// The name at opening. A later rename does not matter: see `direct_descriptor`.
+    /// The file's path when it was opened. A later rename does no harm: see `direct_descriptor`.
     path: PathBuf,
 }
 
 impl DirectoryFile {
-    /// Opened at the first durable write. A file is opened under its final name before that, so the
-    /// path still names it; were it gone, the fallback writes to the descriptor we hold.
+    /// Returns the descriptor for direct writes, opening it at the first durable write. Callers
+    /// open a file under its final name before such a write, so `path` still refers to the file. If
+    /// the path is gone, this returns `None`, and the write falls back to the descriptor in `file`.
     fn direct_descriptor(&self) -> Option<&File> {
         self.direct.get_or_init(|| platform::open_direct(&self.path)).as_ref()
     }
@@ -183,7 +190,8 @@ impl DiskFile for DirectoryFile {
             && let Some(direct) = self.direct_descriptor()
         {
             match direct.write_all_at(bytes, offset) {
-                // Refused for its form, before any byte was written: not a failed write.
+                // The kernel rejected the direct write as invalid before it wrote any byte, so it
+                // is safe to fall back to the page cache.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
                 result => return result,
             }
@@ -209,7 +217,8 @@ mod tests {
         DirectoryFile { file, direct: OnceLock::new(), path: path.to_owned() }
     }
 
-    /// Only a loss of power would show it otherwise.
+    /// Checks the flags and calls that make a write durable. Without this test, only a power loss
+    /// would reveal a mistake.
     #[test]
     fn the_kernel_is_asked_for_durability() {
         let place = tempfile::NamedTempFile::new().unwrap();
@@ -217,7 +226,8 @@ mod tests {
             let flags = rustix::fs::fcntl_getfl(direct).unwrap().bits().cast_signed();
             assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
         }
-        // It takes every write, and refuses every sync.
+        // `/dev/null` accepts every write but fails every sync, so the error shows that a sync was
+        // attempted.
         let null = opened(Path::new("/dev/null"));
         assert!(null.write_at(0, b"x").is_ok() && null.write_durable(0, b"x").is_err());
     }

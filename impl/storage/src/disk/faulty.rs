@@ -40,9 +40,9 @@ pub struct DiskToll {
     pub refused: u64,
     /// Syncs that failed.
     pub failed: u64,
-    /// Bytes, in whole pages, that a power loss would take now.
+    /// The bytes, in whole pages, that a power loss would lose right now.
     pub unsynced: u64,
-    /// Operations on names that a power loss would undo now.
+    /// The number of directory operations that a power loss would undo right now.
     pub unsynced_names: u64,
 }
 
@@ -55,7 +55,7 @@ pub struct DiskFaults {
 #[derive(Debug, Default)]
 struct Shared {
     setting: Mutex<DiskSetting>,
-    /// 0 for the real one.
+    /// The simulated capacity in bytes, or 0 to use the real capacity.
     capacity: AtomicU64,
     slowed: AtomicU64,
     refused: AtomicU64,
@@ -79,7 +79,7 @@ impl DiskFaults {
         Some(self.shared.capacity.load(Ordering::Relaxed)).filter(|&bytes| bytes > 0)
     }
 
-    /// The faults injected so far.
+    /// Returns the counts of the faults injected so far.
     #[must_use]
     pub fn toll(&self) -> DiskToll {
         let Shared { slowed, refused, failed, unsynced, unsynced_names, .. } = &*self.shared;
@@ -93,7 +93,7 @@ impl DiskFaults {
         self.shared.setting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a write has room.
+    /// Fails with `StorageFull` if the disk is set to be full.
     pub(super) fn before_write(&self) -> io::Result<()> {
         if !self.lock().full {
             return Ok(());
@@ -102,12 +102,12 @@ impl DiskFaults {
         Err(io::Error::new(io::ErrorKind::StorageFull, "injected: no space left on this disk"))
     }
 
-    /// Whether a sync succeeds, after its delay.
+    /// Waits for the configured sync delay, and then fails if syncs are set to fail.
     pub(super) fn before_sync(&self) -> io::Result<()> {
         let DiskSetting { sync_delay, sync_fails, .. } = *self.lock();
         if !sync_delay.is_zero() {
             self.shared.slowed.fetch_add(1, Ordering::Relaxed);
-            // In steps, so that a disk that hangs goes on when its fault ends.
+            // Sleep in short steps, so that a hung disk resumes as soon as its fault is cleared.
             let mut left = sync_delay;
             while !left.is_zero() && !self.lock().sync_delay.is_zero() {
                 let step = left.min(Duration::from_millis(100));
@@ -122,7 +122,8 @@ impl DiskFaults {
         Err(io::Error::other("injected: the sync of this file failed"))
     }
 
-    /// Whether a write must be buffered. It must not overtake pages that are buffered already.
+    /// Returns whether a write must be buffered. Buffering continues while any page is buffered, so
+    /// that a new write cannot overtake an older one.
     fn keeps(&self, kept: &Kept) -> bool {
         self.lock().forgetful || !kept.pages.is_empty()
     }
@@ -130,7 +131,7 @@ impl DiskFaults {
     /// Updates the count of buffered bytes after `kept` has changed.
     fn count_kept(&self, pages_before: usize, kept: &Kept) {
         let bytes = |pages: usize| pages as u64 * PAGE_LENGTH;
-        // Wraps where it shrinks, as two's complement does.
+        // If the count shrinks, the difference wraps around, and adding it subtracts.
         let change = bytes(kept.pages.len()).wrapping_sub(bytes(pages_before));
         self.shared.unsynced.fetch_add(change, Ordering::Relaxed);
     }
@@ -139,11 +140,11 @@ impl DiskFaults {
 /// The unit of buffering.
 const PAGE_LENGTH: u64 = 4096;
 
-/// Writes that no sync has covered yet, as whole pages over the file below.
+/// The writes that have not been synced yet, buffered as whole pages on top of the underlying file.
 #[derive(Debug, Default)]
 struct Kept {
     pages: BTreeMap<u64, Vec<u8>>,
-    /// Where the last of these writes ended.
+    /// The highest file offset at which a buffered write ends.
     end: u64,
 }
 
@@ -197,7 +198,7 @@ impl Kept {
         Ok(())
     }
 
-    /// Hands everything to the file below, which is then to be synced.
+    /// Writes all buffered pages to the underlying file. The caller then syncs that file.
     fn flush(&mut self, below: &dyn DiskFile) -> io::Result<()> {
         let length = self.length(below)?;
         for (page, content) in std::mem::take(&mut self.pages) {
@@ -209,14 +210,16 @@ impl Kept {
         Ok(())
     }
 
-    /// The file below has this length now.
+    /// Drops the buffered pages beyond `length`, after the underlying file has been set to that
+    /// length.
     fn truncate(&mut self, length: u64) {
         self.pages.split_off(&length.div_ceil(PAGE_LENGTH));
         self.end = self.end.min(length);
     }
 }
 
-/// Reads what of this range the file has; the rest stays as it is.
+/// Reads the part of this range that lies within the file, and leaves the rest of `buffer`
+/// unchanged.
 fn read_existing(below: &dyn DiskFile, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
     let count = below.length()?.saturating_sub(offset).min(buffer.len() as u64);
     if count == 0 { Ok(()) } else { below.read_at(offset, &mut buffer[..index(count)]) }
@@ -242,14 +245,14 @@ impl FaultyDisk {
     /// Wraps a disk, and removes the files whose creation a simulated power loss undid.
     ///
     /// # Errors
-    /// What the disk reports.
+    /// Any error of the underlying disk.
     pub fn new(below: Arc<dyn Disk>, faults: DiskFaults) -> io::Result<Self> {
         Names::clear(&*below)?;
         Ok(Self { below, faults, shelves: Mutex::default(), names: Mutex::default() })
     }
 
-    /// Runs a directory operation: in the buffer if one is in use or wanted, and otherwise on the
-    /// underlying disk.
+    /// Runs a directory operation. If directory operations are already buffered or the disk is set
+    /// to be forgetful, runs `kept` on the buffer. Otherwise runs `passed` on the underlying disk.
     fn with_names<T>(
         &self,
         kept: impl FnOnce(&mut Names) -> io::Result<T>,
@@ -261,7 +264,7 @@ impl FaultyDisk {
         }
         let before = names.unsynced() as u64;
         let done = kept(&mut names);
-        // Wraps where it shrinks, as two's complement does.
+        // If the count shrinks, the difference wraps around, and adding it subtracts.
         let change = (names.unsynced() as u64).wrapping_sub(before);
         self.faults.shared.unsynced_names.fetch_add(change, Ordering::Relaxed);
         done
@@ -430,7 +433,8 @@ mod tests {
         let seen = content(&*disk.open("a").unwrap());
         assert!(seen.starts_with(b"old AND synced\0") && seen.ends_with(b"over a page's end"));
 
-        // A good disk again: what is kept is not passed by, and the next sync has it all.
+        // After the fault is cleared, a new write must not overtake the buffered ones, and the next
+        // sync writes them all.
         faults.set(DiskSetting::default());
         file.write_at(0, b"new").unwrap();
         assert_eq!(on_disk(), b"old and synced");
@@ -459,7 +463,8 @@ mod tests {
         assert_eq!(content(&*disk.open("old").unwrap()), b"new");
         assert_eq!(faults.toll().unsynced_names, 3);
 
-        // The power goes: a new process finds what it had.
+        // Simulate a power loss: a new process finds the files as they were before these
+        // operations.
         let after = FaultyDisk::new(Arc::clone(&below), DiskFaults::default());
         assert_eq!(after.unwrap().list().unwrap(), ["gone", "old"]);
         assert_eq!(content(&*below.open("old").unwrap()), b"old");
@@ -472,7 +477,7 @@ mod tests {
         let file = disk.create("a").unwrap();
         disk.rename("a", "b").unwrap();
         faults.set(DiskSetting::default());
-        // A good disk again: what is kept is not passed by.
+        // After the fault is cleared, new operations must not overtake the buffered ones.
         disk.create("a").unwrap();
         disk.remove("a").unwrap();
         assert_eq!(disk.list().unwrap(), ["b"]);

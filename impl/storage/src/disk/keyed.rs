@@ -1,5 +1,6 @@
-//! A disk with a data key. It passes bytes on unchanged: the log and the B-tree encrypt them, because only they
-//! know where a tag can go without making a torn write worse.
+//! A disk wrapper that carries a data key. It passes all bytes through unchanged. The log and the
+//! B-tree do the encryption, because only their formats can place an authentication tag without
+//! making a torn write worse.
 
 use std::io;
 use std::sync::Arc;
@@ -7,7 +8,8 @@ use std::sync::Arc;
 use super::{Disk, DiskFile};
 use crate::encryption::Key;
 
-/// The same files, for a log or a store that is encrypted if there is a key. It must be the outermost wrapper.
+/// Attaches `key` to a disk, so that a log or a store on it is encrypted. Without a key, returns
+/// the disk unchanged. This must be the outermost wrapper.
 #[must_use]
 pub fn with_key(disk: Arc<dyn Disk>, key: Option<&Key>) -> Arc<dyn Disk> {
     match key {

@@ -13,7 +13,7 @@ use super::{Disk, DiskFile};
 /// The suffix of temporary names.
 const NAMELESS: &str = ".nameless";
 
-/// An operation that the underlying disk has not seen.
+/// A directory operation that has not reached the underlying disk yet.
 #[derive(Debug)]
 enum Step {
     Create { below: String, name: String },
@@ -40,12 +40,12 @@ impl Names {
         Ok(())
     }
 
-    /// Operations that a power loss would undo now.
+    /// Returns the number of operations that a power loss would undo right now.
     pub(super) fn unsynced(&self) -> usize {
         self.steps.len()
     }
 
-    /// The name of a file on the underlying disk.
+    /// Returns a file's name on the underlying disk.
     pub(super) fn below<'a>(&'a self, name: &'a str) -> io::Result<&'a str> {
         match self.changed.get(name) {
             None => Ok(name),

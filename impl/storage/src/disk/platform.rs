@@ -15,11 +15,12 @@ pub(super) fn sync_data(file: &File) -> io::Result<()> {
     }
 }
 
-/// Makes a file or a directory durable. Apple's `fsync` leaves the data in the drive's cache; `F_FULLFSYNC` does not. Some
-/// file systems lack the latter, such as network shares, and the standard library then fails.
+/// Makes a file or a directory durable. On Apple systems this uses `F_FULLFSYNC`, because `fsync`
+/// there leaves the data in the drive's cache. Some file systems, such as network shares, lack
+/// `F_FULLFSYNC`. The standard library fails on those, but this function falls back to `fsync`.
 ///
 /// # Errors
-/// What the operating system reports.
+/// Any error of the operating system.
 pub fn sync_all(file: &File) -> io::Result<()> {
     #[cfg(target_vendor = "apple")]
     return or_plain_sync(rustix::io::retry_on_intr(|| rustix::fs::fcntl_fullfsync(file)), file);
@@ -27,7 +28,8 @@ pub fn sync_all(file: &File) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Calls `fsync` if the file system has no full sync. Any other failure stands, because data may have been lost.
+/// Falls back to `fsync` if the file system does not support a full sync. Any other failure is
+/// returned, because data may have been lost.
 #[cfg(any(test, target_vendor = "apple"))]
 fn or_plain_sync(full: rustix::io::Result<()>, file: &File) -> io::Result<()> {
     use rustix::io::Errno;
@@ -53,7 +55,8 @@ mod extras {
 
     /// Opens a file for direct synchronous writes, if its file system has them.
     pub(in crate::disk) fn open_direct(path: &Path) -> Option<File> {
-        // Not `OFlags::DSYNC`: in rustix 1.1 that is `O_SYNC`, which also waits for the file's times.
+        // Do not use `OFlags::DSYNC`. In rustix 1.1 it maps to `O_SYNC`, which also waits for the
+        // file's timestamps.
         let flags = libc::O_DIRECT | libc::O_DSYNC;
         OpenOptions::new().write(true).custom_flags(flags).open(path).ok()
     }
@@ -61,7 +64,7 @@ mod extras {
     /// Allocates the space of a file of this length, if its file system can.
     pub(in crate::disk) fn reserve(file: &File, length: u64) -> io::Result<()> {
         match fallocate(file, FallocateFlags::empty(), 0, length) {
-            // The writes that follow then take the space.
+            // Without preallocation, the later writes allocate the space.
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             result => Ok(result?),
         }
@@ -78,7 +81,7 @@ mod extras {
         None
     }
 
-    /// Only extends the file. The writes that follow take the space.
+    /// Extends the file without allocating space. The later writes allocate it.
     pub(in crate::disk) fn reserve(file: &File, length: u64) -> io::Result<()> {
         if file.metadata()?.len() < length { file.set_len(length) } else { Ok(()) }
     }

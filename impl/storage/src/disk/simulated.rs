@@ -2,12 +2,14 @@
 //!
 //! A test controls three things:
 //!
-//! * when the crash happens: [`SimulatedDisk::crash_after`] allows some operations and refuses the rest;
-//! * what it leaves: [`SimulatedDisk::images`] yields every disk that a power loss could leave, with any
-//!   subset of the unsynced sectors and any prefix of the unsynced directory operations;
-//! * what fails: [`SimulatedDisk::fail_at`] fails one operation, and [`SimulatedDisk::set_capacity`] fills
-//!   the disk. As on Linux, a sync after a failed one succeeds without writing the affected sectors, unless
-//!   they have been written again.
+//! * when the crash happens: [`SimulatedDisk::crash_after`] allows some operations and refuses the
+//!   rest;
+//! * what the crash leaves: [`SimulatedDisk::images`] yields every disk that a power loss could
+//!   leave, with any subset of the unsynced sectors and any prefix of the unsynced directory
+//!   operations;
+//! * what fails: [`SimulatedDisk::fail_at`] fails one operation, and
+//!   [`SimulatedDisk::set_capacity`] fills the disk. As on Linux, a sync that follows a failed sync
+//!   succeeds without writing the affected sectors, unless they have been written again.
 //!
 //! A process crash (`kill -9`) is not a power loss: what was written stays readable and unsynced.
 //! [`SimulatedDisk::restart`] simulates that.
@@ -24,37 +26,41 @@ mod contents;
 /// The unit that a power loss keeps or loses as a whole.
 pub const SECTOR_LENGTH: usize = 512;
 
-/// Above this many choices [`SimulatedDisk::images`] refuses: 2^20 images are no longer a test.
+/// The maximum number of independent choices for [`SimulatedDisk::images`], which panics above it.
+/// More than 2^20 images would be too many to test.
 const CHOICES_MAX: usize = 20;
 
-/// Which operation fails.
+/// A failure to inject into one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The operation with this number (they count from 0) fails with an I/O error. A write then may
-    /// or may not have reached the disk; so may what a failed sync covered.
+    /// The operation with this number (counting from 0) fails with an I/O error. A failed write may
+    /// or may not have reached the disk, and the same holds for the writes that a failed sync
+    /// covered.
     Operation(u64),
-    /// The operation with this number finds no space, as any may on a copy-on-write file system. A
-    /// write then changes nothing; a sync fails as with an I/O error.
+    /// The operation with this number fails for lack of space, as any operation may on a
+    /// copy-on-write file system. A write that fails this way changes nothing. A sync fails as it
+    /// does with an I/O error.
     NoSpace(u64),
 }
 
-/// What a power loss took.
+/// Counts of what a power loss lost and kept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// The unsynced sectors, lengths and sequences of directory operations that were lost.
+    /// The number of unsynced items that were lost. An item is a sector, a file length or the
+    /// sequence of directory operations.
     pub lost: usize,
-    /// Those that survived. If both counts are above zero, a write was torn.
+    /// The number of unsynced items that survived. If both counts are above zero, a write was torn.
     pub kept: usize,
 }
 
-/// What a crash could have left.
+/// The files and contents that a crash could have left on the disk.
 #[derive(Clone, Debug, Default)]
 pub struct Image {
     files: BTreeMap<String, Vec<u8>>,
 }
 
 impl Image {
-    /// A disk that holds exactly this, all of it durable.
+    /// Returns a disk that holds exactly these files, all of them durable.
     #[must_use]
     pub fn into_disk(self) -> SimulatedDisk {
         let disk = SimulatedDisk::new();
@@ -71,13 +77,13 @@ impl Image {
         disk
     }
 
-    /// The files and their bytes.
+    /// Returns the files and their bytes, for a test to modify.
     pub fn files_mut(&mut self) -> &mut BTreeMap<String, Vec<u8>> {
         &mut self.files
     }
 }
 
-/// A disk in memory. Clones are the same disk.
+/// A disk in memory. Clones refer to the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedDisk {
     state: Arc<Mutex<State>>,
@@ -85,21 +91,22 @@ pub struct SimulatedDisk {
 
 #[derive(Clone, Debug, Default)]
 struct State {
-    /// By file id; files without a name stay.
+    /// The contents of all files, indexed by file id. A file stays here after it has lost its name.
     files: Vec<Contents>,
     /// The names that a running process sees.
     names: BTreeMap<Arc<str>, usize>,
-    /// The names that survive a power loss for certain.
+    /// The names that are certain to survive a power loss.
     stable_names: BTreeMap<Arc<str>, usize>,
     /// Name operations since the last directory sync, in order.
     unsynced_names: Vec<NameChange>,
-    /// How many changing operations were asked for.
+    /// The number of mutating operations that have been attempted.
     operations: u64,
-    /// From this operation on everything is refused.
+    /// The number of the first operation that is refused because of a simulated crash. All later
+    /// operations are refused too.
     crash_at: Option<u64>,
     /// The operation that fails.
     fail_at: Option<Fault>,
-    /// Bytes that all files together may have.
+    /// The maximum total size of all files, in bytes.
     capacity: Option<u64>,
 }
 
@@ -149,20 +156,20 @@ impl Choice {
 }
 
 impl SimulatedDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Another disk that holds the same, durable or not.
+    /// Returns an independent copy of the disk, with the same synced and unsynced data.
     #[must_use]
     pub fn copied(&self) -> Self {
         Self { state: Arc::new(Mutex::new(self.lock().clone())) }
     }
 
-    /// How many changing operations (write, sync, create, rename, remove, directory sync) were
-    /// asked for so far.
+    /// Returns how many mutating operations (write, sync, create, rename, remove, directory sync)
+    /// have been attempted so far.
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.lock().operations
@@ -174,14 +181,15 @@ impl SimulatedDisk {
         state.crash_at = Some(state.operations + operations);
     }
 
-    /// Whether an operation was refused because the disk had crashed.
+    /// Returns whether an operation has been refused because the disk had crashed.
     #[must_use]
     pub fn has_crashed(&self) -> bool {
         let state = self.lock();
         state.crash_at.is_some_and(|at| state.operations > at)
     }
 
-    /// A process crash: a new process sees all that was written, synced or not.
+    /// Simulates a restart after a process crash. The new process sees everything that was written,
+    /// whether or not it was synced.
     pub fn restart(&self) {
         let mut state = self.lock();
         state.crash_at = None;
@@ -193,8 +201,8 @@ impl SimulatedDisk {
         self.lock().fail_at = Some(fault);
     }
 
-    /// Limits the bytes that all files together may have; `None` lifts the limit. Files that have more
-    /// already keep it, and do not grow.
+    /// Limits the total size of all files, or lifts the limit if `bytes` is `None`. If the files
+    /// already exceed the limit, they keep their data but cannot grow.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.lock().capacity = bytes;
     }
@@ -205,8 +213,8 @@ impl SimulatedDisk {
         DiskSpace { total_bytes, free_bytes: total_bytes.saturating_sub(state.used_bytes()) }
     }
 
-    /// The disk as a power loss right now would leave it, in every possible way. The first is the
-    /// one that loses everything unsynced.
+    /// Returns every image that a power loss right now could leave. The first image is the one that
+    /// loses all unsynced data.
     ///
     /// # Panics
     /// When there are more than 20 independent choices.
@@ -219,7 +227,8 @@ impl SimulatedDisk {
         let mut images = Vec::new();
         loop {
             images.push(state.image(&choices, &picks));
-            // Count up, each digit in its own base.
+            // Advance to the next combination like an odometer, in which each digit has its own
+            // base.
             let Some(digit) = (0..picks.len()).find(|digit| {
                 picks[*digit] += 1;
                 let overflow = picks[*digit] == choices[*digit].options();
@@ -234,9 +243,10 @@ impl SimulatedDisk {
         }
     }
 
-    /// Simulates a power loss. `choose` gets the number of options of each independent choice, and picks
-    /// one: option 0 loses what is not synced, and the last option keeps the latest write. Open handles see
-    /// the result, so a simulation of a process should first call [`SimulatedDisk::crash_after`].
+    /// Simulates a power loss. For each independent choice, `choose` gets the number of options and
+    /// picks one: option 0 loses the unsynced data, and the last option keeps the latest write.
+    /// Open handles see the result, so to simulate the death of a process, call
+    /// [`SimulatedDisk::crash_after`] first.
     pub fn lose_power(&self, choose: &mut dyn FnMut(usize) -> usize) -> Loss {
         let mut state = self.lock();
         let mut loss = Loss::default();
@@ -256,8 +266,8 @@ impl SimulatedDisk {
         loss
     }
 
-    /// Flips one bit of a file, on the disk itself: `bit` counts from the start of the file. Nothing
-    /// happens beyond its end.
+    /// Flips one bit of a file, in both its durable and its cached content. `bit` counts from the
+    /// start of the file. A bit beyond the end of the file is ignored.
     pub fn flip(&self, name: &str, bit: u64) {
         let mut state = self.lock();
         let State { files, names, .. } = &mut *state;
@@ -267,7 +277,7 @@ impl SimulatedDisk {
         }
     }
 
-    /// The disk as a running process sees it.
+    /// Returns the disk as a running process sees it.
     #[must_use]
     pub fn cached_image(&self) -> Image {
         let state = self.lock();
@@ -286,7 +296,7 @@ impl SimulatedDisk {
 }
 
 impl State {
-    /// Counts a changing operation and says whether it may happen.
+    /// Counts a mutating operation, and fails if a crash or an injected fault applies to it.
     fn begin(&mut self) -> io::Result<()> {
         let operation = self.operations;
         self.operations += 1;
@@ -307,12 +317,12 @@ impl State {
         }
     }
 
-    /// The lengths of the files that have a name.
+    /// Returns the total length of all files that have a name.
     fn used_bytes(&self) -> u64 {
         self.names.values().map(|&id| self.files[id].cached.length() as u64).sum()
     }
 
-    /// Makes a file at least this long, where the capacity allows.
+    /// Extends a file to at least this length, or fails if that would exceed the capacity.
     fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
         let before = self.files[id].cached.length();
         if length <= before {
@@ -345,7 +355,7 @@ impl State {
         choices
     }
 
-    /// Makes what a power loss picked stable.
+    /// Applies the option that a power loss picked to the durable state.
     fn settle(&mut self, choice: Choice, pick: usize) {
         match choice {
             Choice::Names(_) => {
@@ -378,7 +388,8 @@ impl State {
                     }
                 }
                 Choice::Sector(id, sector, versions) => {
-                    // Only as far as the file reaches with the length it got.
+                    // `put` writes only the part of the sector that lies within the file's chosen
+                    // length.
                     contents[*id].put(*sector, &versions[*pick]);
                 }
             }

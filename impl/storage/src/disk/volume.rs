@@ -25,35 +25,36 @@ pub struct DiskSpace {
 }
 
 impl Volume {
-    /// The file system that holds `directory`.
+    /// Returns the file system that holds `directory`.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self { directory: directory.into(), faults: None, simulated: None }
     }
 
-    /// The same with the size and the free space of a simulated disk. The LSM tree cannot use it.
+    /// Makes the volume report the size and free space of a simulated disk. The LSM tree cannot use
+    /// such a volume.
     #[doc(hidden)]
     #[must_use]
     pub fn on(self, disk: SimulatedDisk) -> Self {
         Self { simulated: Some(disk), ..self }
     }
 
-    /// The same with injected faults. [`DiskSetting::forgetful`](super::DiskSetting::forgetful) has no
-    /// effect here.
+    /// Adds injected faults to the volume.
+    /// [`DiskSetting::forgetful`](super::DiskSetting::forgetful) has no effect here.
     #[must_use]
     pub fn with_faults(self, faults: DiskFaults) -> Self {
         Self { faults: Some(faults), ..self }
     }
 
-    /// The directory.
+    /// Returns the directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Measures the space.
+    /// Measures the size and the free space of the file system.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any error of the file system.
     pub fn space(&self) -> io::Result<DiskSpace> {
         if let Some(disk) = &self.simulated {
             return Ok(disk.space());
@@ -76,7 +77,7 @@ impl Volume {
         self.faults.as_ref()?.capacity()
     }
 
-    /// Injects the faults of writing files and syncing them.
+    /// Injects the configured write and sync faults before a commit.
     pub(crate) fn before_commit(&self) -> io::Result<()> {
         let Some(faults) = &self.faults else { return Ok(()) };
         if self.capacity().is_some() && self.space()?.free_bytes == 0 {
@@ -86,7 +87,8 @@ impl Volume {
     }
 }
 
-/// The space that the files below a directory take. Those that vanish meanwhile do not count.
+/// Returns the space that the files under a directory take. Files that vanish during the walk are
+/// not counted.
 fn used_bytes(directory: &Path) -> u64 {
     let of_entry = |entry: fs::DirEntry| match entry.metadata() {
         Ok(found) if found.is_dir() => used_bytes(&entry.path()),
@@ -95,7 +97,7 @@ fn used_bytes(directory: &Path) -> u64 {
     fs::read_dir(directory).into_iter().flatten().flatten().map(of_entry).sum()
 }
 
-/// Whether an error says that a disk or a quota is full.
+/// Returns whether an error means that a disk or a quota is full.
 pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

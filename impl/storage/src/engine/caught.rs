@@ -31,14 +31,14 @@ pub fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     done.map_err(|panic| message_of(panic.as_ref()))
 }
 
-/// Whether a panic on this thread would be returned by [`caught`].
+/// Returns whether a panic on this thread would be caught by [`caught`].
 #[doc(hidden)]
 #[must_use]
 pub fn is_catching() -> bool {
     CATCHING.get()
 }
 
-/// The first line of the panic message.
+/// Returns the first line of a panic's message.
 fn message_of(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));

@@ -1,12 +1,13 @@
-//! The checksum that follows each value, in a tree.
+//! The checksum that is stored after each value in a tree.
 //!
-//! It is the CRC-32C of the key and the value, started from the key's length instead of zero. So it
-//! also detects a value under the wrong key, and a boundary between the two that has moved.
+//! The checksum is the CRC-32C of the key and the value, seeded with the key's length instead of
+//! zero. It therefore also detects a value that is stored under the wrong key, and a shifted
+//! boundary between key and value.
 
 /// The length of a checksum in bytes.
 pub(crate) const LENGTH: usize = 4;
 
-/// The checksum of an entry, little endian.
+/// Returns the checksum of an entry, in little-endian byte order.
 pub(crate) fn of(key: &[u8], value: &[u8]) -> [u8; LENGTH] {
     let start = u32::try_from(key.len()).unwrap_or(u32::MAX);
     crc32c::crc32c_append(crc32c::crc32c_append(start, key), value).to_le_bytes()
@@ -20,7 +21,7 @@ pub(crate) fn append<'b>(key: &[u8], value: &[u8], buffer: &'b mut Vec<u8>) -> &
     buffer
 }
 
-/// The value without its checksum, or `None` if the checksum is wrong.
+/// Returns the value without its checksum, or `None` if the checksum is wrong.
 pub(crate) fn verify<'v>(key: &[u8], stored: &'v [u8]) -> Option<&'v [u8]> {
     let (value, checksum) = stored.split_last_chunk()?;
     (*checksum == of(key, value)).then_some(value)
@@ -32,7 +33,7 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        // With an empty key it is the standard's check value.
+        // With an empty key, the checksum equals the standard CRC-32C check value.
         assert_eq!(of(b"", b"123456789"), 0xE306_9283_u32.to_le_bytes());
         assert_eq!(append(b"a", b"xyz", &mut vec![9]), b"xyz\x54\xcb\xa3\x71");
     }

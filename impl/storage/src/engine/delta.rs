@@ -10,7 +10,8 @@ use hashbrown::HashTable;
 
 use super::order::Order;
 
-/// What a key in a delta costs beside its bytes: its header, and its places in both indexes.
+/// The memory that a key in a delta costs in addition to its bytes: its header, and its entries in
+/// the hash table and the sorted index.
 const ENTRY_OVERHEAD: usize = 128;
 
 /// The length of the [`Header`] that precedes each key in the arena.
@@ -23,13 +24,14 @@ const DELETED: usize = usize::MAX;
 struct Header {
     key_length: usize,
     value_at: usize,
-    /// At most `room`, or [`DELETED`].
+    /// The length of the value, which is at most `room`, or [`DELETED`].
     value_length: usize,
-    /// Bytes from `value_at` on that belong to this key.
+    /// The number of bytes at `value_at` that are reserved for this key's value.
     room: usize,
 }
 
-/// Headers, keys and values. An entry is named by where its header begins.
+/// The buffer that holds all headers, keys and values. An entry is identified by the offset of its
+/// header.
 #[derive(Debug, Default)]
 struct Arena(Vec<u8>);
 
@@ -55,7 +57,7 @@ impl Arena {
         (value_length != DELETED).then(|| &self.0[value_at..][..value_length])
     }
 
-    /// Adds a key without a value.
+    /// Adds a key without a value, and returns the entry's offset.
     fn add(&mut self, key: &[u8]) -> usize {
         let (at, key_length) = (self.0.len(), key.len());
         self.0.resize(at + HEADER_LENGTH, 0);
@@ -69,7 +71,8 @@ impl Arena {
         header.value_length = value.map_or(DELETED, <[u8]>::len);
         let value = value.unwrap_or_default();
         if value.len() > header.room {
-            // Half as much again, so that a value which grows by little does not move each time.
+            // Grow the room by at least half, so that a slowly growing value does not move on every
+            // write.
             header.room = value.len().max(header.room + header.room / 2);
             header.value_at = self.0.len();
             self.0.resize(header.value_at + header.room, 0);
@@ -79,18 +82,21 @@ impl Arena {
     }
 }
 
-/// Keys with their newest value; `None` is a deleted key.
+/// A map from changed keys to their newest values. A value of `None` means that the key was
+/// deleted.
 ///
-/// Most writes read what they replace, and replace what was written lately: both find it without
-/// comparing it with other keys, which begin alike.
+/// Lookups go through a hash table rather than the sorted index. Most writes first read the key
+/// that they replace, and often that key was written recently. Hashing finds it without comparing
+/// it with other keys, which is slow because keys share long prefixes.
 #[derive(Debug, Default)]
 pub(crate) struct Delta {
     arena: Arena,
-    /// Each entry with the hash of its key: growing does not fetch the keys.
+    /// The hash index. It stores each key's hash with the entry's offset, so that growing the table
+    /// does not have to read the keys.
     table: HashTable<(u64, usize)>,
-    /// Randomly keyed, because clients choose the keys.
+    /// A randomly seeded hasher, because clients choose the keys.
     hasher: RandomState,
-    /// The same entries, in key order.
+    /// The sorted index over the same entries.
     order: Order,
 }
 
@@ -98,29 +104,30 @@ pub(crate) struct Delta {
 pub(crate) type Entry<'d> = (&'d [u8], Option<&'d [u8]>);
 
 impl Delta {
-    /// One with room for as much as this one has: growing takes a while when it is large.
+    /// Returns an empty delta with capacity for as much as this one holds, because growing a large
+    /// delta is slow.
     pub(crate) fn next(&self) -> Self {
         let arena = Arena(Vec::with_capacity(self.arena.0.len()));
         Self { arena, table: HashTable::with_capacity(self.table.len()), ..Self::default() }
     }
 
-    /// The memory in use: keys, values, the room that values have left, and overhead.
+    /// Returns the memory in use: keys, values, the unused room of values, and overhead.
     pub(crate) fn bytes(&self) -> usize {
         self.arena.0.len() + self.table.len() * (ENTRY_OVERHEAD - HEADER_LENGTH)
     }
 
-    /// What a key was set to, if it was.
+    /// Returns a key's entry, if the key was changed in this delta.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
         self.get_hashed(self.hasher.hash_one(key), key)
     }
 
-    /// Like `get`, for a caller that searches several deltas with one hash. All calls on one delta must
-    /// use the same hash function.
+    /// Looks up a key like `get`, but with a precomputed hash, so that a caller can search several
+    /// deltas with one hash. All calls on one delta must use the same hash function.
     pub(crate) fn get_hashed(&self, hash: u64, key: &[u8]) -> Option<Entry<'_>> {
         self.find(hash, key).map(|at| self.entry(at))
     }
 
-    /// The number of keys.
+    /// Returns the number of keys.
     pub(crate) fn len(&self) -> usize {
         self.table.len()
     }
@@ -129,7 +136,7 @@ impl Delta {
         self.set_hashed(self.hasher.hash_one(key), key, value);
     }
 
-    /// Like `set`, with the caller's hash function.
+    /// Sets a key like `set`, but with a hash that the caller has computed.
     pub(crate) fn set_hashed(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
         let at = self.find(hash, key).unwrap_or_else(|| {
             let at = self.arena.add(key);
@@ -140,7 +147,7 @@ impl Delta {
         self.arena.set_value(at, value);
     }
 
-    /// All keys in ascending order.
+    /// Returns all entries in ascending order of keys.
     pub(crate) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         self.range((Bound::Unbounded, Bound::Unbounded))
     }
@@ -184,14 +191,14 @@ mod tests {
 
     #[test]
     fn what_a_delta_counts_is_what_it_holds() {
-        // Keys without an order, and ascending ones, which leave their index half empty.
+        // Try scattered keys, and ascending keys, which leave the sorted index half empty.
         for step in [0x9E37_79B9_7F4A_7C15_u64, 1] {
             let mut delta = Delta::default();
             let fill = || {
                 for number in 0..20_000 {
                     delta.set(&step.wrapping_mul(number).to_be_bytes(), Some(&[0; 10]));
                 }
-                // Untouched pages are not in memory.
+                // Do not count the arena's spare capacity, because untouched pages take no memory.
                 delta.arena.0.shrink_to_fit();
             };
             let held = usize::try_from(allocation_counter::measure(fill).bytes_current).unwrap();

@@ -19,22 +19,22 @@ pub struct MemoryEngine {
     staged: Option<(Items, Option<u64>)>,
 }
 
-/// Why a [`MemoryEngine`] refused.
+/// Why a call to a [`MemoryEngine`] failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MemoryError {
-    /// Entries must be applied in order.
+    /// An entry was applied out of order.
     #[error("entry {index} is not above the last applied entry {applied}")]
     Order {
         /// The entry that was to be applied.
         index: u64,
-        /// The last applied one.
+        /// The last applied entry.
         applied: u64,
     },
     /// The snapshot to install is missing.
     #[error("no snapshot up to entry {index} is staged")]
     NotStaged {
-        /// The last entry that it should hold.
+        /// The last entry that the snapshot should cover.
         index: u64,
     },
 }
@@ -66,7 +66,7 @@ impl Snapshot for MemorySnapshot {
 }
 
 impl MemoryEngine {
-    /// An empty engine.
+    /// Creates an empty engine.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

@@ -56,29 +56,30 @@ pub use crate::compat::tree::{Flushing, TreeEngine, TreeError, TreeOptions, Tree
 #[cfg(feature = "btree")]
 pub use crate::compat::tree::Flushing as Folding;
 
-/// The work that an engine has done for reads since it was opened. The difference of two values is the cost of what
-/// was read in between, whatever the speed of the machine.
+/// The work that an engine has done for reads since it was opened. The difference between two
+/// readings is the cost of the reads in between, independent of the computer's speed.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Effort {
-    /// The bytes of the values that reads were shown.
+    /// The total size of the values that were passed to readers, in bytes.
     pub bytes: u64,
-    /// The reads that have had to ask the disk for something that nobody had asked for yet.
+    /// The number of reads that had to request data from the disk that was not already being
+    /// fetched.
     pub misses: u64,
 }
 
 /// One change to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The key now has this value.
+    /// Sets the key to this value.
     Put {
         /// The key.
         key: Vec<u8>,
-        /// Its value.
+        /// The new value.
         value: Vec<u8>,
     },
-    /// The key is absent.
+    /// Removes the key.
     Delete {
         /// The key.
         key: Vec<u8>,
@@ -86,7 +87,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The key that changes.
+    /// Returns the key that changes.
     #[must_use]
     pub fn key(&self) -> &[u8] {
         match self {
@@ -97,10 +98,11 @@ impl Change {
 
 /// An ordered map of bytes that applies log entries.
 ///
-/// An implementation may flush or compact inside `apply` and `checkpoint`, or in the background. After an
-/// error the engine is unusable, and the host must stop, unless [`Engine::is_pending`] holds for it.
+/// An implementation may flush or compact inside `apply` and `checkpoint`, or in the background.
+/// After an error the engine is unusable and the host must stop, unless [`Engine::is_pending`]
+/// returns true for that error.
 pub trait Engine {
-    /// What the engine reports when it fails.
+    /// The engine's error type.
     type Error: std::error::Error + Send + Sync + 'static;
 
     /// The state of one checkpoint.
@@ -109,13 +111,13 @@ pub trait Engine {
     /// Passes the value of a key, if it has one, to `see` without copying it.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn look<T>(&self, key: &[u8], see: impl FnOnce(Option<&[u8]>) -> T) -> Result<T, Self::Error>;
 
-    /// The value of a key.
+    /// Returns a copy of the value of a key.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Self::Error> {
         self.look(key, |value| value.map(<[u8]>::to_vec))
     }
@@ -123,7 +125,7 @@ pub trait Engine {
     /// Visits keys and values in ascending order of keys until `visit` returns false.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn scan(
         &self,
         range: (Bound<&[u8]>, Bound<&[u8]>),
@@ -133,84 +135,88 @@ pub trait Engine {
     /// Visits keys and values in descending order of keys until `visit` returns false.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn scan_back(
         &self,
         range: (Bound<&[u8]>, Bound<&[u8]>),
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), Self::Error>;
 
-    /// Applies the changes of the log entry `index`, in order, all or nothing. Indexes ascend; those
-    /// of entries without changes may be left out.
+    /// Applies the changes of the log entry `index` atomically and in order. Indexes must increase
+    /// from call to call. Entries without changes may be skipped.
     ///
     /// # Errors
-    /// When `index` is not above [`Engine::applied`], or the storage below fails.
+    /// When `index` is not above [`Engine::applied`], or the underlying storage fails.
     fn apply(&mut self, index: u64, changes: &[Change]) -> Result<(), Self::Error>;
 
-    /// The index of the last applied entry, 0 for none.
+    /// Returns the index of the last applied entry, or 0 if there is none.
     fn applied(&self) -> u64;
 
-    /// Begins to make everything applied so far durable. [`Engine::checkpointed`] says when it is.
+    /// Begins to make everything applied so far durable. [`Engine::checkpointed`] reports when that
+    /// is done.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn begin_checkpoint(&mut self) -> Result<(), Self::Error>;
 
-    /// The index of the last durable checkpoint; a crash would leave this state or a later one. An engine
-    /// may also make checkpoints on its own.
+    /// Returns the index of the last durable checkpoint. A crash would leave this state or a later
+    /// one. An engine may also make checkpoints on its own.
     ///
     /// # Errors
-    /// When the storage below has failed.
+    /// When the underlying storage has failed.
     fn checkpointed(&mut self) -> Result<u64, Self::Error>;
 
     /// Makes everything applied so far durable, and returns its index.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn checkpoint(&mut self) -> Result<u64, Self::Error>;
 
-    /// The state of the last checkpoint, unaffected by later changes.
+    /// Returns the state of the last checkpoint, which later changes do not affect.
     ///
     /// # Errors
-    /// When the storage below has failed.
+    /// When the underlying storage has failed.
     fn snapshot(&self) -> Result<Self::Snapshot, Self::Error>;
 
     /// Stages the next part of another engine's snapshot. Part 0 starts over. The state in use does not
     /// change.
     ///
     /// # Errors
-    /// When the part is invalid or out of order, the engine has no place for a second state, or the storage
-    /// below fails.
+    /// When the part is invalid or out of order, the engine has no place for a second state, or the
+    /// underlying storage fails.
     fn stage(&mut self, part: u32, bytes: &[u8]) -> Result<(), StageError<Self::Error>>;
 
     /// Makes the staged snapshot durable as the complete state of `index`, without installing it.
     ///
     /// # Errors
-    /// When nothing is staged, or the storage below fails.
+    /// When nothing is staged, or the underlying storage fails.
     fn finish_staging(&mut self, index: u64) -> Result<(), Self::Error>;
 
     /// Atomically and durably replaces the state with the snapshot that this process or an earlier one
     /// staged.
     ///
     /// # Errors
-    /// When no complete snapshot of `index` is staged, or the storage below fails.
+    /// When no complete snapshot of `index` is staged, or the underlying storage fails.
     fn install(&mut self, index: u64) -> Result<(), Self::Error>;
 
-    /// Whether an error only says that the call needs disk work, which has been queued. The call had no
-    /// effect and may be repeated, and the engine remains usable.
+    /// Returns whether an error only means that the call needs disk work, which has been queued.
+    /// Such a *pending* call had no effect and may be repeated, and the engine remains usable.
     fn is_pending(_error: &Self::Error) -> bool {
         false
     }
 
-    /// Hints that the next log entry could not be evaluated because a read is pending. Until it is applied, the
-    /// engine's cache grows as far as needed to hold everything that it reads.
+    /// Hints that the next log entry could not be evaluated because a read is pending. Until that
+    /// entry is applied, the engine's cache grows as far as needed to hold everything that the
+    /// entry reads.
     fn note_pending_entry(&self) {}
 
-    /// Runs an evaluation that reads many keys and has no effect of its own, so that its cache misses are fetched together.
+    /// Runs `evaluate`, which reads many keys and has no side effects, in a way that lets the
+    /// engine fetch all its cache misses together.
     ///
-    /// Meanwhile a key that is not in memory may be reported as absent. The call is then pending, and the result of the
-    /// evaluation is dropped. `is_entry` says that this evaluates the next log entry, which is not attempted again before
-    /// its keys have arrived.
+    /// While `evaluate` runs, a key that is not in memory may be reported as absent. In that case
+    /// the result of `evaluate` is dropped, and this call returns a pending error. Set `is_entry`
+    /// if `evaluate` evaluates the next log entry. That entry is then not attempted again until its
+    /// keys have been fetched.
     ///
     /// # Errors
     /// When the call is pending.
@@ -223,14 +229,15 @@ pub trait Engine {
         Ok(evaluate())
     }
 
-    /// The work of all reads so far. An engine that does not count it returns zeros.
+    /// Returns the work of all reads so far. An engine that does not count it returns zeros.
     #[doc(hidden)]
     fn effort(&self) -> Effort {
         Effort::default()
     }
 
-    /// Whether disk space is scarce, so that background work which takes more of it should wait. Replicas
-    /// differ in this, so it may decide what is proposed, but never what a command does.
+    /// Returns whether disk space is scarce, in which case background work that uses more space
+    /// should wait. The result differs between replicas, so it may influence which commands are
+    /// proposed, but never what a command does.
     fn is_short_of_space(&self) -> bool {
         false
     }
@@ -244,7 +251,7 @@ pub trait Engine {
     /// An engine that cannot fork returns `None` and applies nothing.
     ///
     /// # Errors
-    /// As for [`Engine::apply`].
+    /// The same as for [`Engine::apply`].
     fn fork(
         &mut self,
         _index: u64,
@@ -261,17 +268,18 @@ pub trait Engine {
 
 /// The state of an engine at one index, to be sent elsewhere part by part.
 pub trait Snapshot {
-    /// What it reports when it fails.
+    /// The snapshot's error type.
     type Error;
 
-    /// The index of the last entry that the snapshot reflects.
+    /// Returns the index of the last entry that the snapshot reflects.
     fn index(&self) -> u64;
 
-    /// The entries after the key `after`, or from the start: as many as fit into `bytes_max` bytes, and at
-    /// least one.
+    /// Returns the part that begins after the key `after`, or at the first key if `after` is
+    /// `None`. The part holds as many entries as fit in `bytes_max` bytes, and at least one if any
+    /// is left.
     ///
     /// # Errors
-    /// When the storage below fails.
+    /// When the underlying storage fails.
     fn part(&self, after: Option<&[u8]>, bytes_max: usize) -> Result<Part, Self::Error>;
 }
 
@@ -286,7 +294,8 @@ pub enum StageError<E> {
     Engine(E),
 }
 
-/// Whether no key can lie in a range; the ordered maps below panic on some of these.
+/// Returns whether a range cannot contain any key. The underlying ordered maps panic on some such
+/// ranges.
 pub(crate) fn is_empty(range: (Bound<&[u8]>, Bound<&[u8]>)) -> bool {
     match range {
         (Bound::Included(start), Bound::Included(end)) => start > end,

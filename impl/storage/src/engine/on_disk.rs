@@ -7,17 +7,18 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// A paced thread syncs after this many bytes. A flush writes hundreds of megabytes; with one sync at the
-/// end, the log's next write would queue behind all of them. A smaller value shortens the log's wait and
-/// lengthens the flush.
+/// A paced thread syncs after this many bytes. A flush writes hundreds of megabytes, and with a
+/// single sync at the end, the log's next write would queue behind all of them. A smaller value
+/// shortens the log's wait but lengthens the flush.
 const UNSYNCED_MAX: u64 = 64 << 10;
 
 thread_local! {
     static IS_PACED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// While this guard exists, its thread syncs every [`UNSYNCED_MAX`] bytes. Readers are not paced: they also
-/// write, when they evict a dirty page from the cache, and must not wait.
+/// A guard that makes its thread sync every [`UNSYNCED_MAX`] bytes for as long as it exists.
+/// Readers must not wait for syncs, so they are not paced, although they also write when they evict
+/// a dirty page from the cache.
 pub(crate) struct Paced(());
 
 impl Paced {
@@ -33,14 +34,14 @@ impl Drop for Paced {
     }
 }
 
-/// A file under a tree.
+/// The storage backend that gives redb access to a file of a `Disk`.
 #[derive(Debug)]
 pub(crate) struct OnDisk {
     file: Arc<dyn DiskFile>,
     /// Bytes written since the last sync.
     unsynced: AtomicU64,
-    /// Set when a sync fails. Earlier writes may then be lost although the next sync succeeds, and redb
-    /// ignores some failures, so every later sync fails too.
+    /// Whether a sync has failed. After a failure, earlier writes may be lost even though the next
+    /// sync succeeds, and redb ignores some failures. So every later sync fails too.
     failed: AtomicBool,
 }
 
@@ -96,7 +97,7 @@ mod tests {
         let half = vec![1; usize::try_from(UNSYNCED_MAX).unwrap()];
         file.write(0, &half).unwrap();
         let _paced = Paced::begin();
-        // The next write that waits for the disk: redb may not report this.
+        // Fail the sync within the next paced write. redb might not report such a failure.
         disk.fail_at(Fault::Operation(disk.operations() + 1));
         assert!(file.write(UNSYNCED_MAX, &half).is_err());
         assert!(file.sync_data().is_err(), "the disk would say that all is well");

@@ -1,15 +1,16 @@
 //! A sorted index over keys that are stored elsewhere, as a sorted list of sorted runs.
 //!
-//! A `BTreeSet` would need a copy of each key, since it takes no function to compare with.
+//! A `BTreeSet` would need a copy of each key, because it does not accept a comparison function.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-/// The longest run. An insertion moves half a run on average, and a split half the list of runs.
+/// The maximum length of a run. On average, an insertion moves half of a run, and a split moves
+/// half of the list of runs.
 const RUN_MAX: usize = 128;
 
-/// The first bytes of a key, filled up with zeros, so that most comparisons need not fetch it: enough
-/// for a table's id and most of a token.
+/// The first bytes of a key, padded with zeros. They are stored in the index so that most
+/// comparisons need not fetch the key. They cover a table's id and most of a token.
 type Head = [u64; 3];
 
 fn head_of(key: &[u8]) -> Head {
@@ -18,10 +19,10 @@ fn head_of(key: &[u8]) -> Head {
     head.map(u64::from_be_bytes)
 }
 
-/// Entry numbers in key order. Each call supplies the function from numbers to keys.
+/// Entry numbers, sorted by key. Each call supplies the function that maps a number to its key.
 #[derive(Debug)]
 pub(super) struct Order {
-    /// Invariant: there is at least one.
+    /// The sorted runs, in key order. Invariant: there is at least one run.
     runs: Vec<Vec<(Head, usize)>>,
     /// The first entry of each run after the first.
     firsts: Vec<(Head, usize)>,
@@ -34,7 +35,7 @@ impl Default for Order {
 }
 
 impl Order {
-    /// Adds an entry whose key no other has.
+    /// Adds an entry. No other entry may have the same key.
     pub(super) fn insert<'k>(&mut self, entry: usize, key_of: impl Fn(usize) -> &'k [u8]) {
         let key = key_of(entry);
         let (run, at) = self.behind(Ordering::Less, key, &key_of);
@@ -47,7 +48,7 @@ impl Order {
         }
     }
 
-    /// The entries whose keys are in a range, ascending.
+    /// Returns the entries whose keys are in a range, in ascending order.
     pub(super) fn range<'k>(
         &self,
         (start, end): (Bound<&[u8]>, Bound<&[u8]>),
@@ -69,7 +70,9 @@ impl Order {
         })
     }
 
-    /// The run, and the place in it, behind all entries that compare with `key` as `upto` or less.
+    /// Returns the run and the position in it at which `key` partitions the entries. With `upto`
+    /// set to `Less`, that is just after all smaller keys. With `Equal`, it is also after an equal
+    /// key.
     fn behind<'k>(
         &self,
         upto: Ordering,
@@ -94,7 +97,8 @@ mod tests {
     use std::ops::RangeBounds;
 
     proptest::proptest! {
-        /// Keys differ within their heads, at their ends, and beyond.
+        /// The generated keys differ within their cached heads, at the end of the heads, and beyond
+        /// them.
         #[test]
         fn ranges_are_those_of_a_map(
             common in 15_usize..26,

@@ -9,23 +9,24 @@
 //!    9+k      v  value            /
 //! ```
 //!
-//! Values travel without their stored checksums, so that every release can read a part. The sender
-//! verifies each value as it copies it, and the checksum of the network frame covers the part from there.
+//! Values are sent without their stored checksums, so that every release can read a part. The
+//! sender verifies each value as it copies it, and from then on the checksum of the network frame
+//! protects the part.
 
-/// Version of the parts.
+/// The format version of a part.
 const VERSION: u8 = 1;
 
-/// The lengths before each key.
+/// The size of the two length fields before each key.
 const LENGTHS: usize = 8;
 
 /// One part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Its encoded entries.
+    /// The part's encoded entries.
     pub bytes: Vec<u8>,
-    /// The last key in it; none if it holds nothing.
+    /// The last key in the part, or `None` if the part is empty.
     pub last_key: Option<Vec<u8>>,
-    /// Whether nothing follows.
+    /// Whether this is the snapshot's last part.
     pub is_last: bool,
 }
 
@@ -33,27 +34,27 @@ pub struct Part {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartError {
-    /// It was written by another version of this program.
+    /// The part was written by another version of this program.
     #[error("a snapshot part has version {found}, this program reads {VERSION}")]
     Version {
-        /// Its version.
+        /// The part's format version.
         found: u8,
     },
     /// The bytes end in the middle of an entry.
     #[error("a snapshot part ends at byte {length}, in the middle of an entry")]
     Cut {
-        /// How many there are.
+        /// The length of the part, in bytes.
         length: usize,
     },
-    /// Keys come in order, each once.
+    /// A key is out of order or repeated.
     #[error("a snapshot part has a key at byte {at} that is not above the one before it")]
     Order {
-        /// Where its entry begins.
+        /// The offset of the offending entry.
         at: usize,
     },
 }
 
-/// Collects entries until they are enough for a part.
+/// Collects entries until they fill a part.
 #[derive(Debug)]
 pub(crate) struct PartWriter {
     part: Part,
@@ -65,7 +66,8 @@ impl PartWriter {
         Self { part: Part { bytes: vec![VERSION], last_key: None, is_last: true }, bytes_max }
     }
 
-    /// Adds an entry. False if the part is long enough without it; the first one always fits.
+    /// Adds an entry, or returns false if the entry would make the part too long. The first entry
+    /// is always accepted.
     pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) -> bool {
         let bytes = &mut self.part.bytes;
         let length = bytes.len() + LENGTHS + key.len() + value.len();
@@ -91,7 +93,7 @@ impl PartWriter {
 /// A key and its value.
 pub(crate) type Entry<'b> = (&'b [u8], &'b [u8]);
 
-/// The entries of a part, all of whose keys must be above `after`.
+/// Decodes the entries of a part, and checks that their keys ascend and are all above `after`.
 pub(crate) fn entries<'b>(
     bytes: &'b [u8],
     after: Option<&[u8]>,

@@ -14,10 +14,10 @@ use super::layer::Row;
 use super::layout::{Layout, Space};
 use super::span::{End, Span};
 
-/// The space of the metadata.
+/// The key space that holds the metadata.
 pub(super) const CATALOG_SPACE: Space = 0;
 
-/// Views below this id are named by their users.
+/// The first view id that the store assigns by itself. Lower ids are chosen by callers.
 const FIRST_NEW_VIEW: u64 = 128;
 
 const APPLIED: u8 = b'a';
@@ -39,16 +39,17 @@ pub(super) struct Position {
 pub(super) struct Staged {
     pub(super) space: Space,
     pub(super) last_key: Option<Vec<u8>>,
-    /// Once it is complete: its index, and the store version that makes it durable.
+    /// Set once the snapshot is complete: its index, and the store version that makes it durable.
     pub(super) finished: Option<(u64, u64)>,
 }
 
-/// An installation whose completion has not been reported to its caller yet.
+/// A snapshot installation whose completion has not been reported to its caller yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Installing {
-    /// The store version that makes it durable.
+    /// The store version that makes the installation durable.
     pub(super) version: u64,
-    /// The indexes that the view reports meanwhile.
+    /// The applied index that the view reports until then. `checkpointed` is the checkpoint index
+    /// that it reports.
     pub(super) applied: u64,
     pub(super) checkpointed: u64,
 }
@@ -56,12 +57,12 @@ pub(super) struct Installing {
 #[derive(Debug)]
 pub(super) struct ViewState {
     pub(super) live: Position,
-    /// As of the last finished flush.
+    /// The view's state as of the last finished flush.
     pub(super) durable: Position,
     pub(super) staged: Option<Staged>,
     pub(super) installing: Option<Installing>,
     pub(super) is_removed: bool,
-    /// Whether it is in [`Catalog::changed_views`].
+    /// Whether the view is in [`Catalog::changed_views`].
     is_changed: bool,
 }
 
@@ -72,16 +73,17 @@ pub(super) type SharedView = Rc<RefCell<ViewState>>;
 pub(super) struct Garbage {
     pub(super) space: Space,
     pub(super) span: Span,
-    /// The store version that abandoned it. Deletion begins once that is durable.
+    /// The store version at which the range was abandoned. Deletion begins once that version is
+    /// durable.
     pub(super) version: u64,
-    /// Whether the backend has dropped the files that hold nothing else.
+    /// Whether the backend has dropped the files that lie entirely within the range.
     pub(super) is_pruned: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Catalog {
     pub(super) id: u64,
-    /// Counts changes since the store was opened.
+    /// The number of changes since the store was opened.
     pub(super) version: u64,
     pub(super) views: BTreeMap<u64, SharedView>,
     pub(super) records: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -89,7 +91,7 @@ pub(super) struct Catalog {
     next_view: u64,
     pub(super) next_space: Space,
     changed_views: BTreeSet<u64>,
-    /// Encoded changes to everything else.
+    /// The encoded rows of all other metadata that has changed since the last flush.
     changed: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
@@ -118,7 +120,7 @@ fn take_key(bytes: &mut &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Catalog {
-    /// The catalog of a store that has never been flushed.
+    /// Creates the catalog of a store that has never been flushed.
     pub(super) fn new(id: u64) -> Self {
         Self {
             id,
@@ -221,7 +223,8 @@ impl Catalog {
         self.next_space - 1
     }
 
-    /// Creates an empty view in a new space. Without an id it gets one that was never used.
+    /// Creates an empty view in a new space. If `id` is `None`, the view gets an id that was never
+    /// used.
     pub(super) fn create_view(&mut self, id: Option<u64>, space: Space) -> (u64, SharedView) {
         let id = id.unwrap_or(self.next_view);
         self.reserve_views(id.saturating_add(1));
@@ -291,7 +294,8 @@ impl Catalog {
         self.garbage_remains(id, Some(span));
     }
 
-    /// Records what is left of an abandoned range. Losing this in a crash only repeats some work.
+    /// Records what is left to delete of an abandoned range. If a crash loses this update, some
+    /// work is merely repeated.
     pub(super) fn garbage_remains(&mut self, id: u64, rest: Option<Span>) {
         let Some(span) = rest else {
             self.garbage.remove(&id);
@@ -308,7 +312,8 @@ impl Catalog {
         self.changed.insert(key(GARBAGE, id), Some(value));
     }
 
-    /// The rows that a flush must write, in ascending order, and the positions that it makes durable.
+    /// Takes the metadata rows that a flush must write, in ascending order, and the view states
+    /// that the flush makes durable.
     pub(super) fn take_changes(&mut self) -> (Vec<Row>, Vec<(SharedView, Position)>) {
         let mut rows = std::mem::take(&mut self.changed);
         let header = encode_numbers(&[FORMAT_VERSION, self.id, self.next_view, self.next_space]);

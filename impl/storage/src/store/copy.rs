@@ -13,9 +13,10 @@ use crate::disk::DiskFile;
 use crate::encryption::Key;
 
 impl Store {
-    /// Durably copies everything into an empty file, and reads it back. Under the name
-    /// [`ENCRYPTED_FILE`](super::ENCRYPTED_FILE) that file is the same store, with the same id. `progress` gets the
-    /// bytes copied so far.
+    /// Durably copies the whole store into an empty file, encrypted with `key`, and verifies the
+    /// copy by reading it back. Once that file is renamed to
+    /// [`ENCRYPTED_FILE`](super::ENCRYPTED_FILE), it opens as the same store, with the same id.
+    /// `progress` is called with the number of bytes copied so far.
     ///
     /// # Errors
     /// When this store is damaged, or a disk fails or is full.

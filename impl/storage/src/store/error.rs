@@ -6,10 +6,11 @@ use std::fmt::Display;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// Not a failure: the call needs disk work, which has been queued. Repeat it after the next job.
+    /// The call needs disk work, which has been queued. This is not a failure: repeat the call
+    /// after the next job has completed.
     #[error("the store is waiting for the disk")]
     Pending,
-    /// Entries must be applied in order.
+    /// An entry was applied out of order.
     #[error("entry {index} is not above the last applied entry {applied}")]
     Order {
         /// The entry that was to be applied.
@@ -26,7 +27,7 @@ pub enum StoreError {
     /// The view was removed.
     #[error("view {view} was removed from the store")]
     Removed {
-        /// Its id.
+        /// The view's id.
         view: u64,
     },
     /// The store was written by a later release.
@@ -47,8 +48,8 @@ pub enum StoreError {
         /// What the operating system reported.
         cause: String,
     },
-    /// The disk has no room for a write. Only a call that waits for the disk reports this; a job is tried
-    /// again later.
+    /// The disk has no room for a write. Only blocking calls report this error. A background job is
+    /// retried later instead.
     #[error("store: no space left on the disk")]
     Full,
     /// The store or a library beneath it has a bug. No checksum has failed.
@@ -77,7 +78,8 @@ impl StoreError {
 
 pub(super) type Result<T> = std::result::Result<T, StoreError>;
 
-/// Runs a backend operation. Both backends verify bytes before they interpret them, so a panic is a bug.
+/// Runs a backend operation, and reports a panic as an internal error. Both backends verify bytes
+/// before they interpret them, so a panic indicates a bug rather than damage.
 pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     crate::engine::caught(work).unwrap_or_else(|panic| Err(StoreError::internal(panic)))
 }

@@ -12,14 +12,17 @@ use super::layer::{Layers, Row, USUAL_KEY_LENGTH_MAX};
 use super::layout::Space;
 use super::span::{Direction, Span};
 
-/// The most keys and ranges that wait or are being read. A further miss is queued when it is repeated.
+/// The maximum numbers of keys and of ranges that may be queued or being read. A miss beyond these
+/// limits is dropped, and is queued when its read is retried.
 const KEYS_MAX: usize = 32_768;
 const RANGES_MAX: usize = 256;
 
-/// The most batches in progress. Misses that arrive meanwhile form larger batches.
+/// The maximum number of batches in progress. Misses that arrive while all are busy accumulate into
+/// larger batches.
 const BATCHES_MAX: usize = 4;
 
-/// The most of them that read ranges. Keys have batches of their own, so they never wait for a scan.
+/// The maximum number of batches that read ranges. Keys are read in separate batches, so they never
+/// wait for a scan.
 const RANGE_BATCHES_MAX: usize = 2;
 
 /// The limits of one batch.
@@ -50,9 +53,10 @@ pub(super) struct WantedRange {
 #[derive(Debug)]
 struct Queue<T> {
     waiting: VecDeque<T>,
-    /// How many at the front a flush has outdated once.
+    /// The number of reads at the front of `waiting` that are being repeated, because a flush made
+    /// their first result stale.
     repeated: usize,
-    /// The batches in progress, and how many of them hold such reads.
+    /// The number of batches in progress. `repeating` counts those that hold repeated reads.
     batches: usize,
     repeating: usize,
 }
@@ -64,7 +68,7 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// The reads of a new batch, and whether they are repeated.
+    /// Takes the reads for a new batch, and returns them with whether they are repeated reads.
     fn take(&mut self, count_max: usize) -> (Vec<T>, bool) {
         let is_repeated = self.repeated > 0;
         let count = if is_repeated { self.repeated } else { self.waiting.len() }.min(count_max);
@@ -88,22 +92,25 @@ impl<T> Queue<T> {
     }
 }
 
-/// What has been asked for and is not in the cache yet.
+/// The keys and ranges that have been requested and are not in the cache yet.
 #[derive(Debug, Default)]
 pub(super) struct Misses {
     keys: Queue<WantedKey>,
     ranges: Queue<WantedRange>,
-    /// What is queued or being read, so that it is read only once.
+    /// The keys that are queued or being read, so that each is read only once. `open_ranges` does
+    /// the same for ranges.
     open_keys: HashSet<(Space, u64)>,
     open_ranges: Vec<WantedRange>,
-    /// For each view whose next entry has missed keys, the last of them.
+    /// For each view whose next log entry has missed the cache, the last key that the entry is
+    /// waiting for.
     awaited: BTreeMap<u64, (Space, u64)>,
 }
 
 impl Misses {
-    /// Asks for a key that `layers` do not know. Returns whether it was added to the queue.
+    /// Requests a key that is not in `layers`. Returns whether the key was added to the queue.
     pub(super) fn want(&mut self, layers: &Layers, space: Space, hash: u64, key: &[u8]) -> bool {
-        // The range of a prefix shows as well that a very long key is absent, and takes less of the cache.
+        // For a very long key, fetch the range of its prefix instead. That also proves the key
+        // absent, and takes less room in the cache.
         if key.len() > USUAL_KEY_LENGTH_MAX {
             let (span, direction) =
                 (Span::under(&key[..USUAL_KEY_LENGTH_MAX]), Direction::Ascending);
@@ -125,17 +132,18 @@ impl Misses {
 
     /// Notes that the next entry of a view needs a key.
     pub(super) fn await_key(&mut self, view: u64, key: (Space, u64)) {
-        // A full queue has not taken the key, so the entry waits until the queue is empty.
+        // If the queue was full and did not accept the key, wait for the last queued key instead,
+        // that is, until the queue has drained.
         let last = self.keys.waiting.back().filter(|_| !self.open_keys.contains(&key));
         self.awaited.insert(view, last.map_or(key, |it| (it.space, it.hash)));
     }
 
-    /// Whether the key that the next entry of a view needs is still being read.
+    /// Returns whether the key that a view's next entry needs is still being read.
     pub(super) fn is_awaited_by(&self, view: u64) -> bool {
         self.awaited.get(&view).is_some_and(|key| self.open_keys.contains(key))
     }
 
-    /// Asks for a range. Returns whether it was added to the queue.
+    /// Requests a range. Returns whether it was added to the queue.
     pub(super) fn want_range(&mut self, range: WantedRange) -> bool {
         let is_new = self.open_ranges.len() < RANGES_MAX && !self.open_ranges.contains(&range);
         if is_new {
@@ -145,12 +153,13 @@ impl Misses {
         is_new
     }
 
-    /// The next batch, to be read from the checkpoint that flush number `flushes` left.
+    /// Takes the next batch, which will read from `checkpoint`. `flushes` is the number of the
+    /// flush that produced that checkpoint.
     pub(super) fn take(&mut self, checkpoint: &Arc<dyn Checkpoint>, flushes: u64) -> Option<Batch> {
         if self.keys.batches + self.ranges.batches >= BATCHES_MAX {
             return None;
         }
-        // Keys must not keep all ranges waiting either.
+        // Allow one range batch even while keys are waiting, so that keys cannot starve ranges.
         let ranges_max = if self.keys.waiting.is_empty() { RANGE_BATCHES_MAX } else { 1 };
         let (mut keys, mut ranges) = (Vec::new(), Vec::new());
         let is_repeated;
@@ -165,14 +174,14 @@ impl Misses {
         Some(Batch { checkpoint, flushes, is_repeated, keys, ranges, values, chunks })
     }
 
-    /// Whether a read that a flush has outdated is still open. The next flush waits for it, so that frequent
-    /// flushes cannot starve it.
+    /// Returns whether any read is being repeated because a flush made its result stale. The next
+    /// flush waits for such reads, so that frequent flushes cannot starve them.
     pub(super) fn is_repeating(&self) -> bool {
         self.keys.is_repeating() || self.ranges.is_repeating()
     }
 
-    /// Caches what a batch has read, and queues the rest of it again. If a flush has finished since the
-    /// batch began, all of it is queued again.
+    /// Caches the results of a batch, and requeues the reads that it did not get to. If a flush has
+    /// finished since the batch began, the results may be stale, so the whole batch is requeued.
     pub(super) fn complete(&mut self, mut batch: Batch, flushes: u64, layers: &mut Layers) {
         let is_current = batch.flushes == flushes;
         if !is_current {
@@ -199,11 +208,12 @@ impl Misses {
     }
 }
 
-/// Keys or ranges that one job reads, with the results for the first ones.
+/// The keys or ranges that one job reads, and the results for those that it has read so far.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// The job does not release it. Releasing the last reference deletes the files that a compaction has replaced, which
-    /// takes tens of milliseconds, and requests wait for this batch.
+    /// The checkpoint to read from. The fetch job must not drop it: dropping the last reference
+    /// deletes the files that a compaction has replaced, which takes tens of milliseconds, and
+    /// requests are waiting for this batch.
     pub(super) checkpoint: Arc<dyn Checkpoint>,
     flushes: u64,
     is_repeated: bool,

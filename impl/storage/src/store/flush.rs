@@ -26,17 +26,19 @@ pub(super) struct Flush {
     pub(super) backend: Arc<dyn Backend>,
     pub(super) metadata: Vec<Row>,
     pub(super) frozen: Arc<Layer>,
-    /// Ranges that an earlier flush abandoned, so that `frozen` has no key in them.
+    /// Abandoned ranges to delete. They were abandoned before an earlier flush, so `frozen` has no
+    /// key in them.
     pub(super) garbage: Vec<(u64, Garbage)>,
 }
 
-/// What a flush did.
+/// The result of a flush.
 #[derive(Debug)]
 pub(super) struct Flushed {
     pub(super) checkpoint: Arc<dyn Checkpoint>,
-    /// What is left of each abandoned range that it worked on.
+    /// The remainder of each abandoned range that the flush worked on, or `None` if the range is
+    /// completely deleted.
     pub(super) garbage: Vec<(u64, Option<Span>)>,
-    /// The size of what it deleted from them.
+    /// The number of bytes that the flush deleted from abandoned ranges.
     pub(super) deleted_bytes: u64,
 }
 
@@ -73,7 +75,8 @@ impl Flush {
     }
 }
 
-/// A flush that its job and a blocking caller share. Whichever comes first runs it.
+/// A flush that is shared between its background job and a blocking caller. Whichever of them gets
+/// there first runs it.
 #[derive(Debug)]
 pub(super) struct SharedFlush(Mutex<(Option<Flush>, Option<Result<Flushed>>)>);
 
@@ -82,7 +85,7 @@ impl SharedFlush {
         Arc::new(Self(Mutex::new((Some(flush), None))))
     }
 
-    /// Returns when the flush has been run, by this thread or another.
+    /// Runs the flush, or waits for it if another thread is already running it.
     pub(super) fn run(&self) {
         let mut state = self.0.lock().expect("panics of a flush are caught");
         if let Some(flush) = state.0.take() {
@@ -92,7 +95,8 @@ impl SharedFlush {
         }
     }
 
-    /// The result of the last run, unless it was taken. After [`StoreError::Full`] it can run again.
+    /// Takes the result of the last run, if it has not been taken yet. After [`StoreError::Full`]
+    /// the flush can be run again.
     pub(super) fn take_result(&self) -> Option<Result<Flushed>> {
         self.0.lock().expect("panics of a flush are caught").1.take()
     }

@@ -1,15 +1,18 @@
-//! Gathers the cache misses of one evaluation, so that the number of its attempts does not grow with its keys.
+//! Gathers the cache misses of one evaluation, so that the number of attempts does not grow with
+//! the number of keys that it reads.
 //!
-//! If each miss ended the attempt, a command that reads `n` cold keys would be evaluated `n` times. Instead the store
-//! queues the key and guesses that it is absent, and the evaluation goes on to its other keys. An attempt with a guess
-//! is thrown away.
+//! If each miss ended the attempt, a command that reads `n` cold keys would be evaluated `n` times.
+//! Instead the store queues the key and *guesses* that it is absent, so that the evaluation
+//! continues to its other keys. The result of an attempt with any guess is discarded.
 
 use super::Store;
 use super::error::Result;
 use super::layout::Space;
 
-/// An attempt may guess this often, or four times for each key that it has found in memory. An evaluation that stops
-/// after so many bytes sees none in a guess, so without a limit it would fetch far more than it uses.
+/// An attempt may guess `GUESSES_MIN` times, or `GUESSES_PER_HIT` times for each key that it has
+/// found in memory, whichever is more. The limit is for evaluations that stop after reading a
+/// certain number of bytes. A guess returns no bytes, so without a limit such an evaluation would
+/// fetch far more than it uses.
 const GUESSES_MIN: usize = 32;
 const GUESSES_PER_HIT: usize = 4;
 
@@ -28,7 +31,8 @@ impl Store {
         self.0.attempt.update(|it| it.map(|it| Attempt { hits: it.hits + 1, ..it }));
     }
 
-    /// Returns whether a key that has been queued may be reported as absent.
+    /// Returns whether a key that has been queued for fetching may be reported as absent, and if so
+    /// counts the guess.
     pub(super) fn may_guess(&self, space: Space, hash: u64) -> bool {
         let has_room = |it: &Attempt| it.guesses < GUESSES_MIN.max(GUESSES_PER_HIT * it.hits);
         let Some(attempt) = self.0.attempt.get().filter(has_room) else { return false };
@@ -40,14 +44,16 @@ impl Store {
         true
     }
 
-    /// Implements [`Engine::gathering`](crate::engine::Engine::gathering). `entry_of` is the view whose entry this is.
+    /// Implements [`Engine::gathering`](crate::engine::Engine::gathering). If the evaluation is for
+    /// a log entry, `entry_of` is the id of that entry's view.
     pub(super) fn gathering<T>(
         &self,
         entry_of: Option<u64>,
         evaluate: impl FnOnce() -> T,
     ) -> Result<T> {
         let queues = &self.0.queues;
-        // Every job that completes has the entry repeated, also the jobs of other views.
+        // The entry is retried after every completed job, including the jobs of other views. Do not
+        // evaluate it again until its keys have arrived.
         if entry_of.is_some_and(|view| queues.borrow().misses.is_awaited_by(view))
             && !self.is_blocking()
         {

@@ -27,10 +27,11 @@ fn open(disk: &Arc<dyn Disk>, name: &str) -> Result<TreeEngine> {
 }
 
 impl View {
-    /// Imports the tree in the file `name`, if there is one, and removes it. A snapshot that was staged
-    /// beside the tree becomes this view's staged snapshot. `progress` gets the bytes copied so far.
+    /// Imports the tree in the file `name`, if there is one, and removes the file. A snapshot that
+    /// was staged beside the tree becomes this view's staged snapshot. `progress` is called with
+    /// the number of bytes copied so far.
     ///
-    /// It waits for the disk.
+    /// This call blocks on the disk.
     ///
     /// # Errors
     /// When the tree is damaged, or a disk fails.
@@ -51,8 +52,8 @@ impl View {
             }
             match staged.as_ref().map(|name| open(disk, name)) {
                 Some(Ok(staged)) => self.receive(&staged, progress).map(drop),
-                // An unfinished transfer may have left anything. If the log needs this snapshot, recovery
-                // reports that it is missing.
+                // Ignore a damaged staged tree, because an unfinished transfer may leave arbitrary
+                // contents. If the log needs this snapshot, recovery reports that it is missing.
                 None | Some(Err(StoreError::Damaged { .. })) => Ok(()),
                 Some(Err(error)) => Err(error),
             }
@@ -63,7 +64,8 @@ impl View {
         Ok(())
     }
 
-    /// Stages a tree durably and returns its index, unless this view is as new.
+    /// Durably stages a tree as a snapshot, and returns its index. Returns `None` if this view is
+    /// already at least as new as the tree.
     fn receive(&mut self, tree: &TreeEngine, progress: &mut dyn FnMut(u64)) -> Result<Option<u64>> {
         let snapshot = tree.snapshot().map_err(convert)?;
         if snapshot.index() <= self.applied() {

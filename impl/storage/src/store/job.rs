@@ -11,16 +11,17 @@ use super::layout::Space;
 use super::snapshot::{PartRead, PartStep};
 use super::span::Span;
 
-/// What a [`Job`] does. A store has at most one flush and one compaction in progress. Each kind needs
-/// threads of its own, so that a long job does not delay a short one.
+/// The kind of work that a [`Job`] does. A store has at most one flush and one compaction in
+/// progress. Give each kind its own threads, so that a long job does not delay a short one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JobKind {
-    /// Reads data that a caller waits for, or frees memory. It is short.
+    /// A short job that reads data that a caller is waiting for, or frees memory.
     Fetch,
     /// Writes the changes in memory to the disk.
     Flush,
-    /// Merges or verifies files. It pauses, to leave most of the disk to others.
+    /// Merges or verifies files. The job pauses at intervals, to leave most of the disk's bandwidth
+    /// to other work.
     Compact,
 }
 
@@ -30,10 +31,10 @@ pub(super) type Retired = Box<dyn Debug + Send>;
 #[derive(Debug)]
 pub(super) struct Compaction {
     pub(super) backend: Arc<dyn Backend>,
-    /// The abandoned ranges to prune, and their ids.
+    /// The abandoned ranges to prune. `ids` holds their ids.
     pub(super) abandoned: Vec<(Space, Span)>,
     pub(super) ids: Vec<u64>,
-    /// The number of finished flushes when it began.
+    /// The number of finished flushes when the compaction began.
     pub(super) flushes: u64,
     pub(super) is_paced: bool,
     pub(super) reclaim: Option<Reclaim>,
@@ -89,7 +90,7 @@ pub struct Job(pub(super) Work);
 pub struct JobDone(pub(super) Result<Outcome>);
 
 impl Job {
-    /// What the job does.
+    /// Returns the kind of work that the job does.
     #[must_use]
     pub fn kind(&self) -> JobKind {
         match self.0 {
@@ -99,7 +100,7 @@ impl Job {
         }
     }
 
-    /// Does the work, and waits for the disk.
+    /// Does the work, blocking on the disk.
     pub fn run(self) -> JobDone {
         JobDone(guarded(|| match self.0 {
             Work::Fetch(batch) => batch.read().map(Outcome::Fetched),

@@ -1,4 +1,5 @@
-//! The in-memory part of a store: a stack of layers, of which the newest that knows a key is right.
+//! The in-memory part of a store, which is a stack of layers. A read takes its result from the
+//! newest layer that has information about the key.
 //!
 //! ```text
 //! delta     changes since the last flush began
@@ -6,9 +7,10 @@
 //! cache     flushed changes and fetched rows, newest layer first
 //! ```
 //!
-//! A finished flush turns the frozen layer into the newest cache layer, so no entry is ever invalidated.
-//! Eviction drops whole layers, oldest first, so an outdated entry never outlives the one that hides it.
-//! A cache layer also lists the ranges that it holds completely, which is what lets a scan run in memory.
+//! A finished flush turns the frozen layer into the newest cache layer, so no cache entry ever has
+//! to be invalidated. Eviction drops whole layers, oldest first, so an outdated entry never
+//! outlives the entry that hides it. A cache layer also lists the key ranges that it holds
+//! completely, which allows a scan to run in memory.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -20,36 +22,38 @@ use super::layout::Space;
 use super::span::{Direction, End, Span, SpanSet};
 use crate::engine::delta::{Delta, Entry};
 
-/// The memory that a space or a complete range takes in a layer, beside its keys.
+/// The memory that a space or a complete range takes in a layer, in addition to its keys.
 const OVERHEAD_BYTES: usize = 256;
 
-/// Each cache layer adds a hash lookup to a miss.
+/// The maximum number of cache layers. Each layer adds a hash lookup to every miss.
 const CACHE_LAYERS_MAX: usize = 16;
 
-/// A flushed delta below both limits is copied into the newest cache layer, which takes a few
-/// milliseconds at most. A larger one becomes a layer of its own.
+/// A flushed delta within both limits is copied into the newest cache layer, which takes a few
+/// milliseconds at most. A larger delta becomes a layer of its own.
 const COPIED_KEYS_MAX: usize = 16_384;
 const COPIED_BYTES_MAX: usize = 4 << 20;
 
-/// The assumed size of a deleted value that memory does not hold.
+/// The assumed size of a deleted value that is not in memory.
 const UNKNOWN_VALUE_BYTES: usize = 4096;
 
-/// No valid key of a table is longer. The index key of an item that is older than the index may be, and
-/// deleting such keys must not fill the memory.
+/// An upper bound on the length of a table's valid keys. Longer keys do occur, as index keys of
+/// items that are older than the index. They get special handling so that deleting them does not
+/// fill the memory.
 pub(super) const USUAL_KEY_LENGTH_MAX: usize = 16 << 10;
 
 /// A key with its value, or with `None` if it is absent.
 pub(super) type Row = (Vec<u8>, Option<Vec<u8>>);
 
-/// What a layer knows of one space.
+/// A layer's data for one space.
 #[derive(Debug, Default)]
 struct Shard {
     rows: Delta,
-    /// Where a key that neither this layer nor a newer one has is absent.
+    /// The ranges that this layer holds completely. A key in such a range is absent unless this
+    /// layer or a newer one has it.
     complete: SpanSet,
 }
 
-/// Keys of any spaces with their values.
+/// One layer: keys and values, grouped by space.
 #[derive(Debug, Default)]
 pub(super) struct Layer {
     shards: BTreeMap<Space, Shard>,
@@ -75,7 +79,7 @@ impl Layer {
         self.bytes += rows.bytes() - before;
     }
 
-    /// Everything, in the order of spaces and keys.
+    /// Returns all entries, ordered by space and key.
     pub(super) fn entries(&self) -> impl Iterator<Item = (Space, &[u8], Option<&[u8]>)> {
         self.shards.iter().flat_map(|(&space, shard)| {
             shard.rows.entries().map(move |(key, value)| (space, key, value))
@@ -83,7 +87,7 @@ impl Layer {
     }
 }
 
-/// What memory knows of a key.
+/// The result of looking up a key in memory.
 pub(super) enum Lookup<'l> {
     Known(Option<&'l [u8]>),
     Unknown,
@@ -92,12 +96,12 @@ pub(super) enum Lookup<'l> {
 /// All layers.
 #[derive(Debug)]
 pub(super) struct Layers {
-    /// Randomly keyed, because clients choose the keys. No order depends on it.
+    /// A randomly seeded hasher, because clients choose the keys. No iteration order depends on it.
     hasher: RandomState,
     delta: Layer,
     frozen: Option<Arc<Layer>>,
     cache: VecDeque<Layer>,
-    /// The size at which a cache layer takes no more rows.
+    /// The size at which a cache layer stops taking rows, and a new layer is started.
     layer_bytes: usize,
     /// An estimate of what the deletions in the delta will free.
     deleted_bytes: u64,
@@ -127,7 +131,7 @@ impl Layers {
         self.cache.iter().map(Layer::bytes).sum()
     }
 
-    /// The layers that are not on disk yet, newest first.
+    /// Returns the layers that are not on disk yet, newest first.
     fn dirty(&self) -> impl Iterator<Item = &Layer> {
         [&self.delta].into_iter().chain(self.frozen.as_deref())
     }
@@ -160,7 +164,8 @@ impl Layers {
                 Lookup::Unknown => UNKNOWN_VALUE_BYTES,
             } as u64;
         }
-        // Growing a large delta step by step would hold up its thread for milliseconds each time.
+        // Allocate as much capacity as the previous delta used. Growing a large delta step by step
+        // would stall this thread for milliseconds each time.
         if let Some(last) = self.frozen.as_ref().and_then(|it| it.shards.get(&space))
             && !self.delta.shards.contains_key(&space)
         {
@@ -169,7 +174,8 @@ impl Layers {
         self.delta.set(space, hash, key, value);
     }
 
-    /// The leading part of a scan that memory can serve, and how many cache layers it takes.
+    /// Returns the leading part of a scan that can be served from memory, and the number of cache
+    /// layers needed for it.
     pub(super) fn leading(
         &self,
         space: Space,
@@ -181,8 +187,9 @@ impl Layers {
         })
     }
 
-    /// Visits a span of the dirty layers, over `depth` cache layers, over rows from the disk that are in
-    /// scan order. It visits deleted keys too. Returns false if `visit` did.
+    /// Visits the keys of a span, including deleted keys. Merges the unflushed layers, the `depth`
+    /// newest cache layers and the rows `stored`, in that order of precedence. `stored` holds rows
+    /// from the disk in scan order. Returns false if `visit` returned false.
     pub(super) fn scan(
         &self,
         (space, span, direction): (Space, &Span, Direction),
@@ -201,7 +208,7 @@ impl Layers {
         sources.push(Box::new(stored.iter().map(|(key, value)| (&key[..], value.as_deref()))));
         let mut heads: Vec<_> = sources.iter_mut().map(Iterator::next).collect();
         loop {
-            // Of equal keys `min_by` returns the first, which is the newest.
+            // Among equal keys, `min_by` returns the first, which is the newest.
             let next = heads.iter().flatten().min_by(|a, b| direction.compare(a.0, b.0));
             let Some(&(key, value)) = next else { return true };
             if !visit(key, value) {
@@ -222,7 +229,8 @@ impl Layers {
         (&mut self.cache[0], &self.hasher)
     }
 
-    /// Caches rows of the latest checkpoint, which are all that it has in `complete`.
+    /// Caches rows of the latest checkpoint. If `complete` is given, `rows` must be all of the
+    /// checkpoint's rows in that span.
     pub(super) fn fill(&mut self, space: Space, rows: &[Row], complete: Option<Span>) {
         let (layer, hasher) = self.newest_cache_layer();
         for (key, value) in rows {
@@ -241,7 +249,7 @@ impl Layers {
         Arc::clone(self.frozen.insert(Arc::new(std::mem::take(&mut self.delta))))
     }
 
-    /// Moves the frozen layer, which is now on disk, into the cache.
+    /// Moves the frozen layer, which has been written to disk, into the cache.
     pub(super) fn flushed(&mut self) {
         let frozen = self.frozen.take().and_then(Arc::into_inner);
         let frozen = frozen.expect("a finished flush has released its layer");
@@ -257,7 +265,8 @@ impl Layers {
         }
     }
 
-    /// Removes the oldest cache layer if the cache is over its limits. It may have more layers for `growth_bytes`.
+    /// Removes and returns the oldest cache layer if the cache exceeds its limit on bytes or
+    /// layers. The limit on layers is raised by enough layers to hold `growth_bytes`.
     pub(super) fn evict(&mut self, bytes_max: usize, growth_bytes: usize) -> Option<Layer> {
         let layers_max = CACHE_LAYERS_MAX + growth_bytes / self.layer_bytes;
         let is_over = self.cache.len() > layers_max || self.cache_bytes() > bytes_max;

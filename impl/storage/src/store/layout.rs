@@ -1,7 +1,9 @@
-//! Which space holds which keys of a view.
+//! A view's *layout*, which maps each range of the view's keys to the *space* (key prefix on disk)
+//! that holds it.
 //!
-//! On disk a key is `space | key`. A range of a space belongs to at most one view, and is never reused
-//! after that view gives it up. So a fork or an installed snapshot changes only layouts, and moves no data.
+//! On disk a key is stored as `space | key`. A range of a space belongs to at most one view, and is
+//! never reused after that view gives it up. Forking a view or installing a snapshot therefore
+//! changes only layouts, and moves no data.
 
 use super::span::{End, Span};
 
@@ -18,7 +20,7 @@ impl Layout {
         Self(vec![(Vec::new(), space)])
     }
 
-    /// `None` if the ranges violate the invariant.
+    /// Builds a layout from its ranges, or returns `None` if they violate the invariant.
     pub(super) fn from_ranges(ranges: Vec<(Vec<u8>, Space)>) -> Option<Self> {
         let is_valid = ranges.first()?.0.is_empty() && ranges.is_sorted_by(|a, b| a.0 < b.0);
         is_valid.then_some(Self(ranges))
@@ -40,7 +42,7 @@ impl Layout {
         self.0[self.position(key)].1
     }
 
-    /// A span, cut where the space changes, in ascending order.
+    /// Splits a span wherever its space changes, and returns the pieces in ascending order.
     pub(super) fn pieces(&self, span: &Span) -> impl DoubleEndedIterator<Item = (Space, Span)> {
         let end = if span.is_empty() { 0 } else { self.starts_below(&span.end) };
         (self.position(&span.start)..end).map(move |at| {

@@ -1,4 +1,4 @@
-//! Work that time makes due: flushing deletions, reclaiming their space, and scrubbing.
+//! Time-based maintenance: flushing deletions, reclaiming their space, and scrubbing.
 //!
 //! The store has no clock. Its owner calls [`Store::tick`], and all times here are in ticks.
 
@@ -6,11 +6,11 @@ use super::backend::{Reclaim, Scrubbed};
 use super::error::{Result, guarded};
 use super::{State, Store};
 
-/// Deletions that are estimated to free this much are flushed and reclaimed soon.
+/// The estimated size from which deletions are flushed and reclaimed early.
 const DELETED_BYTES_MIN: u64 = 1 << 20;
 
-/// They are flushed when they pause, but no sooner than the first and no later than the second time after
-/// the last flush.
+/// The earliest and the latest time after the last flush at which large deletions are flushed.
+/// Between the two, they are flushed as soon as no more deletions arrive.
 const DELETIONS_FLUSH_TICKS: (u64, u64) = (2, 15);
 
 /// Any other change is flushed this long after the last flush.
@@ -19,7 +19,8 @@ const FLUSH_TICKS: u64 = 60;
 /// The store is quiet when its last flush was this long ago.
 const QUIET_TICKS: u64 = 3;
 
-/// The first scrub begins after the first time, and each other one the second time after the last ended.
+/// The delay before the first scrub, and the pause between the end of one scrub and the start of
+/// the next.
 const SCRUB_PAUSE_TICKS: (u64, u64) = (10, 30);
 
 #[derive(Debug)]
@@ -27,15 +28,16 @@ pub(super) struct Maintenance {
     now: u64,
     pub(super) is_short_of_space: bool,
     flushed_at: u64,
-    /// The deletions in the delta at the last tick.
+    /// The estimated bytes of the deletions in the delta, as of the last tick.
     deleted_in_delta: u64,
-    /// The deletions that were flushed since the last reclamation began.
+    /// The estimated bytes of the deletions that were flushed since the last reclamation began.
     deleted_on_disk: u64,
-    /// Whether anything was flushed since the last reclamation began that also looked for overwritten values.
+    /// Whether anything has been flushed since the start of the last thorough reclamation, which is
+    /// one that also looks for overwritten values.
     has_changed: bool,
     /// The reclamation in progress, and when it began.
     reclaiming: Option<(Reclaim, u64)>,
-    /// When the last one ended, and how long it took.
+    /// When the last reclamation ended, and how long it took.
     reclaimed: (u64, u64),
     scrubs_at: u64,
     is_scrubbing: bool,
@@ -44,7 +46,8 @@ pub(super) struct Maintenance {
 }
 
 impl Default for Maintenance {
-    /// An earlier process may have left any amount of deleted data.
+    /// Returns the initial state, in which a reclamation is due, because an earlier process may
+    /// have left any amount of deleted data.
     fn default() -> Self {
         Self {
             now: 0,
@@ -81,7 +84,8 @@ impl Maintenance {
         self.now - self.flushed_at >= delay
     }
 
-    /// Begins a reclamation if one is due. The pauses keep those that find nothing cheap.
+    /// Begins a reclamation if one is due, and returns whether it did. The pause between
+    /// reclamations grows with their duration, which limits the cost of those that find nothing.
     fn begin_reclaiming(&mut self) -> bool {
         let (ended, took) = self.reclaimed;
         let is_quiet = self.now - self.flushed_at >= QUIET_TICKS;
@@ -97,7 +101,8 @@ impl Maintenance {
         if self.reclaiming.is_some() || self.now - ended < pause {
             return false;
         }
-        // While writes go on, compaction removes overwritten values at a lower cost.
+        // Look for overwritten values only if the store is quiet or short of space. While writes
+        // continue, compaction removes them at a lower cost.
         let is_thorough = is_quiet || self.is_short_of_space;
         let reclaim = Reclaim { begins: true, is_thorough, is_urgent: self.is_short_of_space };
         self.reclaiming = Some((reclaim, self.now));
@@ -106,7 +111,8 @@ impl Maintenance {
         true
     }
 
-    /// What the next compaction job should reclaim.
+    /// Returns the reclamation request for the next compaction job, if a reclamation is in
+    /// progress.
     pub(super) fn take_reclaim(&mut self) -> Option<Reclaim> {
         let (reclaim, _) = self.reclaiming.as_mut()?;
         Some(std::mem::replace(reclaim, Reclaim { begins: false, ..*reclaim }))
@@ -121,7 +127,7 @@ impl Maintenance {
         self.reclaiming.is_some()
     }
 
-    /// Whether a step of the scrub begins now.
+    /// Begins a step of the scrub if one is due, and returns whether it did.
     pub(super) fn begin_scrub_step(&mut self) -> bool {
         let is_due = !self.is_scrubbing && self.now >= self.scrubs_at;
         if is_due {
@@ -156,15 +162,16 @@ impl State {
 }
 
 impl Store {
-    /// Lets time pass: the owner calls this once a second, and then takes the jobs. Without it, deleted
-    /// data keeps its space until later writes displace it, no file is scrubbed, and work that found the
-    /// disk full is not tried again.
+    /// Advances the store's time by one tick. The owner calls this once a second, and then takes
+    /// the store's jobs. Without ticks, deleted data keeps its space until later writes displace
+    /// it, no file is scrubbed, and work that found the disk full is never retried.
     pub fn tick(&self) {
         self.0.state.borrow_mut().tick();
     }
 
-    /// Says whether disk space is scarce. The store then reclaims it sooner and in smaller amounts, and
-    /// its views report it by [`Engine::is_short_of_space`](crate::engine::Engine::is_short_of_space).
+    /// Sets whether disk space is scarce. If it is, the store reclaims space sooner and in smaller
+    /// amounts, and its views report the shortage through
+    /// [`Engine::is_short_of_space`](crate::engine::Engine::is_short_of_space).
     pub fn set_short_of_space(&self, is_short: bool) {
         self.0.state.borrow_mut().maintenance.is_short_of_space = is_short;
     }

@@ -1,15 +1,15 @@
 //! One store for all replicas of a node: one delta, one cache, one memory budget and one flush.
 //!
-//! Each replica has a [`View`], which is an [`Engine`](crate::engine::Engine). The store lives on one
-//! thread and never makes that thread wait for a disk. A call that needs the disk returns
-//! [`StoreError::Pending`] and queues a [`Job`]. The owner runs the job on any thread, passes its result to
-//! [`Store::complete`], and repeats the call.
+//! Each replica has a [`View`] of the store, which implements [`Engine`](crate::engine::Engine).
+//! The store lives on one thread and never makes that thread wait for a disk. A call that needs the
+//! disk returns [`StoreError::Pending`] and queues a [`Job`]. The store's owner runs the job on any
+//! thread, passes its result to [`Store::complete`], and repeats the call.
 //!
-//! Invariants, beside those of an engine:
+//! Invariants, in addition to those of an engine:
 //!
-//! * `STORE-1` after a crash, all views and records are as they were at one call of [`Store::take_job`] or
-//!   [`Store::flush`];
-//! * `STORE-2` a view reads and sends only its own keys, also after a fork;
+//! * `STORE-1` after a crash, all views and records are as they were at the time of a single call
+//!   to [`Store::take_job`] or [`Store::flush`];
+//! * `STORE-2` a view reads and sends only its own keys, even after a fork;
 //! * `STORE-3` no read depends on when jobs run or in which order they complete.
 //!
 //! ```
@@ -89,14 +89,14 @@ use crate::engine::Effort;
 /// earlier releases, which [`View::import_tree`] reads.
 pub const FORMAT_VERSION: u64 = 3;
 
-/// The name of the file of a store on a [`Disk`].
+/// The file name of a B-tree store on a [`Disk`].
 pub const BTREE_FILE: &str = "store.btree";
 
-/// The name of the file of a store without an engine.
+/// The file name of a flat store, which has no storage engine.
 #[doc(hidden)]
 pub const FLAT_FILE: &str = "store.flat";
 
-/// The same on a disk with a key.
+/// The file name of a B-tree store on a disk with an encryption key.
 #[doc(hidden)]
 pub const ENCRYPTED_FILE: &str = "store.encrypted";
 
@@ -113,7 +113,7 @@ struct Shared {
     queues: RefCell<Queues>,
     is_blocking: Cell<bool>,
     effort: Cell<Effort>,
-    /// Present while an evaluation gathers its misses.
+    /// The state of the current `gathering` call, which collects cache misses, if one is running.
     attempt: Cell<Option<gather::Attempt>>,
     /// The first failure. Every later call reports it.
     failure: OnceCell<StoreError>,
@@ -132,7 +132,8 @@ struct State {
 }
 
 impl State {
-    /// A space that is known to be empty, so that reading it needs no fetch.
+    /// Allocates a new key space, and marks it as empty in the cache so that reading it needs no
+    /// fetch.
     fn new_space(&mut self) -> Space {
         let space = self.catalog.new_space();
         self.layers.fill(space, &[], Some(Span::ALL));
@@ -186,16 +187,18 @@ impl Store {
         Self::open_lsm_on(Volume::new(parent), options)
     }
 
-    /// [`Store::open_lsm`] in the directory of a volume, which may have injected faults.
+    /// Opens an LSM store like [`Store::open_lsm`], in the directory of a volume, which may have
+    /// injected faults.
     ///
     /// # Errors
-    /// As for [`Store::open_lsm`].
+    /// The same as for [`Store::open_lsm`].
     #[cfg(feature = "lsm")]
     pub fn open_lsm_on(volume: Volume, options: StoreOptions) -> Result<Self> {
         Self::open(options, |initial| Lsm::open(volume, &options, initial))
     }
 
-    /// Opens a store on a backend, which is given the rows to create a missing store with.
+    /// Opens a store on the backend that `backend` returns. The closure receives the initial rows,
+    /// which it writes if the store does not exist yet.
     fn open<B: Backend + 'static>(
         options: StoreOptions,
         backend: impl FnOnce(&mut dyn Iterator<Item = Write<'_>>) -> Result<B>,
@@ -229,7 +232,8 @@ impl Store {
         })))
     }
 
-    /// The id that the store got when it was created. A node whose data was lost has a new one.
+    /// Returns the id that the store got when it was created. A node whose data was lost gets a new
+    /// id.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.0.state.borrow().catalog.id
@@ -245,7 +249,7 @@ impl Store {
         }
     }
 
-    /// Creates an empty view, with an id from 128 on that was never used.
+    /// Creates an empty view with an id that is at least 128 and has never been used.
     #[must_use]
     pub fn new_view(&self) -> View {
         self.create_view(None)
@@ -258,13 +262,13 @@ impl Store {
         View { store: self.clone(), id, state }
     }
 
-    /// The ids of all views, in ascending order.
+    /// Returns the ids of all views, in ascending order.
     #[must_use]
     pub fn views(&self) -> Vec<u64> {
         self.0.state.borrow().catalog.views.keys().copied().collect()
     }
 
-    /// Makes the ids of new views at least `below`.
+    /// Reserves all view ids below `below`, so that new views get higher ids.
     pub fn reserve_views(&self, below: u64) {
         self.0.state.borrow_mut().catalog.reserve_views(below);
     }
@@ -277,13 +281,14 @@ impl Store {
         state.request_flush();
     }
 
-    /// All records, in ascending order of keys.
+    /// Returns all records, in ascending order of keys.
     #[must_use]
     pub fn records(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
         self.0.state.borrow().catalog.records.clone().into_iter().collect()
     }
 
-    /// The value of a record. Records are small, local to the node, and always in memory.
+    /// Returns the value of a record. Records are small key-value pairs that are local to the node
+    /// and always in memory.
     #[must_use]
     pub fn record(&self, key: &[u8]) -> Option<Vec<u8>> {
         self.0.state.borrow().catalog.records.get(key).cloned()
@@ -294,19 +299,20 @@ impl Store {
         self.0.state.borrow_mut().catalog.set_record(key, value);
     }
 
-    /// A number that grows with every change. It starts again when the store is opened.
+    /// Returns a counter that grows with every change. The counter is reset when the store is
+    /// opened.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.0.state.borrow().catalog.version
     }
 
-    /// The latest [`Store::version`] that a crash would not undo.
+    /// Returns the latest [`Store::version`] that a crash would not undo.
     #[must_use]
     pub fn durable_version(&self) -> u64 {
         self.0.state.borrow().schedule.durable_version
     }
 
-    /// Makes a running compaction job end soon. Only an owner that is closing the store calls it, and drops
+    /// Makes a running compaction job end soon. Call this only when closing the store, and drop
     /// that job's result.
     pub fn interrupt_compaction(&self) {
         self.0.state.borrow().backend.interrupt();
@@ -317,16 +323,17 @@ impl Store {
         self.0.state.borrow_mut().request_flush();
     }
 
-    /// Whether unflushed changes have used up their share of the memory. No call fails for that reason;
-    /// the owner should stop applying entries and staging snapshots until a flush has begun.
+    /// Returns whether unflushed changes have used up their share of the memory. No call fails
+    /// because the store is full, but the owner should stop applying entries and staging snapshots
+    /// until a flush has begun.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let state = self.0.state.borrow();
         state.layers.delta_bytes() / 2 >= state.options.delta_bytes()
     }
 
-    /// Runs `work` with calls that wait for the disk instead of being pending. It is meant for start-up,
-    /// shutdown and tests.
+    /// Runs `work` in blocking mode, in which calls wait for the disk instead of returning a
+    /// pending error. This is meant for startup, shutdown and tests.
     pub fn blocking<T>(&self, work: impl FnOnce() -> T) -> T {
         let outer = self.0.is_blocking.replace(true);
         let result = work();
@@ -334,13 +341,13 @@ impl Store {
         result
     }
 
-    /// How many reads have been pending so far.
+    /// Returns how many reads have returned a pending error so far.
     #[must_use]
     pub fn misses(&self) -> u64 {
         self.0.queues.borrow().pending_reads
     }
 
-    /// The current figures.
+    /// Returns the store's current statistics.
     #[must_use]
     pub fn stats(&self) -> StoreStats {
         let (state, queues) = (self.0.state.borrow(), self.0.queues.borrow());
@@ -370,7 +377,7 @@ impl Store {
         }
     }
 
-    /// The failure that has made the store unusable, if there was one.
+    /// Returns the failure that has made the store unusable, if there was one.
     #[must_use]
     pub fn failure(&self) -> Option<StoreError> {
         self.0.failure.get().cloned()
@@ -395,7 +402,7 @@ impl Store {
         result.map_err(|error| self.0.failure.get_or_init(|| error).clone())
     }
 
-    /// Leaves it to a job to release a checkpoint.
+    /// Queues a checkpoint to be dropped by a background job instead of on this thread.
     fn retire(&self, checkpoint: Arc<dyn Checkpoint>) {
         self.0.queues.borrow_mut().retired.push(Box::new(checkpoint));
     }

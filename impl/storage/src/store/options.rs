@@ -1,4 +1,4 @@
-//! The settings of a store, and the figures that it reports.
+//! The settings of a store, and the statistics that it reports.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -11,18 +11,21 @@ const FILE_BYTES: u64 = 32 << 20;
 pub struct StoreOptions {
     /// The memory for unflushed changes and all caches together.
     pub memory_bytes: usize,
-    /// The id of the store if it has to be created. The default is random.
+    /// The id to give the store if it has to be created. The default is random.
     pub id: u64,
-    /// The largest share of the time that compaction works, in percent. It pauses for the rest.
+    /// The maximum share of the time during which compaction works, in percent. Compaction pauses
+    /// for the rest of the time.
     pub compaction_percent: u8,
-    /// How many files the LSM tree may have open. It takes about 32 if this is less.
+    /// The maximum number of files that the LSM tree may have open. The tree uses about 32 even if
+    /// this is set lower.
     pub open_files: usize,
-    /// The size of the files that compaction writes, at most 32 MiB. A smaller size also limits flushes. A
-    /// compaction needs room for about ten files.
+    /// The size of the files that compaction writes, at most 32 MiB. A smaller size also limits the
+    /// size of a flush. A compaction needs room for about ten files.
     pub file_bytes: u64,
     /// The free space that compaction leaves on the disk. A compaction that needs more is postponed.
     pub spare_bytes: u64,
-    /// How many bytes the scrub verifies in one [tick](super::Store::tick). With 0 there is no scrub.
+    /// The number of bytes that the scrub verifies in one [tick](super::Store::tick). 0 disables
+    /// the scrub.
     pub scrub_bytes: u64,
 }
 
@@ -33,7 +36,7 @@ impl Default for StoreOptions {
 }
 
 impl StoreOptions {
-    /// Options with a memory budget and the id of a new store.
+    /// Creates default options with the given memory budget and the id for a new store.
     #[must_use]
     pub const fn new(memory_bytes: usize, id: u64) -> Self {
         Self {
@@ -47,8 +50,8 @@ impl StoreOptions {
         }
     }
 
-    /// The size at which the delta is flushed. It is full at twice this size, so that the delta and the
-    /// frozen delta take at most half of the budget.
+    /// Returns the size at which the delta is flushed. The store counts as full at twice this size,
+    /// so the delta and the frozen delta together take at most half of the memory budget.
     pub(super) fn delta_bytes(&self) -> usize {
         let for_small_disk =
             usize::try_from(self.file_bytes).ok().filter(|_| self.file_bytes < FILE_BYTES);
@@ -59,13 +62,13 @@ impl StoreOptions {
         self.file_bytes.clamp(1, FILE_BYTES)
     }
 
-    /// The backend's cache of pages or blocks.
+    /// Returns the size of the backend's page or block cache.
     pub(super) fn backend_bytes(&self) -> usize {
         self.memory_bytes / 4
     }
 }
 
-/// Figures of a [`Store`](super::Store). Counters start at zero when it is opened.
+/// Statistics of a [`Store`](super::Store). Counters start at zero when the store is opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoreStats {
@@ -77,16 +80,16 @@ pub struct StoreStats {
     pub cache_bytes: usize,
     /// The size of the files.
     pub disk_bytes: u64,
-    /// The part of it that the B-tree can reuse. It is counted only while space is short, and is otherwise
-    /// too low.
+    /// The part of `disk_bytes` that the B-tree can reuse. It is measured only while space is
+    /// short, and is an underestimate at other times.
     pub reusable_bytes: u64,
     /// The number of views.
     pub views: usize,
     /// Abandoned key ranges that are not deleted yet.
     pub garbage_ranges: usize,
-    /// Reads that were pending.
+    /// The number of reads that returned a pending error.
     pub misses: u64,
-    /// Keys that were fetched because of a hint.
+    /// The number of keys that were fetched because of a prefetch hint.
     pub prefetches: u64,
     /// Batches of keys and ranges that were fetched.
     pub fetches: u64,
@@ -98,7 +101,7 @@ pub struct StoreStats {
     pub compaction_written_bytes: u64,
     /// Sorted runs that await their first compaction.
     pub level_0_runs: usize,
-    /// Their size. Their compaction needs at least as much free space.
+    /// The size of the runs in level 0. Compacting them needs at least this much free space.
     pub level_0_bytes: u64,
     /// Finished compactions.
     pub compactions: u64,

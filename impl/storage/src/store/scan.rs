@@ -1,4 +1,5 @@
-//! Scans one space of a store: from memory as far as that reaches, and past the gaps that are known.
+//! Scans one space of a store. A scan reads from memory as far as possible, and skips the known
+//! gaps (ranges that hold only deleted keys).
 
 use super::Store;
 use super::error::{Result, guarded};
@@ -8,7 +9,7 @@ use super::layer::Layers;
 use super::layout::Space;
 use super::span::{Direction, Span};
 
-/// Consecutive deleted keys that a scan has passed.
+/// A run of consecutive deleted keys that a scan has passed.
 #[derive(Default)]
 struct Deleted {
     count: usize,
@@ -38,7 +39,8 @@ impl Deleted {
 }
 
 impl Store {
-    /// Returns false if `visit` did. Adds what it visits to `bytes`.
+    /// Scans a span of one space, and adds the size of the visited rows to `bytes`. Returns false
+    /// if `visit` returned false.
     pub(super) fn scan_space(
         &self,
         (space, span, direction): (Space, Span, Direction),
@@ -47,7 +49,7 @@ impl Store {
     ) -> Result<bool> {
         let state = self.0.state.borrow();
         let (layers, mut rest) = (&state.layers, Some(span));
-        // The last piece, if it had no rows.
+        // The previous piece of the scan, if it had no rows.
         let mut empty = None;
         while let Some(span) = rest {
             if let Some(gap) = layers.gaps.borrow().leading(space, &span, direction) {
@@ -66,12 +68,13 @@ impl Store {
                     (chunk.span, 0, chunk.rows)
                 }
                 None => {
-                    // A deleted range may take more fetches than the cache remembers.
+                    // Record the empty piece as a gap. A deleted range may need more fetches than
+                    // the cache can hold, and the scan must not start over.
                     if let Some(empty) = empty {
                         layers.gaps.borrow_mut().insert(space, empty, true);
                     }
-                    // The fetch goes on past the next gap. Each put into a gap splits it, so a fetch that ended
-                    // there might bring a single key.
+                    // Let the fetch extend past the next gap. Each put into a gap splits it, so a
+                    // fetch that stopped at the gap might return only a single key.
                     let mut queues = self.0.queues.borrow_mut();
                     let range = WantedRange { space, span, direction, bytes: wanted };
                     self.count_effort(0, queues.misses.want_range(range));

@@ -1,4 +1,4 @@
-//! Which job a store needs next, and what changes when one completes.
+//! Decides which job a store needs next, and updates the store when a job completes.
 
 use std::sync::Arc;
 
@@ -11,13 +11,16 @@ use super::snapshot::PartReads;
 use super::working_set::{WORKING_SET_BYTES, WorkingSet};
 use super::{State, Store};
 
-/// Flushes wait for compaction at this many runs in level 0. The delta then fills, which slows writers.
+/// The number of runs in level 0 at which flushes wait for compaction. The delta then fills up,
+/// which slows down writers.
 const LEVEL_0_RUNS_MAX: usize = 20;
 
-/// They wait at this many even if there is no room to compact. The tree's format allows 255.
+/// The number of runs in level 0 at which flushes wait even if there is no room to compact. The
+/// tree's format allows 255 runs.
 const LEVEL_0_RUNS_LIMIT: usize = 128;
 
-/// What reads ask for. It is separate from [`State`] because reads only borrow that.
+/// The work that reads have queued. It is separate from [`State`], because reads borrow the state
+/// only immutably.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     pub(super) misses: Misses,
@@ -33,7 +36,8 @@ impl Queues {
         StoreError::Pending
     }
 
-    /// For a read that has worked long enough. The completion of an empty job has it repeated.
+    /// Returns a pending error for a read that has run long enough and should yield. Queues an
+    /// empty job, whose completion makes the owner retry the read.
     pub(super) fn yielded(&mut self) -> StoreError {
         self.retired.push(Box::new(()));
         self.pending()
@@ -46,12 +50,12 @@ struct Flushing {
     flush: Arc<SharedFlush>,
     version: u64,
     positions: Vec<(SharedView, Position)>,
-    /// An estimate of what its deletions will free.
+    /// An estimate of the bytes that the flush's deletions will free.
     deleted_bytes: u64,
     attempt: Attempt,
 }
 
-/// A flush that finds the disk full is tried again at the next tick.
+/// The retry state of a flush. A flush that finds the disk full is tried again at the next tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attempt {
     First,
@@ -68,7 +72,7 @@ enum Compacting {
     Running,
 }
 
-/// The jobs in progress, and what is due.
+/// The jobs in progress, and the work that is due.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     pub(super) durable_version: u64,
@@ -79,7 +83,7 @@ pub(super) struct Schedule {
     pub(super) working_set: WorkingSet,
     flushing: Option<Flushing>,
     compacting: Compacting,
-    /// The number of pending reads when the last flush finished.
+    /// The count of pending reads at the time when the last flush finished.
     pending_reads: u64,
 }
 
@@ -107,7 +111,7 @@ impl Schedule {
 }
 
 impl State {
-    /// Abandoned ranges whose keys may be deleted one by one.
+    /// Returns the abandoned ranges whose keys are ready to be deleted one by one.
     fn deletable(&self) -> impl Iterator<Item = (&u64, &Garbage)> {
         let compacts = self.backend.compacts();
         self.durable_garbage().take_while(move |(_, garbage)| garbage.is_pruned || !compacts)
@@ -205,14 +209,15 @@ impl State {
         let is_due = compacted.has_more || has_flushed || self.maintenance.is_reclaiming();
         self.schedule.compacting = if is_due { Compacting::Due } else { Compacting::Idle };
         self.shape = compacted.checkpoint.shape();
-        // The same rows in other files. Switching to them releases the old files.
+        // The new checkpoint holds the same rows in the compacted files. Switching to it releases
+        // the old files.
         if !has_flushed && !self.schedule.is_flush_running() {
             std::mem::swap(&mut self.checkpoint, &mut compacted.checkpoint);
         }
         queues.retired.push(Box::new(compacted.checkpoint));
     }
 
-    /// Shrinks the cache to what the budget leaves for it, but not below `bytes_min`.
+    /// Shrinks the cache to its share of the memory budget, but not below `bytes_min`.
     fn evict(&mut self, bytes_min: usize, queues: &mut Queues) {
         let dirty = self.layers.delta_bytes() + self.layers.frozen_bytes();
         let left = self.options.memory_bytes.saturating_sub(self.options.backend_bytes() + dirty);
@@ -271,17 +276,18 @@ impl State {
 }
 
 impl Store {
-    /// The next piece of disk work, if there is any. Call it until it returns `None`, after any other
-    /// call to the store or its views.
+    /// Returns the next piece of disk work, if there is any. After any other call to the store or
+    /// its views, call this until it returns `None`.
     ///
-    /// A flush freezes the delta here, so all changes between two calls become durable together.
+    /// A flush freezes the delta during this call, so all changes made between two calls become
+    /// durable together.
     #[must_use]
     pub fn take_job(&self) -> Option<Job> {
         self.check().ok()?;
         self.0.state.borrow_mut().take_work(&mut self.0.queues.borrow_mut()).map(Job)
     }
 
-    /// Takes the result of a job. Pending calls should be repeated afterwards.
+    /// Accepts the result of a job. The caller should then retry its pending calls.
     ///
     /// # Errors
     /// When the job or an earlier one failed. The store is then unusable.
@@ -295,7 +301,7 @@ impl Store {
     /// Runs jobs on this thread until none is due.
     ///
     /// # Errors
-    /// As for [`Store::complete`].
+    /// The same as for [`Store::complete`].
     pub fn run_jobs(&self) -> Result<()> {
         while let Some(job) = self.take_job() {
             self.complete(job.run())?;
@@ -306,7 +312,8 @@ impl Store {
     /// Makes all changes durable, on this thread. A flush job that is in progress is finished first.
     ///
     /// # Errors
-    /// As for [`Store::complete`], or [`StoreError::Full`], after which the store remains usable.
+    /// The errors of [`Store::complete`], or [`StoreError::Full`], after which the store remains
+    /// usable.
     pub fn flush(&self) -> Result<()> {
         self.check()?;
         while self.durable_version() < self.version() {
@@ -323,7 +330,8 @@ impl Store {
         Ok(())
     }
 
-    /// Succeeds once a version is durable.
+    /// Succeeds if `version` is durable. Otherwise requests a flush and returns a pending error, or
+    /// in blocking mode flushes at once.
     pub(super) fn await_durable(&self, version: u64) -> Result<()> {
         if self.durable_version() >= version {
             return Ok(());
@@ -336,7 +344,8 @@ impl Store {
         Err(StoreError::Pending)
     }
 
-    /// Keeps a blocking bulk load within the memory budget, since no jobs run for it.
+    /// Flushes and compacts inline if the store is full in blocking mode. This keeps a bulk load
+    /// within the memory budget, because no background jobs run during it.
     pub(super) fn make_room(&self) -> Result<()> {
         if !(self.is_blocking() && self.is_full()) {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Snapshots of a view. Jobs read their parts, one part ahead of the caller, and bypass the cache.
+//! Snapshots of a view. Background jobs read a snapshot's parts, staying one part ahead of the
+//! caller and bypassing the cache.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,7 +16,8 @@ use super::span::{Direction, Span};
 use crate::engine::snapshot::PartWriter;
 use crate::engine::{Part, Snapshot};
 
-/// A snapshot keeps the part that was asked for last, the one before it and the one after it.
+/// The number of parts that a snapshot buffers: the part that was requested last, the part before
+/// it and the part after it.
 const PARTS_KEPT: usize = 3;
 
 /// The arguments of [`Snapshot::part`].
@@ -25,17 +27,18 @@ struct Request {
     bytes_max: usize,
 }
 
-/// The reading of one part.
+/// The state of reading one part.
 #[derive(Debug)]
 pub(super) struct PartRead {
     checkpoint: Arc<dyn Checkpoint>,
     layout: Arc<Layout>,
-    /// The last key that it has passed.
+    /// The last key that the read has passed.
     after: Option<Vec<u8>>,
     part: PartWriter,
 }
 
-/// A part, or its reading if deleted keys have taken too long for one job.
+/// The result of one job: either the finished part, or the unfinished read if skipping deleted keys
+/// took too long for one job.
 pub(super) type PartStep = ControlFlow<Part, PartRead>;
 
 impl PartRead {
@@ -74,11 +77,11 @@ impl PartRead {
 #[derive(Debug, Default)]
 struct Buffer {
     parts: VecDeque<(Request, Part)>,
-    /// The part that is being read. There is one at a time.
+    /// The request for the part that is being read. Only one part is read at a time.
     reading: Option<Request>,
 }
 
-/// The parts that all snapshots of a store wait for.
+/// The part reads that any snapshot of the store is waiting for.
 #[derive(Debug, Default)]
 pub(super) struct PartReads {
     queue: VecDeque<(u64, PartRead)>,
@@ -126,7 +129,8 @@ impl ViewSnapshot {
         PartRead { checkpoint: Arc::clone(&self.checkpoint), layout, after, part }
     }
 
-    /// Returns a part if it has been read, and otherwise queues it.
+    /// Returns a part if it is buffered. Otherwise queues a read for it, unless another read is in
+    /// progress.
     fn buffered_or_queued(&self, request: Request) -> Option<Part> {
         let mut buffer = self.buffer.borrow_mut();
         if let Some((_, part)) = buffer.parts.iter().find(|it| it.0 == request) {

@@ -12,7 +12,7 @@ pub(super) enum Direction {
 }
 
 impl Direction {
-    /// Which of two keys a scan meets first.
+    /// Compares two keys in the order in which a scan meets them.
     pub(super) fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
         match self {
             Self::Ascending => a.cmp(b),
@@ -20,7 +20,7 @@ impl Direction {
         }
     }
 
-    /// The next of some ascending items, in this direction.
+    /// Takes the next item in this direction from an ascending iterator.
     pub(super) fn next<I: DoubleEndedIterator>(self, items: &mut I) -> Option<I::Item> {
         match self {
             Self::Ascending => items.next(),
@@ -63,7 +63,7 @@ pub(super) struct Span {
     pub(super) end: End,
 }
 
-/// The smallest key above `key`.
+/// Returns the smallest key above `key`.
 pub(super) fn successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
@@ -85,12 +85,12 @@ impl Span {
         Self { start, end }
     }
 
-    /// From the smaller of two keys to the larger, including both.
+    /// Returns the span from the smaller of two keys to the larger, including both.
     pub(super) fn between(a: &[u8], b: &[u8]) -> Self {
         Self::of((Included(a.min(b)), Included(a.max(b))))
     }
 
-    /// The keys that begin with a prefix.
+    /// Returns the span of all keys that begin with `prefix`.
     pub(super) fn under(prefix: &[u8]) -> Self {
         let last = prefix.iter().rposition(|&byte| byte < u8::MAX);
         let end = last.map(|last| End::Before([&prefix[..last], &[prefix[last] + 1]].concat()));
@@ -113,7 +113,8 @@ impl Span {
         Self { start: start.max(&self.start).clone(), end: end.min(&self.end).clone() }
     }
 
-    /// What a scan has yet to read after `done`, which begins where the scan does.
+    /// Returns the part of this span that a scan still has to read after `done`, or `None` if the
+    /// scan is finished. `done` must begin where the scan begins.
     pub(super) fn after(self, done: Self, direction: Direction) -> Option<Self> {
         let rest = match (direction, done.end) {
             (Direction::Ascending, End::Before(start)) => Self { start, end: self.end },
@@ -154,7 +155,8 @@ impl SpanSet {
         self.last_below(Included(key)).is_some_and(|(_, end)| end.is_above(key))
     }
 
-    /// The part of a non-empty span that a scan reads before it leaves this set, if it begins inside.
+    /// If a scan of the non-empty `span` begins inside this set, returns the part that it reads
+    /// before it leaves the set.
     pub(super) fn leading(&self, span: &Span, direction: Direction) -> Option<Span> {
         let (start, end) = match direction {
             Direction::Ascending => {
@@ -167,8 +169,8 @@ impl SpanSet {
         Some(span.intersection(start, end))
     }
 
-    /// The part of a non-empty span that a scan reads before it enters this set, if it begins outside and
-    /// does enter.
+    /// For a scan of the non-empty `span` that begins outside this set, returns the part that it
+    /// reads before it enters the set. Returns `None` if it never enters.
     pub(super) fn before(&self, span: &Span, direction: Direction) -> Option<Span> {
         match direction {
             Direction::Ascending => {

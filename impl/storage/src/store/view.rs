@@ -15,8 +15,9 @@ use crate::engine::{Change, Effort, Engine, PartError, StageError, snapshot};
 
 /// One replica's part of a [`Store`]. Clones share their state.
 ///
-/// Outside [`Store::blocking`] no call waits for a disk. One that would returns [`StoreError::Pending`].
-/// A scan may have visited some keys by then.
+/// Outside [`Store::blocking`], no call waits for a disk. A call that needs the disk returns
+/// [`StoreError::Pending`] instead. A scan may already have visited some keys when it returns that
+/// error.
 #[derive(Clone)]
 pub struct View {
     pub(super) store: Store,
@@ -41,13 +42,13 @@ fn write(layers: &mut Layers, layout: &Layout, changes: &[Change]) {
 }
 
 impl View {
-    /// The id under which [`Store::view`] finds this view.
+    /// Returns the id under which [`Store::view`] finds this view.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// The store that this view is part of.
+    /// Returns the store that this view is part of.
     #[must_use]
     pub fn store(&self) -> &Store {
         &self.store
@@ -61,7 +62,9 @@ impl View {
         Ok(())
     }
 
-    /// Until `install` has returned, its caller expects the old state, which is gone.
+    /// Checks that the view exists, and returns a pending error while a snapshot is being
+    /// installed. Until `install` has succeeded, the caller still expects the old state, which is
+    /// already gone.
     fn check_usable(&self) -> Result<()> {
         self.check_exists()?;
         if self.state.borrow().installing.is_some() { Err(StoreError::Pending) } else { Ok(()) }

@@ -1,15 +1,19 @@
-//! The size that the cache keeps, whatever the budget, so that a repeated call always gets further.
+//! The minimum size of the cache, which applies even if it exceeds the memory budget. It guarantees
+//! that a retried call makes progress, instead of finding its earlier rows evicted.
 
 use std::collections::BTreeMap;
 
-/// The cache may grow to this size while calls are waiting for fetches. It holds what a page reads.
+/// The size to which the cache may grow while calls are waiting for fetches. It is enough for
+/// everything that one page of results reads.
 pub(super) const WORKING_SET_BYTES: usize = 32 << 20;
 
-/// The most that waiting log entries add to it.
+/// The maximum number of bytes that waiting log entries may add to `WORKING_SET_BYTES`.
 const GROWTH_BYTES_MAX: u64 = 1 << 30;
 
-/// A log entry can read more than [`WORKING_SET_BYTES`], and several can wait at once. Their rows would then be
-/// evicted before the last one arrives. So the cache grows by as much as was evicted while an entry has waited.
+/// Tracks how much extra cache the waiting log entries need. A log entry can read more than
+/// [`WORKING_SET_BYTES`], and several entries can wait at once. Their first rows would then be
+/// evicted before their last rows arrive. So the cache grows by as many bytes as were evicted while
+/// an entry was waiting.
 #[derive(Debug, Default)]
 pub(super) struct WorkingSet {
     evicted_bytes: u64,
@@ -31,7 +35,7 @@ impl WorkingSet {
         self.waiting.remove(&view);
     }
 
-    /// What the waiting entries need beyond [`WORKING_SET_BYTES`].
+    /// Returns the cache bytes that the waiting entries need beyond [`WORKING_SET_BYTES`].
     pub(super) fn growth_bytes(&self) -> usize {
         let evicted = self.waiting.values().map(|(first, latest)| latest - first).max();
         usize::try_from(evicted.unwrap_or(0).min(GROWTH_BYTES_MAX)).unwrap_or(usize::MAX)

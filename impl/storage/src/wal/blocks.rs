@@ -2,16 +2,18 @@
 
 use super::BLOCK as ALIGNMENT;
 
-/// Bytes of one group, in place for a direct write.
+/// The bytes of one group, aligned in memory for a direct write.
 #[derive(Debug, Default)]
 pub(super) struct Blocks {
-    /// Over-allocated so that `start` can be aligned without unsafe code.
+    /// The allocation. It is larger than needed, so that `start` can be aligned without unsafe
+    /// code.
     storage: Vec<u8>,
-    /// Where the bytes start in `storage`. Invariant: a multiple of the alignment in memory.
+    /// The offset of the first byte in `storage`. Invariant: its address is a multiple of the
+    /// alignment.
     start: usize,
-    /// How many bytes there are.
+    /// The number of bytes in the buffer.
     length: usize,
-    /// How many blocks were ever written. Those behind them are zero.
+    /// The number of leading bytes that have ever been written to. All later bytes are still zero.
     used: usize,
 }
 
@@ -31,19 +33,19 @@ impl Blocks {
             self.grow(end);
         }
         let bytes = &mut self.storage[self.start + self.length..self.start + end];
-        // A cleared buffer still holds what an earlier group left.
+        // Zero only the bytes that an earlier group may have left in the buffer.
         bytes[..self.used.clamp(self.length, end) - self.length].fill(0);
         self.length = end;
         self.used = self.used.max(end);
         bytes
     }
 
-    /// Fills up to a whole number of blocks with zeros.
+    /// Pads the buffer with zeros to a whole number of blocks.
     pub(super) fn pad(&mut self) {
         let padding = self.length.next_multiple_of(ALIGNMENT) - self.length;
         let used = self.used;
         self.extend_zeroed(padding);
-        // These are never written.
+        // Padding is never written to, so it does not count as used.
         self.used = used;
     }
 
@@ -56,7 +58,8 @@ impl Blocks {
     }
 
     fn grow(&mut self, needed: usize) {
-        // A log that is written one record at a time needs one block, and one that is not grows soon.
+        // Start small. A log that commits one record at a time needs only one block, and a busier
+        // log grows its buffer quickly.
         let capacity = needed.next_power_of_two().max(4 * ALIGNMENT);
         let mut storage = vec![0; capacity + ALIGNMENT];
         let misaligned = storage.as_ptr().addr() % ALIGNMENT;

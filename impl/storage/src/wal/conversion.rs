@@ -11,11 +11,12 @@ use super::{BLOCK, Lsn, Options, recovery};
 use crate::disk::{Disk, with_key};
 use crate::encryption::Key;
 
-/// Encrypts the log on a disk without a key. The log must have been opened since its last write, so that it has no
-/// torn end. After a crash it opens again only once this call has been repeated.
+/// Encrypts the log on `plain`, a disk without a key. The log must have been opened since its last
+/// write, so that it has no torn end. If a crash interrupts this call, the log cannot be opened
+/// until the call has been repeated.
 ///
 /// # Errors
-/// When the log is damaged, or what the disk reports.
+/// When the log is damaged, or the disk fails.
 pub fn encrypt_log(plain: &Arc<dyn Disk>, options: Options, key: &Key) -> Result<(), OpenError> {
     let keyed = &with_key(Arc::clone(plain), Some(key));
     let names = plain.list().map_err(|error| open_io("list", "the directory", error))?;
@@ -33,7 +34,7 @@ pub fn encrypt_log(plain: &Arc<dyn Disk>, options: Options, key: &Key) -> Result
         .map_err(|(action, error)| open_io(action, IDENTITY_NAME, error))?;
     for number in numbers {
         let mut bytes = match recovery::load(plain, &options, number) {
-            // It is encrypted already.
+            // This segment is already encrypted.
             Err(OpenError::Version { .. }) => continue,
             bytes => bytes?,
         };
@@ -64,7 +65,8 @@ fn encrypt_segment(
             }
             Damage { file, offset: offset as u64, expected, found: error.to_string() }.into()
         })?;
-        // A recycled segment has old records after its seal, and in the padding of a group whose write was torn there.
+        // Zero the bytes after the group. A recycled segment has old records after its seal, and
+        // may have them in the padding of a group whose write was torn there.
         let next = match kind {
             Kind::Seal => bytes.len(),
             Kind::Payload => offset + length.next_multiple_of(BLOCK),

@@ -1,4 +1,5 @@
-//! An encrypted record. It is as long as the plain one, so encrypting a log moves no record.
+//! The format of an encrypted record. It has the same length as the plain record, so encrypting a
+//! log moves no record.
 //!
 //! ```text
 //! offset  bytes  field (integers little endian)
@@ -10,7 +11,8 @@
 //!     40      n  ciphertext
 //! ```
 //!
-//! The tag takes the place of the checksum and the position, so recovery tells a torn write from damage as usual.
+//! The tag replaces the checksum and the position of a plain record. It verifies both, so recovery
+//! distinguishes a torn write from damage in the usual way.
 
 use std::io;
 
@@ -50,7 +52,7 @@ pub(super) fn encrypt_group(key: &Key, start: Lsn, bytes: &mut [u8]) -> io::Resu
     }
 }
 
-/// Reads the records of a log, which is encrypted if there is a key.
+/// Decodes the records of a log, and decrypts them if there is a key.
 #[derive(Debug)]
 pub(super) struct Decoder {
     key: Option<Key>,
@@ -64,7 +66,8 @@ impl Decoder {
         Self { key: key.cloned(), cipher: None, payload: Vec::new() }
     }
 
-    /// Whether bytes claim to begin the group of position `at`, right or not.
+    /// Returns whether `bytes` start with a header that claims to belong at position `at`, without
+    /// verifying the record.
     pub(super) fn claims(&self, at: Lsn, bytes: &[u8]) -> bool {
         match self.key {
             None => record::claims(at, bytes),
@@ -72,7 +75,7 @@ impl Decoder {
         }
     }
 
-    /// As [`record::decode`].
+    /// Decodes a record like [`record::decode`], and decrypts it if there is a key.
     pub(super) fn decode<'a>(&'a mut self, at: Lsn, bytes: &'a [u8]) -> Result<View<'a>, Bad> {
         let Some(key) = &self.key else { return record::decode(at, bytes) };
         let (header, rest) = bytes.split_first_chunk().ok_or(Bad::Short(bytes.len()))?;

@@ -4,7 +4,7 @@ use std::io;
 
 use super::{BLOCK_LENGTH, Lsn};
 
-/// Durable bytes that have changed.
+/// A report that durable bytes have changed on disk.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file}: damaged at byte {offset}: expected {expected}, found {found}")]
 pub struct Damage {
@@ -12,9 +12,9 @@ pub struct Damage {
     pub file: String,
     /// Byte offset in that file.
     pub offset: u64,
-    /// What an undamaged file holds there.
+    /// A description of what an undamaged file would hold there.
     pub expected: String,
-    /// What it does hold.
+    /// A description of what the file actually holds.
     pub found: String,
 }
 
@@ -22,8 +22,8 @@ pub struct Damage {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The directory holds no log: the node was never started here, or it was wiped. The disk alone
-    /// cannot tell these two apart.
+    /// The directory holds no log. Either the node was never started here, or the directory was
+    /// wiped. The contents of the disk cannot distinguish these two cases.
     #[error("no write-ahead log here: the directory holds neither an identity file nor a segment")]
     NotFound,
     /// `create` found a log.
@@ -45,9 +45,9 @@ pub enum OpenError {
     Version {
         /// The file, by its name in the log's directory.
         file: String,
-        /// Its version.
+        /// The file's format version.
         found: u32,
-        /// The only version we read.
+        /// The only version that this program reads.
         supported: u32,
     },
     /// The segment length in the options or in the identity file is invalid.
@@ -59,22 +59,22 @@ pub enum OpenError {
         /// The length that was asked for.
         length: u64,
     },
-    /// The segment length of the options is not that of the log.
+    /// The segment length in the options differs from the log's.
     #[error("the log has segments of {found} bytes, not of {expected}")]
     OtherSegmentLength {
-        /// What the options say.
+        /// The segment length in the options.
         expected: u64,
-        /// What the log has.
+        /// The segment length of the log.
         found: u64,
     },
     /// The disk failed.
     #[error("{action} {file}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On which file.
+        /// The file that the operation was on.
         file: String,
-        /// What the file system said.
+        /// The file system's error.
         source: io::Error,
     },
 }
@@ -83,28 +83,29 @@ pub enum OpenError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// No space for the next segment. Everything acknowledged before is durable.
+    /// There is no space for the next segment. Everything that was acknowledged earlier is durable.
     #[error("disk full: no room for segment {file} of {length} bytes")]
     DiskFull {
         /// The segment that could not be created.
         file: String,
-        /// Its length.
+        /// The segment's length in bytes.
         length: u64,
     },
-    /// A write or sync failed. Retrying could report as durable what is not.
+    /// A write or sync failed. It is not retried, because a retry could report lost data as
+    /// durable.
     #[error("{action} {file}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On which file.
+        /// The file that the operation was on.
         file: String,
-        /// What the file system said.
+        /// The file system's error.
         source: io::Error,
     },
     /// An earlier commit failed.
     #[error("the log stopped at position {durable} after an earlier failed write")]
     Stopped {
-        /// Everything below this position is durable.
+        /// The position below which everything is durable.
         durable: Lsn,
     },
 }
@@ -113,7 +114,7 @@ pub enum WriteError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// No committed record starts there.
+    /// The position is at or beyond the committed end of the log.
     #[error("position {lsn} is not below the committed end {end} of the log")]
     NotCommitted {
         /// The position asked for.
@@ -121,7 +122,7 @@ pub enum ReadError {
         /// The end of what is committed.
         end: Lsn,
     },
-    /// The log no longer holds it.
+    /// The position has been trimmed from the log.
     #[error("position {lsn} was trimmed: the log begins at {start}")]
     Trimmed {
         /// The position asked for.
@@ -129,15 +130,15 @@ pub enum ReadError {
         /// Where the log begins.
         start: Lsn,
     },
-    /// The record is not what was written, or the position is not that of a record.
+    /// The record is damaged, or no record starts at this position.
     #[error(transparent)]
     Damaged(#[from] Damage),
     /// The disk failed.
     #[error("read {file}: {source}")]
     Io {
-        /// From which file.
+        /// The file that could not be read.
         file: String,
-        /// What the file system said.
+        /// The file system's error.
         source: io::Error,
     },
 }

@@ -30,19 +30,19 @@ const NUMBER_DIGITS: usize = 12;
 pub(super) const FORMAT_VERSION: u32 = 1;
 const ENCRYPTED_VERSION: u32 = 2;
 
-/// The format version of a log with this key, and the start of the key's id.
+/// Returns the format version of a log with this key, and the first four bytes of the key's id.
 fn form(key: Option<&Key>) -> (u32, u32) {
     key.map_or((FORMAT_VERSION, 0), |key| {
         (ENCRYPTED_VERSION, super::record::u32_at(&key.id().bytes(), 0))
     })
 }
 
-/// Each segment starts with a block of its own for its header.
+/// The space for the header at the start of each segment, which is one whole block.
 pub(super) const SEGMENT_HEADER_LENGTH: u64 = BLOCK_LENGTH;
 
 const HEADER_BYTES: usize = 44;
 
-/// The same header opens the identity file and each segment:
+/// The header at the start of the identity file and of each segment:
 ///
 /// ```text
 /// offset  bytes  field (integers little endian)
@@ -91,7 +91,8 @@ impl Header {
         bytes
     }
 
-    /// Reads the header of `file`. A segment's must agree with the identity file's.
+    /// Reads and verifies the header of `file`. The caller checks that a segment's header agrees
+    /// with the identity file's.
     pub(super) fn read(
         magic: Magic,
         name: &str,
@@ -129,7 +130,8 @@ impl Header {
         if version != supported {
             return Err(OpenError::Version { file: name.to_owned(), found: version, supported });
         }
-        // With another key, recovery would take all records for a torn write and erase them.
+        // Refuse a wrong key here. Otherwise recovery would mistake all records for a torn write
+        // and erase them.
         if key.is_some() && u32_at(12) != key_id {
             return Err(damaged("a file of this data key", "one of another key".to_owned()));
         }
@@ -146,7 +148,7 @@ pub(super) fn unfinished_name(number: u64) -> String {
     format!("{number:0NUMBER_DIGITS$}{UNFINISHED_SUFFIX}")
 }
 
-/// The number of the segment that a file name names; `None` for every other file.
+/// Returns the segment number in a file name, or `None` if the name is not that of a segment.
 pub(super) fn segment_number(name: &str) -> Option<u64> {
     number_before(name, SEGMENT_SUFFIX)
 }
@@ -159,21 +161,23 @@ fn number_before(name: &str, suffix: &str) -> Option<u64> {
     let digits = name.strip_suffix(suffix)?;
     let well_formed =
         digits.len() == NUMBER_DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
-    // Twelve digits times the longest segment stay below 2^70; positions are u64.
+    // Limit the number so that positions fit in a `u64`. A twelve-digit number times the longest
+    // segment could need 70 bits.
     digits.parse().ok().filter(|number| well_formed && *number < 1 << 33)
 }
 
-/// Where a segment starts in the log.
+/// Returns the log position at which a segment starts.
 pub(super) fn segment_start(options: &Options, number: u64) -> Lsn {
     Lsn(number * options.segment_length)
 }
 
-/// Where the first record of a segment starts.
+/// Returns the log position of a segment's first record.
 pub(super) fn segment_first(options: &Options, number: u64) -> Lsn {
     Lsn(segment_start(options, number).0 + SEGMENT_HEADER_LENGTH)
 }
 
-/// The segment that a position lies in, and the offset in its file.
+/// Returns the number of the segment that contains a position, and the offset in that segment's
+/// file.
 pub(super) fn locate(options: &Options, lsn: Lsn) -> (u64, u64) {
     (lsn.0 / options.segment_length, lsn.0 % options.segment_length)
 }
@@ -181,7 +185,7 @@ pub(super) fn locate(options: &Options, lsn: Lsn) -> (u64, u64) {
 /// How much of a new segment is written at a time.
 const ZEROS_LENGTH: u64 = 1 << 18;
 
-/// Zeros, in place for a direct write.
+/// Returns a buffer of zeros that is aligned for a direct write.
 fn zeros() -> &'static [u8] {
     static ZEROS: OnceLock<Blocks> = OnceLock::new();
     let made = || {
@@ -192,13 +196,15 @@ fn zeros() -> &'static [u8] {
     ZEROS.get_or_init(made).bytes()
 }
 
-/// Makes a segment: full length of zeros and its header, durable before it gets its name, and its
-/// name durable before anyone relies on it. So a segment with its final name is always complete,
-/// and a full disk shows here and not under a commit.
+/// Creates a segment, filled with zeros to its full length and with its header. The content is made
+/// durable before the file gets its final name, and the name is made durable before this function
+/// returns. So a segment with its final name is always complete, and a full disk is detected here
+/// rather than during a commit.
 ///
-/// The zeros go past the page cache, in steps, so that a concurrent commit waits for one step at most.
-/// Each step costs a sync. Once `is_awaited` says that the log is waiting for this segment, there are no
-/// concurrent commits, so the remaining zeros share the header's sync.
+/// The zeros are written in steps that bypass the page cache, so that a concurrent commit waits for
+/// one step at most. Each step costs a sync. Once `is_awaited` reports that the log is waiting for
+/// this segment, there are no concurrent commits, so the remaining zeros are written without syncs
+/// and made durable by the header's sync.
 pub(super) fn prepare_segment(
     disk: &Arc<dyn Disk>,
     options: &Options,
@@ -236,7 +242,8 @@ pub(super) fn recycle_segment(
     finish_segment(disk, options, number, &file)
 }
 
-/// Writes the header of a segment that is complete but for it, and gives it its name.
+/// Writes the header of an otherwise complete segment, syncs the segment and gives it its final
+/// name.
 pub(super) fn finish_segment(
     disk: &Arc<dyn Disk>,
     options: &Options,
@@ -270,11 +277,11 @@ pub(super) fn begin_with(
     disk.sync_directory().map_err(|error| ("sync the directory of", error))
 }
 
-/// Makes an empty log in a directory that holds none.
+/// Creates an empty log in a directory that holds no log.
 ///
-/// The file `creating` makes many steps one: until it is gone nothing was promised to anyone, so a
-/// creation that a crash interrupted starts again from nothing. `identity` is durable before
-/// `creating` goes; from then on a missing file is a missing file.
+/// The marker file `creating` makes the creation atomic. As long as the marker exists, the log has
+/// never been used, so a creation that a crash interrupted simply starts over. `identity` is made
+/// durable before the marker is removed. From then on, a missing file means damage.
 pub(super) fn create_log(disk: &Arc<dyn Disk>, options: &Options) -> Result<(), OpenError> {
     let failed = |action: &'static str, name: &str, source| open_io(action, name, source);
     let sync_directory = || {
@@ -300,7 +307,8 @@ pub(super) fn create_log(disk: &Arc<dyn Disk>, options: &Options) -> Result<(), 
         .write_at(0, &header.encode(disk.key()))
         .map_err(|error| failed("write", IDENTITY_NAME, error))?;
     identity.sync().map_err(|error| failed("sync", IDENTITY_NAME, error))?;
-    // Not every file system keeps the order of names; ours asks only for this one.
+    // Make `identity` durable before removing `creating`. Not every file system persists directory
+    // operations in order, and this is the only order that matters here.
     sync_directory()?;
     disk.remove(CREATING_NAME).map_err(|error| failed("remove", CREATING_NAME, error))?;
     sync_directory()

@@ -1,25 +1,27 @@
 //! A write-ahead log with group commit: records are written in groups, with one sync per group.
 //!
-//! One log serves all replicas of a node, and each record names the stream (replica) that it belongs to.
-//! The log is a sequence of segments of equal length. Each is filled with zeros before its first use, so a
-//! commit is one write and changes no file's length. An [`Lsn`] is a byte position in that sequence. Every
-//! group starts on a block boundary, so **no sector that holds an acknowledged record is written again**.
+//! One log serves all replicas of a node, and each record names the *stream* (replica) that it
+//! belongs to. The log is a sequence of *segments*, which are files of equal length. Each segment
+//! is filled with zeros before its first use, so a commit is a single write and changes no file's
+//! length. An [`Lsn`] is a byte position in that sequence. Every group starts on a block boundary,
+//! so **no sector that holds an acknowledged record is written again**.
 //!
 //! Invariants, each with a test in `tests/storage` that fails without it:
 //!
-//! * `WAL-1` after any crash, the recovered records are a prefix of the appended ones and include every
-//!   record that a successful `commit` covered;
+//! * `WAL-1` after any crash, the recovered records are a prefix of the appended ones and include
+//!   every record that a successful `commit` covered;
 //! * `WAL-2` a group is recovered completely or not at all;
-//! * `WAL-3` recovery makes records durable before it reports them. Recovering again reports the same
-//!   records, even after a crash during recovery;
-//! * `WAL-4` records that recovery cut never come back;
-//! * `WAL-5` each record carries the position that was known to be durable when it was written. A bad
-//!   record below the last such position is damage, and `open` fails. A bad record at or above it is a
-//!   torn write, and is cut;
+//! * `WAL-3` recovery makes records durable before it reports them. Recovering again reports the
+//!   same records, even after a crash during recovery;
+//! * `WAL-4` records that recovery has cut off never come back;
+//! * `WAL-5` each record carries the position that was known to be durable when it was written. A
+//!   bad record below the last such position is damage, and `open` fails. A bad record at or above
+//!   that position is a torn write, and is cut off;
 //! * `WAL-6` after one failed write or sync, nothing more is reported durable;
-//! * `WAL-7` a trimmed log starts at a segment boundary at or before the requested position, even after a
-//!   crash during trimming. Trimmed records never come back;
-//! * `WAL-8` a commit that needs the next segment waits for only a few syncs, however long that segment is.
+//! * `WAL-7` a trimmed log starts at a segment boundary at or before the requested position, even
+//!   after a crash during trimming. Trimmed records never come back;
+//! * `WAL-8` a commit that needs the next segment waits for only a few syncs, however long that
+//!   segment is.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -76,15 +78,16 @@ pub use traffic::{Traffic, TrafficCounters};
 pub use trimmer::WalTrimmer;
 pub use writer::Wal;
 
-/// Groups start at multiples of this, and writes cover multiples of it: the unit of direct writes.
+/// The block size, which is the unit of direct writes. Every group starts on a block boundary, and
+/// every write covers whole blocks.
 pub const BLOCK_LENGTH: u64 = BLOCK as u64;
 const BLOCK: usize = 4096;
 
-/// The longest payload of one record: more than the 7 MiB that a frame between nodes may carry.
-/// A segment must have room for one such record, see [`Options::segment_length`].
+/// The maximum payload length of one record. It exceeds the 7 MiB that a frame between nodes may
+/// carry. A segment must have room for one such record: see [`Options::segment_length`].
 pub const PAYLOAD_LENGTH_MAX: usize = 8 << 20;
 
-/// A byte position in the log; with it a record is found and records are ordered.
+/// A byte position in the log. It identifies a record and defines the order of records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lsn(pub u64);
 
@@ -105,13 +108,14 @@ pub struct Options {
 }
 
 impl Options {
-    /// The default layout for an owner: segments of 16 MiB, written in about 10 ms.
+    /// Returns the default options for an owner. They use segments of 16 MiB, which take about 10
+    /// ms to write.
     #[must_use]
     pub fn new(owner: u64) -> Self {
         Self { owner, segment_length: 16 << 20 }
     }
 
-    /// The longest payload that `append` accepts under these options.
+    /// Returns the longest payload that `append` accepts under these options.
     #[must_use]
     pub fn payload_length_max(&self) -> usize {
         let room = self.segment_length - files::SEGMENT_HEADER_LENGTH - 2 * record::HEADER_LENGTH;

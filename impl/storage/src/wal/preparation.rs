@@ -1,4 +1,4 @@
-//! Getting the log's next segment ready, either in the background or at once.
+//! Prepares the log's next segment, either in the background or synchronously.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -28,7 +28,8 @@ impl Preparation {
         Self { thread, is_awaited }
     }
 
-    /// Has the thread write the rest of the segment at once, and waits for it.
+    /// Tells the thread to write the rest of the segment without further intermediate syncs, and
+    /// waits for it.
     pub(super) fn finish(self) -> thread::Result<Prepared> {
         self.is_awaited.store(true, Ordering::Relaxed);
         self.thread.join()
@@ -40,7 +41,8 @@ pub(super) fn prepare(shared: &Shared, number: u64, is_awaited: &dyn Fn() -> boo
     let options = &shared.options;
     let file = files::segment_name(number);
     let failed = |action, source| WriteError::Io { action, file: file.clone(), source };
-    // A crash between preparing a segment and sealing the one before leaves it, empty.
+    // The segment may already exist, empty, after a crash between preparing it and sealing the
+    // previous segment.
     match shared.disk.open(&file) {
         Ok(segment) => return Ok(segment),
         Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -58,7 +60,8 @@ pub(super) fn prepare(shared: &Shared, number: u64, is_awaited: &dyn Fn() -> boo
     }
     prepared.map_err(|(action, source)| {
         if is_out_of_space(&source) {
-            // The next attempt needs the name, and others need the room. Opening the log removes it too.
+            // Remove the unfinished file, to free its name for the next attempt and its space for
+            // other writers. If this fails, opening the log removes the file.
             let _ = shared.disk.remove(&files::unfinished_name(number));
             WriteError::DiskFull { file: file.clone(), length: options.segment_length }
         } else {

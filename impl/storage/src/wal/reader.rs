@@ -17,13 +17,15 @@ use super::trimmer::Spares;
 use super::{BLOCK_LENGTH, Lsn, Options, files};
 use crate::disk::{Disk, DiskFile};
 
-/// Segments that are kept open for readers. Each holds one descriptor, or two if it has been written.
+/// The maximum number of segments that are kept open for readers. Each holds one descriptor, or two
+/// if it has been written to.
 const OPEN_SEGMENTS_MAX: usize = 4;
 
-/// An iterator reads this much at a time, so that a reader that wants one record does not pay for a whole segment.
+/// The number of bytes that an iterator reads at a time, so that a reader that wants one record
+/// does not have to read a whole segment.
 const READ_AHEAD_BYTES: u64 = 1 << 20;
 
-/// The segments that were used last, by number, the most recent first.
+/// The most recently used segments with their numbers, most recent first.
 #[derive(Debug, Default)]
 struct OpenSegments(VecDeque<(u64, Arc<dyn DiskFile>)>);
 
@@ -43,24 +45,25 @@ impl OpenSegments {
 /// A committed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Where it is.
+    /// The record's position in the log.
     pub lsn: Lsn,
-    /// Whose it is.
+    /// The stream that the record belongs to.
     pub stream: u64,
-    /// What was appended.
+    /// The bytes that were appended.
     pub payload: Vec<u8>,
 }
 
-/// What the log and its readers share.
+/// The state that the log's writer, trimmer and readers share.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) options: Options,
-    /// Locked for a copy or a store only, beside a read or a sync that takes far longer.
+    /// The start and end of the log. The lock is held only to copy or store the value, which is
+    /// negligible next to the accompanying read or sync.
     extent: Mutex<Extent>,
-    /// Locked for the lookup only; reads run outside the lock.
+    /// The cache of open segments. The lock is held only for the lookup, not during reads.
     segments: Mutex<OpenSegments>,
-    /// Locked for the whole of a trim.
+    /// The trimmed segments that can be reused. The lock is held for the whole of a trim.
     pub(super) spares: Mutex<Spares>,
     pub(super) traffic: Arc<TrafficCounters>,
 }
@@ -68,10 +71,10 @@ pub(super) struct Shared {
 /// Where the log begins and ends.
 #[derive(Debug)]
 struct Extent {
-    /// The number of the first segment. Written by the trimmer, before the bytes of an earlier one
-    /// change.
+    /// The number of the first segment. The trimmer updates it before any byte of an earlier
+    /// segment changes.
     first: u64,
-    /// Everything below is durable. Written by the log after a sync, read by readers.
+    /// The position below which everything is durable. The writer updates it after each sync.
     end: Lsn,
 }
 
@@ -91,15 +94,15 @@ impl Shared {
         self.extent.lock().expect("nothing panics under this lock")
     }
 
-    /// The number of the first segment.
+    /// Returns the number of the first segment.
     pub(super) fn first(&self) -> u64 {
         self.extent().first
     }
 
-    /// From here on the log begins with this segment.
+    /// Makes `first` the log's first segment for all readers.
     pub(super) fn publish_first(&self, first: u64) {
-        // A reader that read from a recycled segment checks `first` afterwards, and so learns that the
-        // segment was trimmed.
+        // A reader that has read from a recycled segment checks `first` afterward, and so learns
+        // that the segment was trimmed.
         let (before, end) = (self.first(), self.end());
         assert!(first >= before, "WAL-7: a trimmed segment never comes back");
         assert!(
@@ -111,7 +114,8 @@ impl Shared {
         segments.0.retain(|&(number, _)| number >= first);
     }
 
-    /// What went wrong at a position, unless it was trimmed meanwhile.
+    /// Returns `error`, or a `Trimmed` error instead if the position has been trimmed in the
+    /// meantime.
     fn unless_trimmed(&self, lsn: Lsn, error: ReadError) -> ReadError {
         let start = files::segment_first(&self.options, self.first());
         if lsn < start { ReadError::Trimmed { lsn, start } } else { error }
@@ -142,14 +146,14 @@ impl Shared {
     }
 }
 
-/// Reads committed records. Cheap to clone; works beside a running commit.
+/// Reads committed records. A reader is cheap to clone, and can be used while a commit is running.
 #[derive(Clone, Debug)]
 pub struct WalReader {
     pub(super) shared: Arc<Shared>,
 }
 
 impl WalReader {
-    /// Everything below this position is durable.
+    /// Returns the position below which everything is durable.
     #[must_use]
     pub fn end(&self) -> Lsn {
         self.shared.end()
@@ -158,7 +162,8 @@ impl WalReader {
     /// Reads the record that starts at `lsn`.
     ///
     /// # Errors
-    /// When nothing is committed there, or not any more, the bytes are damaged, or the disk fails.
+    /// When the position is not committed or has been trimmed, the bytes are damaged, or the disk
+    /// fails.
     pub fn read(&self, lsn: Lsn) -> Result<Record, ReadError> {
         let end = self.end();
         if lsn >= end {
@@ -173,7 +178,8 @@ impl WalReader {
         let room = options.segment_length - offset;
         let io = |source| ReadError::Io { file: files::segment_name(number), source };
         let file = self.shared.segment(number).map_err(io)?;
-        // One read serves most records; the rest of a long one is read when its length is known.
+        // One block is enough for most records. The rest of a longer record is read once its length
+        // is known.
         let mut bytes = vec![0; in_memory(room.min(BLOCK_LENGTH))];
         file.read_at(offset, &mut bytes).map_err(io)?;
         if let Some(header) = bytes.first_chunk() {
@@ -193,9 +199,9 @@ impl WalReader {
         }
     }
 
-    /// The committed records from `from` on, in order, up to the end at this moment. `from` is the
-    /// position of a record, or the start or end of the log. Where they were trimmed the iteration
-    /// ends with [`ReadError::Trimmed`].
+    /// Returns an iterator over the committed records from `from` up to the log's current end.
+    /// `from` must be the position of a record, or the start or end of the log. If the iterator
+    /// reaches trimmed records, it ends with [`ReadError::Trimmed`].
     #[must_use]
     pub fn records(&self, from: Lsn) -> Records {
         let (end, loaded) = (self.end(), None);
@@ -222,7 +228,8 @@ pub struct Records {
     failed: bool,
 }
 
-/// Committed bytes of the segment that the next record lies in, from that record or an earlier one on.
+/// The read-ahead buffer: committed bytes of the next record's segment, starting at that record or
+/// at an earlier one.
 #[derive(Debug)]
 struct Loaded {
     number: u64,
@@ -231,7 +238,8 @@ struct Loaded {
 }
 
 impl Records {
-    /// Returns the committed bytes of a segment from an offset on: at least `length` of them, if there are that many.
+    /// Returns the committed bytes of a segment from `offset` on. The result has at least `length`
+    /// bytes, if that many are committed.
     fn load(&mut self, number: u64, offset: u64, length: u64) -> Result<&[u8], ReadError> {
         let shared = &self.reader.shared;
         let committed = self.end.0 - files::segment_start(&shared.options, number).0;
@@ -297,7 +305,8 @@ impl Iterator for Records {
     }
 }
 
-/// Lengths below 1 GiB (checked when a log is opened) fit in memory sizes.
+/// Converts a length within a segment to `usize`. This cannot fail, because opening a log checks
+/// that segments are at most 1 GiB long.
 pub(super) fn in_memory(length: u64) -> usize {
     usize::try_from(length).expect("segment lengths are at most 1 GiB")
 }
@@ -311,7 +320,8 @@ mod tests {
     #[test]
     fn records_cross_the_end_of_a_bounded_read() {
         let ahead = in_memory(READ_AHEAD_BYTES);
-        // The first read ends in the second record's payload, in its header, before it, and in the first record.
+        // In these four cases the first read ends in the second record's payload, in its header,
+        // just before it, and in the first record.
         for first in [200, 56, 40, 0].map(|less| ahead - less) {
             let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
             let mut wal =

@@ -1,4 +1,5 @@
-//! One record: a header of 40 bytes and a payload, at a multiple of 8 bytes.
+//! The format of one record: a header of 40 bytes followed by a payload. Records start at multiples
+//! of 8 bytes.
 //!
 //! ```text
 //! offset  bytes  field (integers little endian)
@@ -13,8 +14,9 @@
 //!     40      n  payload
 //! ```
 //!
-//! The lsn invalidates stale records in a reused segment. `durable` is also the start of the record's
-//! group: only one group is written at a time, so everything before it is durable.
+//! The `lsn` field makes the stale records in a reused segment invalid, because they carry old
+//! positions. `durable` is also the start of the record's group: only one group is written at a
+//! time, so everything before the group is durable.
 
 use super::Lsn;
 
@@ -44,7 +46,7 @@ pub(super) struct View<'a> {
 }
 
 impl View<'_> {
-    /// Bytes this record takes in the log.
+    /// Returns the number of bytes that this record takes in the log.
     pub(super) fn span(&self) -> u64 {
         span(self.payload.len())
     }
@@ -69,13 +71,14 @@ pub(super) enum Bad {
     Tag,
 }
 
-/// Bytes that a record with this payload takes, alignment included.
+/// Returns the number of bytes that a record with this payload length takes, including alignment.
 pub(super) fn span(payload_length: usize) -> u64 {
     (HEADER_LENGTH + payload_length as u64).next_multiple_of(ALIGNMENT)
 }
 
-/// Writes a record into zeroed bytes of exactly its span. What is missing is added when it is known
-/// whether another follows in its group: by [`complete`], or else by [`mark_last`].
+/// Writes a record, without its checksum, into a zeroed buffer of exactly its span. The caller
+/// finishes the record once it is known whether another record follows in the group: with
+/// [`complete`] if so, and otherwise with [`mark_last`].
 pub(super) fn encode(into: &mut [u8], view: &View<'_>) {
     assert_eq!(into.len() as u64, view.span(), "the caller reserves exactly the record's span");
     assert!(view.durable <= view.lsn, "a record cannot know itself durable");
@@ -92,7 +95,7 @@ pub(super) fn encode(into: &mut [u8], view: &View<'_>) {
     into[HEADER..HEADER + view.payload.len()].copy_from_slice(view.payload);
 }
 
-/// Marks an encoded record as the last of its group.
+/// Marks an encoded record as the last of its group, and adds its checksum.
 pub(super) fn mark_last(record: &mut [u8]) {
     record[LAST_AT] = 1;
     complete(record);
@@ -105,19 +108,19 @@ pub(super) fn complete(record: &mut [u8]) {
     record[0..4].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// The payload length that a header claims, unchecked.
+/// Returns the payload length that a header claims, without verifying it.
 pub(super) fn claimed_length(header: &[u8; HEADER]) -> usize {
     usize::try_from(u32_at(header, 4)).expect("a u32 fits a usize here")
 }
 
-/// Whether bytes claim to be the record of position `at`, right or not: a recycled segment is full of
-/// those that do not.
+/// Returns whether `bytes` start with a header that claims position `at`, without verifying the
+/// record. This distinguishes a torn record from the stale records that fill a recycled segment.
 pub(super) fn claims(at: Lsn, bytes: &[u8]) -> bool {
     bytes.first_chunk::<HEADER>().is_some_and(|header| u64_at(header, 8) == at.0)
 }
 
-/// Reads the record that starts at position `at`; `bytes` cover the length that its header claims, or else reach to
-/// the end of the segment or of its committed part.
+/// Decodes the record that starts at position `at`. `bytes` must cover the length that the header
+/// claims, or else extend to the end of the segment or of its committed part.
 pub(super) fn decode(at: Lsn, bytes: &[u8]) -> Result<View<'_>, Bad> {
     let Some(header) = bytes.first_chunk::<HEADER>() else {
         return Err(if bytes.iter().all(|byte| *byte == 0) {
@@ -189,7 +192,8 @@ mod tests {
         bytes
     }
 
-    /// The bytes of `docs/reference/storage-format.md`: a change here needs a new format version.
+    /// Checks the example bytes in `docs/reference/storage-format.md`. A change here needs a new
+    /// format version.
     #[test]
     fn golden_bytes() {
         let mut bytes = encoded(b"abc");

@@ -1,13 +1,16 @@
-//! Finding the end of the log after a crash, and telling a torn write from damage.
+//! Finds the end of the log after a crash, and distinguishes a torn write from damage.
 //!
-//! Recovery reads groups in order until one is incomplete. Only the group that was being written at the
-//! crash can be torn, and everything before it was durable by then. So an incomplete group is the torn end
-//! of the log, unless a later group starts with a valid record that says a higher position was durable. In
-//! that case durable bytes have changed, and opening fails. (No log can tell damage to its very last group
-//! from a torn write. The other replicas hold that group.)
+//! Recovery reads groups in order until it finds an incomplete group. Only the group that was being
+//! written at the crash can be torn, and everything before it was durable by then. So an incomplete
+//! group is the torn end of the log, unless a later group starts with a valid record that says that
+//! a higher position was durable. In that case durable bytes have changed, and opening fails.
 //!
-//! Everything after the cut is zeroed and synced before any record is reported. Otherwise the remains of a
-//! torn group could follow a new group of the same length, and be taken for its successors.
+//! No log can distinguish damage to its very last group from a torn write. In that case the other
+//! replicas still hold the group.
+//!
+//! Everything after the cut is zeroed and synced before any record is reported. Otherwise a new
+//! group of the same length could be written at the cut, and the remains of the torn write could be
+//! mistaken for its successors.
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -23,15 +26,16 @@ use crate::disk::Disk;
 /// What a log held when it was opened.
 #[derive(Debug)]
 pub struct Recovered {
-    /// Whether this open made the log.
+    /// Whether this call created the log.
     pub created: bool,
-    /// Where the first record is, or would be.
+    /// The position of the first record, or where it would be in an empty log.
     pub start: Lsn,
-    /// Whether there were records before it.
+    /// Whether records before `start` have been trimmed.
     pub trimmed: bool,
-    /// Every record below is durable and can be read; the next group starts here.
+    /// The position at which the next group starts. Every record below it is durable and can be
+    /// read.
     pub end: Lsn,
-    /// How many records there are.
+    /// The number of recovered records.
     pub count: u64,
     /// The torn write that was cut, if there was one.
     pub cut: Option<Cut>,
@@ -39,7 +43,7 @@ pub struct Recovered {
 }
 
 impl Recovered {
-    /// All recovered records in order.
+    /// Returns all recovered records in order.
     #[must_use]
     pub fn records(&self) -> Records {
         self.reader.records(self.start)
@@ -49,31 +53,32 @@ impl Recovered {
 /// An incomplete group that was being written at the crash. It was never acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// Where the log now ends.
+    /// The position at which the log ends after the cut.
     pub at: Lsn,
     /// Where the first bad record was.
     pub bad: Lsn,
-    /// What was there.
+    /// A description of what was found at `bad`.
     pub found: String,
 }
 
 /// How one segment ends.
 enum SegmentEnd {
-    /// The log goes on in the next segment.
+    /// The segment ends with a seal record, so the log continues in the next segment.
     Sealed,
-    /// No whole group starts at `at`: the log ends here, torn or not, or is damaged.
+    /// No complete group starts at `at`. Either the log ends here, possibly with a torn write, or
+    /// it is damaged.
     Open { at: Lsn, bad_at: Lsn, bad: Bad },
 }
 
 struct Scan {
     count: u64,
-    /// Its last whole group, with the rest of the last block.
+    /// The range of the segment's last complete group, including the padding of its last block.
     last_group: Option<Range<Lsn>>,
     end: SegmentEnd,
 }
 
-/// Checks the identity of a log that exists, and that no file is missing. Returns the numbers of its
-/// segments.
+/// Checks the identity file of an existing log, and checks that no segment is missing. Returns the
+/// range of segment numbers.
 pub(super) fn check_files(
     disk: &Arc<dyn Disk>,
     options: &Options,
@@ -116,7 +121,8 @@ pub(super) fn check_files(
     Ok(header.number..=next - 1)
 }
 
-/// Finds the end of the log, refuses damage, makes what it reports durable, and erases the rest.
+/// Finds the end of the log, and fails if the log is damaged. Makes the recovered records durable,
+/// and erases everything after them.
 pub(super) fn recover(
     disk: &Arc<dyn Disk>,
     options: &Options,
@@ -124,7 +130,7 @@ pub(super) fn recover(
 ) -> Result<Recovered, OpenError> {
     let (first, last) = numbers.into_inner();
     let (mut count, decoder) = (0, &mut Decoder::new(disk.key()));
-    // The last whole group so far, and its bytes.
+    // The position and bytes of the last complete group so far.
     let mut last_group: Option<(Lsn, Vec<u8>)> = None;
     for number in first..=last {
         let bytes = load(disk, options, number)?;
@@ -210,7 +216,8 @@ fn scan_segment(decoder: &mut Decoder, options: &Options, number: u64, bytes: &[
             Err(bad) => return open(count, last_group, group, at, bad),
         };
         if view.durable != group {
-            // A whole record, but not of this group: the rest of an older, longer one.
+            // The record is valid but belongs to another group. It is left over from an older,
+            // longer group.
             return open(count, last_group, group, at, Bad::Header);
         }
         let after = Lsn(at.0 + view.span());
@@ -218,7 +225,8 @@ fn scan_segment(decoder: &mut Decoder, options: &Options, number: u64, bytes: &[
         let end = files::segment_start(options, number + 1);
         let seal_end = if view.last { next } else { after }.0 + record::HEADER_LENGTH;
         if view.kind == Kind::Payload && seal_end > end.0 {
-            // The writer keeps room for a seal behind every record.
+            // Reject the record, because the writer always leaves room for a seal after every
+            // record.
             return open(count, last_group, group, at, Bad::Header);
         }
         group_count += u64::from(view.kind == Kind::Payload);
@@ -236,7 +244,8 @@ fn scan_segment(decoder: &mut Decoder, options: &Options, number: u64, bytes: &[
     }
 }
 
-/// Looks for a record above `at` that knew a position above `at` to be durable.
+/// Fails if the bad record is damage rather than a torn write. That is the case if a later record
+/// says that a position above `at` was already durable.
 #[expect(clippy::too_many_arguments, reason = "the scan's result, spelled out")]
 fn refuse_damage(
     disk: &Arc<dyn Disk>,
@@ -273,7 +282,8 @@ fn refuse_damage(
     .into())
 }
 
-/// The first record at a block boundary from `from` on that knew more than `at` to be durable.
+/// Searches the block boundaries from offset `from` on, and returns the position of the first
+/// record that says that a position above `at` was durable.
 fn find_witness(
     decoder: &mut Decoder,
     options: &Options,
@@ -290,10 +300,11 @@ fn find_witness(
         .map(|(position, _)| position)
 }
 
-/// Writes the last whole group once more: the process that wrote it may have ended because its sync
-/// failed. What was read then came from the page cache, which takes such pages for clean, so that a
-/// sync alone would succeed and write nothing (Rebello et al., "Can Applications Recover from fsync
-/// Failures?", ATC 2020). Groups before it were durable when it was written.
+/// Writes the last complete group again, so that the following sync really makes it durable. The
+/// process that wrote the group may have ended because its sync failed. In that case recovery has
+/// read the group from the page cache, which considers such pages clean, so a sync alone would
+/// succeed without writing anything (Rebello et al., "Can Applications Recover from fsync
+/// Failures?", ATC 2020). Earlier groups were already durable when this group was written.
 fn write_again(
     disk: &Arc<dyn Disk>,
     options: &Options,
@@ -306,9 +317,9 @@ fn write_again(
     file.write_at(offset, group).map_err(|error| open_io("write again", &name, error))
 }
 
-/// Sets everything above `at`, which lies in the last of `numbers`, to zero and makes the log durable
-/// as it now is. Also what is below:
-/// it may have been read from the page cache of a process that died before its sync.
+/// Zeroes everything above `at`, which lies in the last segment of `numbers`, and syncs the log.
+/// The sync also covers the records below `at`, because recovery may have read them from the page
+/// cache after a process died before syncing them.
 fn erase_above(
     disk: &Arc<dyn Disk>,
     options: &Options,
@@ -321,7 +332,8 @@ fn erase_above(
     let (_, from) = files::locate(options, at);
     let (first, number) = numbers.into_inner();
     if number > first {
-        // Its seal may be the last thing a dying process wrote.
+        // Sync the previous segment too, because its seal may be the last thing that a dying
+        // process wrote.
         sync_segment(disk, number - 1)?;
     }
     erase_segment(disk, number, bytes, from)?;

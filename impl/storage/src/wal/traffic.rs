@@ -15,7 +15,8 @@ pub struct Traffic {
     pub preparation_bytes: u64,
 }
 
-/// The running totals of a log, which any thread may read. They do not keep the log's files open.
+/// The running totals of a log, which any thread may read. Holding them does not keep the log's
+/// files open.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct TrafficCounters {

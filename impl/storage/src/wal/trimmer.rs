@@ -16,15 +16,15 @@ use super::error::WriteError;
 use super::reader::Shared;
 use super::{Lsn, files};
 
-/// Segments that are kept beyond those that an earlier trim has freed: one for the segment that is
-/// prepared ahead, one more for the next.
+/// The number of spare segments to keep in addition to as many as a recent trim has freed: one for
+/// the segment that is prepared ahead, and one for the segment after that.
 const SPARES_EXTRA: usize = 2;
 
 /// How many earlier trims decide the number of spares. Groups checkpoint at different times, so a large trim is
 /// often followed by small ones.
 const TRIMS_REMEMBERED: usize = 4;
 
-/// Segments below the first that are still there, to be used again.
+/// Trimmed segments whose files are kept for reuse.
 #[derive(Debug, Default)]
 pub(super) struct Spares {
     numbers: Vec<u64>,
@@ -37,8 +37,10 @@ impl Spares {
         self.numbers.pop()
     }
 
-    /// Adds segments, and returns those that are too many. A steady log soon needs as many as each trim
-    /// frees, and a new one is written twice; a log that was long once gives its room back.
+    /// Adds trimmed segments to the spares, and returns the surplus to remove. Under steady load
+    /// the log soon needs as many segments as each trim frees, and a new segment is expensive
+    /// because it is written twice (zeros, then records). A log that was long only once still gives
+    /// its space back.
     fn add(&mut self, freed: Range<u64>) -> impl Iterator<Item = u64> {
         let kept = self.freed.into_iter().fold(0, usize::max) + SPARES_EXTRA;
         self.freed[0] = freed.clone().count();
@@ -48,26 +50,28 @@ impl Spares {
     }
 }
 
-/// Removes segments from the front of a log. It may run during commits and reads; a read of a trimmed
-/// record fails.
+/// Removes segments from the front of a log. A trim may run concurrently with commits and reads.
+/// Reading a trimmed record fails.
 #[derive(Clone, Debug)]
 pub struct WalTrimmer {
     pub(super) shared: Arc<Shared>,
 }
 
 impl WalTrimmer {
-    /// Durably makes the segment that holds `below` the first. Returns the position of the log's first
-    /// record.
+    /// Durably makes the segment that holds `below` the log's first segment. Returns the position
+    /// of the log's first record.
     ///
     /// # Errors
-    /// What the disk reports. Nothing that is needed is lost, but the disk is not to be trusted.
+    /// Any error of the disk. No needed record is lost, but the disk should not be trusted
+    /// afterward.
     ///
     /// # Panics
     /// When `below` is not durable.
     pub fn trim(&self, below: Lsn) -> Result<Lsn, WriteError> {
         let Shared { disk, options, .. } = &*self.shared;
         assert!(below <= self.shared.end(), "only durable records can be trimmed");
-        // Held until the end: there is one `identity.new`.
+        // Hold the lock until the end, because concurrent trims would share the file
+        // `identity.new`.
         let mut spares = self.shared.spares.lock().expect("nothing panics under this lock");
         let before = self.shared.first();
         let (number, _) = files::locate(options, below);
@@ -81,10 +85,10 @@ impl WalTrimmer {
         Ok(files::segment_first(options, self.shared.first()))
     }
 
-    /// Removes the trimmed segments that are kept for reuse, so that a full disk gets their room back.
+    /// Removes the trimmed segments that are kept for reuse, to free their space on a full disk.
     ///
     /// # Errors
-    /// What the disk reports.
+    /// Any error of the disk.
     #[doc(hidden)]
     pub fn release_spares(&self) -> Result<(), WriteError> {
         let mut spares = self.shared.spares.lock().expect("nothing panics under this lock");

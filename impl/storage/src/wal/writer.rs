@@ -1,4 +1,4 @@
-//! Appending and committing.
+//! The writing side of the log: opening it, appending records and committing them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,21 +16,23 @@ use super::trimmer::WalTrimmer;
 use super::{BLOCK_LENGTH, Lsn, Options, PAYLOAD_LENGTH_MAX, files};
 use crate::disk::{Disk, DiskFile};
 
-/// How often a commit that waits for room tries again.
+/// The interval at which a commit that is waiting for disk space tries again.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A write-ahead log, open for appending. One thread owns it; [`WalReader`]s read beside it.
+/// A write-ahead log that is open for appending. One thread owns it, and [`WalReader`]s can read it
+/// concurrently.
 #[derive(Debug)]
 pub struct Wal {
     shared: Arc<Shared>,
-    /// The segment that the group in flight starts in.
+    /// The segment in which the first unwritten group starts.
     file: Arc<dyn DiskFile>,
-    /// Its number.
+    /// The number of the segment `file`.
     number: u64,
-    /// Where the next record goes. Invariant: a seal still fits between it and the segment's end.
+    /// The position of the next record. Invariant: a seal record still fits between this position
+    /// and the end of the segment.
     position: Lsn,
-    /// Groups not yet written, one per segment they touch. Invariant: all but the last are sealed,
-    /// and the first lies in segment `number`.
+    /// The groups that have not been written yet, one for each segment that the buffered records
+    /// touch. Invariant: all but the last are sealed, and the first lies in segment `number`.
     groups: Vec<Group>,
     /// An empty buffer of an earlier group, kept for the next.
     spare: Blocks,
@@ -38,9 +40,10 @@ pub struct Wal {
     ahead: Option<Preparation>,
     /// Whether `prepare_ahead` was called.
     prepares_ahead: bool,
-    /// While this is set, a commit that needs a new segment waits for room.
+    /// While this flag is set, a commit that needs a new segment waits for disk space instead of
+    /// failing.
     waits_for_room: Arc<AtomicBool>,
-    /// Set by the first failed write, for ever.
+    /// Whether a write has failed. Once set, it is never cleared.
     stopped: bool,
 }
 
@@ -55,11 +58,11 @@ struct Group {
 }
 
 impl Wal {
-    /// Makes an empty log in a directory that holds none. Durable when it returns.
+    /// Creates an empty log in a directory that holds no log. The log is durable when this returns.
     ///
     /// # Errors
-    /// [`OpenError::Exists`] when there is a log, [`OpenError::Damaged`] when there is part of one,
-    /// or what the disk reports.
+    /// [`OpenError::Exists`] when there is a log, [`OpenError::Damaged`] when there is part of a
+    /// log, or any error of the disk.
     pub fn create(disk: &Arc<dyn Disk>, options: Options) -> Result<Self, OpenError> {
         options.validate()?;
         match find_log(disk)? {
@@ -77,9 +80,9 @@ impl Wal {
     /// Opens a log after a clean stop or a crash, and cuts a torn write from its end.
     ///
     /// # Errors
-    /// [`OpenError::NotFound`] if there is no log, [`OpenError::Damaged`] if durable bytes are missing or
-    /// changed, or what the disk reports. A node must not start after any of these, because it may have
-    /// voted before.
+    /// [`OpenError::NotFound`] if there is no log, [`OpenError::Damaged`] if durable bytes are
+    /// missing or changed, or any error of the disk. A node must not start after any of these
+    /// errors, because it may have voted before.
     pub fn open(disk: &Arc<dyn Disk>, options: Options) -> Result<(Self, Recovered), OpenError> {
         options.validate()?;
         let Found::Log(names) = find_log(disk)? else {
@@ -119,12 +122,12 @@ impl Wal {
         Ok((wal, recovered))
     }
 
-    /// Opens the log, or creates one if the directory holds none. A partial log is damage. A wiped
-    /// directory looks like a new one, so a caller that must tell them apart keeps that fact elsewhere, and
-    /// calls `create` and `open`.
+    /// Opens the log, or creates it if the directory holds no log. A partial log counts as damage.
+    /// A wiped directory looks like a new one, so a caller that must distinguish the two has to
+    /// record elsewhere whether the log exists, and call `create` or `open` accordingly.
     ///
     /// # Errors
-    /// As for `open` and `create`.
+    /// The same as for `open` and `create`.
     pub fn open_or_create(
         disk: &Arc<dyn Disk>,
         options: Options,
@@ -139,8 +142,8 @@ impl Wal {
         Ok((wal, recovered))
     }
 
-    /// Buffers a record and says where it will be. Not durable before a `commit` returned a
-    /// position above it.
+    /// Buffers a record and returns the position that it will have. The record is not durable until
+    /// a `commit` has returned a higher position.
     ///
     /// # Panics
     /// When the payload is longer than [`Options::payload_length_max`].
@@ -161,9 +164,9 @@ impl Wal {
         lsn
     }
 
-    /// Writes everything buffered as one group with one sync (one more for each segment it fills),
-    /// and returns the position below which all is now durable. With nothing buffered it does
-    /// nothing.
+    /// Writes all buffered records as one group with one sync, plus one more sync for each segment
+    /// that they fill. Returns the position below which everything is durable. Does nothing if no
+    /// record is buffered.
     ///
     /// # Errors
     /// After the first failure every commit returns [`WriteError::Stopped`]. Only the next `open` can tell
@@ -195,14 +198,17 @@ impl Wal {
         }
     }
 
-    /// While `waits` is set, a commit that finds no room for a new segment waits until there is some,
-    /// instead of failing with [`WriteError::DiskFull`].
+    /// Sets the flag that controls waiting for disk space. While `waits` is true, a commit that
+    /// finds no room for a new segment waits until there is room, instead of failing with
+    /// [`WriteError::DiskFull`].
     pub fn wait_for_room(&mut self, waits: Arc<AtomicBool>) {
         self.waits_for_room = waits;
     }
 
-    /// For an owner that may neither start a thread nor block: prepares the next segment now, and says whether a
-    /// commit of records with these payload lengths need not wait for room. The commit reports any other failure.
+    /// Prepares the next segment on the calling thread, and returns whether records with these
+    /// payload lengths can be committed without waiting for disk space. This is for an owner that
+    /// can neither start a thread nor wait for space. Any failure other than a full disk is left
+    /// for the commit to report.
     #[doc(hidden)]
     pub fn prepare_for(&mut self, lengths: impl Iterator<Item = usize>) -> bool {
         let (_, offset) = files::locate(&self.shared.options, self.position);
@@ -214,32 +220,32 @@ impl Wal {
         self.stopped || !is_full() || end < self.shared.options.segment_length
     }
 
-    /// The longest payload that [`Wal::append`] accepts.
+    /// Returns the longest payload that [`Wal::append`] accepts.
     #[must_use]
     pub fn payload_length_max(&self) -> usize {
         self.shared.options.payload_length_max()
     }
 
-    /// Everything below this position is durable.
+    /// Returns the position below which everything is durable.
     #[must_use]
     pub fn durable(&self) -> Lsn {
         self.shared.end()
     }
 
-    /// A handle that reads committed records from any thread.
+    /// Returns a handle that reads committed records from any thread.
     #[must_use]
     pub fn reader(&self) -> WalReader {
         WalReader { shared: Arc::clone(&self.shared) }
     }
 
-    /// The counters of the bytes that this log writes.
+    /// Returns the counters of the bytes that this log writes.
     #[doc(hidden)]
     #[must_use]
     pub fn traffic(&self) -> Arc<TrafficCounters> {
         Arc::clone(&self.shared.traffic)
     }
 
-    /// A handle that removes what is no longer needed from the front, on any thread.
+    /// Returns a handle that trims the front of the log from any thread.
     #[must_use]
     pub fn trimmer(&self) -> WalTrimmer {
         WalTrimmer { shared: Arc::clone(&self.shared) }
@@ -270,8 +276,8 @@ impl Wal {
         if group.blocks.length() > 0 {
             record::complete(&mut group.blocks.bytes_mut()[group.last_at..]);
         }
-        // The group before this one is synced before this one is written, so all below its start is
-        // durable by then.
+        // The previous group is synced before this group is written, so everything below this
+        // group's start will be durable by then.
         let view = View { lsn, durable: group.start, stream, kind, last: false, payload };
         group.last_at = group.blocks.length();
         assert_eq!(group.start.0 + group.last_at as u64, lsn.0, "records follow each other");
@@ -280,7 +286,8 @@ impl Wal {
         lsn
     }
 
-    /// Ends the current segment: the log goes on in the next one.
+    /// Ends the current segment with a seal record, which says that the log continues in the next
+    /// segment.
     fn seal(&mut self) {
         let (number, _) = files::locate(&self.shared.options, self.position);
         self.put(Kind::Seal, 0, &[]);
@@ -288,8 +295,8 @@ impl Wal {
         self.position = files::segment_first(&self.shared.options, number + 1);
     }
 
-    /// Moves to the block boundary where the next group will start, sealing a segment that has no
-    /// further block.
+    /// Advances to the block boundary at which the next group will start. Seals the segment if it
+    /// has no block left.
     fn close_group(&mut self) {
         let options = self.shared.options;
         let (number, _) = files::locate(&options, self.position);
@@ -310,7 +317,7 @@ impl Wal {
             "WAL-1: acknowledged records are never overwritten"
         );
         let record_bytes = group.blocks.length();
-        // The next segment is complete before the seal that says it exists is written.
+        // Complete the next segment first, because the seal promises that it exists.
         let next = if group.sealed { Some(self.next_segment(number + 1)?) } else { None };
         record::mark_last(&mut group.blocks.bytes_mut()[group.last_at..]);
         group.blocks.pad();
@@ -338,7 +345,7 @@ impl Wal {
     fn next_segment(&mut self, number: u64) -> Prepared {
         let ahead = self.ahead.take();
         match ahead.map(|it| it.finish().expect("preparing a segment does not panic")) {
-            // That may have been long ago.
+            // The background attempt may have found the disk full long ago, so try again.
             Some(Err(WriteError::DiskFull { .. })) | None => {}
             Some(prepared) => return prepared,
         }
@@ -357,16 +364,17 @@ impl Drop for Wal {
     /// Waits for the background thread, so that the directory does not change after the log is closed.
     fn drop(&mut self) {
         if let Some(preparation) = self.ahead.take() {
-            // Its segment is not needed now, whatever failed. The next open checks it.
+            // Ignore a failure, because the segment is not needed anymore. The next `open` checks
+            // it.
             drop(preparation.finish());
         }
     }
 }
 
 enum Found {
-    /// No log: nothing of ours, or a creation that never finished.
+    /// There is no log: the directory has no log files, or the log's creation never finished.
     Nothing,
-    /// Some or all of a log: these names.
+    /// A complete or partial log exists. Holds the names of the directory's files.
     Log(Vec<String>),
 }
 

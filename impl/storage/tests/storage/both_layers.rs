@@ -1,13 +1,15 @@
-//! Every crash point of one script that uses the log and the tree on one disk, as a node does.
+//! Tests every crash point of one script that uses the log and the tree on the same disk, as a node
+//! does.
 //!
-//! The script has 54 steps. It is cut at each operation that it asks of the disk: by a crash, by an
-//! I/O error (a failed sync, where the operation is one), and by a lack of space. Recovery then runs
-//! on what the page cache holds and on what power losses leave, and must give the state of a
-//! `MemoryEngine` with every acknowledged entry (`WAL-1` to `WAL-3`, `WAL-7`, `ENGINE-2`).
+//! The script has 54 steps. It is interrupted at each of its disk operations in three ways: by a
+//! crash, by an I/O error (a failed sync, if the operation is a sync), and by a lack of space.
+//! Recovery then runs on the contents of the page cache and on the images that a power loss could
+//! leave. It must produce the same state as a `MemoryEngine` with every acknowledged entry (`WAL-1`
+//! to `WAL-3`, `WAL-7`, `ENGINE-2`).
 //!
-//! The points are exhaustive. The images of a point are exhaustive where there are few, and sampled
-//! elsewhere: one flush leaves dozens of sectors unsynced. `crash_matrix.rs` tries all images of the
-//! log alone.
+//! Every crash point is tested. At each point, all images are tested if there are few, and a sample
+//! otherwise, because one flush leaves dozens of sectors unsynced. `crash_matrix.rs` tests all
+//! images for the log alone.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -21,10 +23,11 @@ use ringleader_storage::wal::{Lsn, Options, Wal};
 
 use Step::{Apply, Checkpoint, Commit, Trim};
 
-/// Two groups fill a segment.
+/// Log options with which two groups fill a segment.
 const LOG: Options = Options { owner: 3, segment_length: 3 * 4096 };
 
-/// So small that `apply` flushes by itself, and a flush takes several transactions.
+/// Tree limits so small that `apply` triggers flushes by itself, and each flush takes several
+/// transactions.
 const TREE: TreeOptions = TreeOptions {
     delta_bytes_max: 1_500,
     folding: Flushing::Inline,
@@ -32,10 +35,12 @@ const TREE: TreeOptions = TreeOptions {
     cache_bytes: 1 << 20,
 };
 
-/// Operations that the script asks of the disk. Pinned so that a matrix that shrinks is noticed.
+/// The number of disk operations in the script. It is pinned so that a shrinking test matrix is
+/// noticed.
 const POINTS: u64 = 376;
 
-/// Disks that each matrix recovers, at least. The exact number differs between debug and release builds.
+/// The minimum number of disk images that each matrix recovers. The exact number differs between
+/// debug and release builds.
 const DISKS_MIN: usize = 1_500;
 
 /// A point with more images than this is sampled.
@@ -45,9 +50,9 @@ type Fallible<T = ()> = Result<T, Box<dyn Error>>;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// Appends so many entries and commits them as one group.
+    /// Appends this many entries and commits them as one group.
     Commit(u64),
-    /// Applies what the log holds and the tree does not.
+    /// Applies the log entries that the tree does not hold yet.
     Apply,
     Checkpoint,
     /// Trims the log as far as the last checkpoint allows.
@@ -60,7 +65,8 @@ fn script() -> Vec<Step> {
     [asked, unasked].concat().repeat(3)
 }
 
-/// Entry `index`: its number, and enough bytes for a group to span sectors.
+/// Returns the payload of entry `index`: its number, repeated often enough that a group spans
+/// several sectors.
 fn entry(index: u64) -> Vec<u8> {
     index.to_le_bytes().repeat(32)
 }
@@ -69,7 +75,8 @@ fn index_of(entry: &[u8]) -> u64 {
     u64::from_le_bytes(*entry.first_chunk().unwrap())
 }
 
-/// Keys are overwritten and deleted, and one stays, so that no later entry hides a lost one.
+/// Returns the changes of an entry. Besides overwriting and deleting shared keys, each entry writes
+/// a key of its own, so that no later entry can hide the loss of an earlier one.
 fn changes(entry: &[u8]) -> [Change; 3] {
     let index = index_of(entry);
     let key = |number: u64| format!("key {}", number % 13).into_bytes();
@@ -93,7 +100,7 @@ fn ensure(holds: bool, otherwise: &str) -> Fallible {
     if holds { Ok(()) } else { Err(otherwise.into()) }
 }
 
-/// What was acknowledged to a process before it ended, as indexes of entries.
+/// The entry indexes that had been appended, acknowledged and checkpointed when a process ended.
 #[derive(Clone, Copy, Debug, Default)]
 struct Promises {
     appended: u64,
@@ -146,7 +153,8 @@ impl Store {
         Ok(())
     }
 
-    /// Opens both layers, replays the log and checks all that was acknowledged. What it finds counts as acknowledged.
+    /// Opens both layers, replays the log and checks that everything acknowledged is present. The
+    /// recovered entries count as acknowledged from then on.
     fn recover(disk: &SimulatedDisk, promises: &mut Promises) -> Fallible<Self> {
         let mut store = Self::open(disk)?;
         let last = store.positions.keys().next_back().copied().unwrap_or(0);
@@ -182,8 +190,9 @@ fn run(disk: &SimulatedDisk, promises: &mut Promises) -> Fallible {
     script().into_iter().try_for_each(|step| store.step(step, promises))
 }
 
-/// What power losses leave: all images, or that with no unsynced write and three random ones. The
-/// image with all unsynced writes reads like the page cache.
+/// Returns the disks that a power loss could leave: all images if there are few, and otherwise the
+/// image with no unsynced write plus three random images. The image with all unsynced writes need
+/// not be included, because it reads the same as the page cache.
 fn power_losses(disk: &SimulatedDisk, seed: u64) -> Vec<SimulatedDisk> {
     let after = |choose: &mut dyn FnMut(usize) -> usize| {
         let disk = disk.copied();
@@ -215,7 +224,7 @@ fn power_losses(disk: &SimulatedDisk, seed: u64) -> Vec<SimulatedDisk> {
     disks
 }
 
-/// Recovers, relies on what was found by trimming and writing, loses power, and recovers again.
+/// Recovers, trims and writes on top of the recovered state, loses power, and recovers again.
 fn check(disk: &SimulatedDisk, mut promises: Promises) -> Fallible {
     let mut store = Store::recover(disk, &mut promises)?;
     store.step(Trim, &mut promises)?;
@@ -226,7 +235,8 @@ fn check(disk: &SimulatedDisk, mut promises: Promises) -> Fallible {
     Ok(())
 }
 
-/// Strikes at every point. Returns the number of disks that were checked.
+/// Injects a fault with `strike` at every crash point in turn. Returns the number of disks that
+/// were checked.
 fn matrix(strike: impl Fn(&SimulatedDisk, u64)) -> usize {
     let mut checked = 0;
     for point in 0..POINTS {
@@ -255,7 +265,7 @@ fn the_script_flushes_trims_and_reuses_segments() {
         let (names, before) = (disk.list().unwrap(), promises.checkpointed);
         store.step(step, &mut promises).unwrap();
         flushes += usize::from(matches!(step, Apply) && promises.checkpointed > before);
-        // A commit takes a name away only by renaming a trimmed segment.
+        // A file name disappears during a commit only if a trimmed segment was renamed for reuse.
         let is_gone = names.iter().any(|name| disk.open(name).is_err());
         reused += usize::from(matches!(step, Commit(_)) && is_gone);
     }

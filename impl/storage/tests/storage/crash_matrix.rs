@@ -1,10 +1,13 @@
-//! Every crash point, times every disk that a crash there could leave.
+//! Tests the log at every crash point, with every disk image that a crash at that point could
+//! leave.
 //!
-//! A script appends four records in groups, over two segments. For each operation the disk is asked
-//! for, the run is cut there; for each subset of the unsynced sectors and each prefix of the unsynced
-//! names the log is opened again and must hold `WAL-1` to `WAL-4` (see `wal`): a prefix of what was
-//! appended, with all that was acknowledged, whole groups, and the same after opening again, also
-//! when the opening crashed at any point.
+//! A script appends four records in groups, over two segments. The run is interrupted at each disk
+//! operation in turn. The log is then reopened for each subset of the unsynced sectors and each
+//! prefix of the unsynced directory operations, and must satisfy `WAL-1` to `WAL-4` (see `wal`):
+//!
+//! - It holds a prefix of the appended records that includes all acknowledged records.
+//! - It holds only whole groups.
+//! - It holds the same records after another reopening, even if the first one crashed at any point.
 
 use std::sync::Arc;
 
@@ -24,14 +27,15 @@ type Payload = Vec<u8>;
 struct Run {
     /// Whether the log's creation was acknowledged.
     created: bool,
-    /// What was appended, by group; the last may not have been written at all.
+    /// The appended payloads, by group. The last group may not have been written at all.
     appended: Vec<Vec<Payload>>,
     /// How many groups were acknowledged.
     acknowledged: usize,
 }
 
 impl Run {
-    /// The states that a log may have afterwards: whole groups, and all that were acknowledged.
+    /// Returns the contents that the log may have after the run: whole groups only, including all
+    /// acknowledged groups.
     fn allowed(&self) -> Vec<Vec<Payload>> {
         (self.acknowledged..=self.appended.len())
             .map(|groups| self.appended[..groups].concat())
@@ -39,7 +43,7 @@ impl Run {
     }
 }
 
-/// Every way to write four records in groups: 4, 3+1, 1+3, 2+2, ... 1+1+1+1.
+/// Returns every way to split four records into groups: 4, 3+1, 1+3, 2+2, ... 1+1+1+1.
 fn scripts() -> Vec<Vec<Vec<Payload>>> {
     (0..8_u8)
         .map(|ends| {
@@ -91,7 +95,7 @@ fn open(disk: &SimulatedDisk) -> Result<(Wal, Vec<Payload>), OpenError> {
     Ok((wal, payloads))
 }
 
-/// How many operations the whole script asks of the disk.
+/// Returns the number of disk operations that the whole script performs.
 fn operations(script: &[Vec<Payload>]) -> u64 {
     let disk = SimulatedDisk::new();
     let whole = run(&disk, script);
@@ -114,7 +118,7 @@ fn check(image: &Image, run: &Run, context: &str) {
     let allowed = run.allowed();
     assert!(allowed.contains(&found), "{context}: {} records", found.len());
 
-    // Goes on from here, and what was cut stays away.
+    // The log accepts new records, and the records that were cut off do not come back.
     let (mut expected, marker) = (found.clone(), vec![77; 10]);
     wal.append(9, &marker);
     wal.commit().unwrap();
@@ -122,7 +126,7 @@ fn check(image: &Image, run: &Run, context: &str) {
     expected.push(marker);
     assert!(open(&disk).unwrap().1 == expected, "{context}: after going on");
 
-    // The same again, whatever happens to the first attempt.
+    // A second recovery finds the same records, wherever the first recovery crashes.
     let attempt = image.clone().into_disk();
     open(&attempt).unwrap();
     for point in 0..attempt.operations() {
@@ -151,14 +155,14 @@ fn after_every_crash_the_log_is_a_prefix_with_all_that_was_acknowledged() {
             }
         }
     }
-    // Pinned so that a matrix that shrinks is noticed.
+    // The count is pinned so that a shrinking test matrix is noticed.
     assert_eq!(images, 716, "images checked");
 }
 
 #[test]
 fn what_a_new_process_was_told_survives_a_power_loss() {
-    // The process dies before its sync; the next one reads the page cache and must not pass on
-    // what a power loss takes away.
+    // The process dies before its sync. The next process reads the unsynced records from the page
+    // cache, and must not report any that a power loss could still take away.
     for script in scripts() {
         for point in 0..operations(&script) {
             let disk = SimulatedDisk::new();
@@ -180,8 +184,9 @@ fn what_a_new_process_was_told_survives_a_power_loss() {
 
 #[test]
 fn a_cut_group_never_comes_back_in_place_of_a_new_one() {
-    // Old group: same, old. After the cut the new process writes: same, new. The first sectors of
-    // both are equal, so a second crash that keeps only those would complete the old group.
+    // The old group holds the records `same` and `old`. After that group is cut off, the new
+    // process writes `same` and `new`. The first sectors of both groups are equal, so a second
+    // crash that keeps only those sectors could complete the old group.
     let (same, old, new) = (vec![1; PAYLOAD_LENGTH], vec![2; PAYLOAD_LENGTH], vec![3; 100]);
     let script = [vec![same.clone(), old]];
     for point in 0..operations(&script) {
@@ -227,7 +232,7 @@ fn after_a_failed_operation_nothing_is_acknowledged_any_more() {
             // Readers see what was acknowledged, and no more.
             let records = wal.reader().records(Lsn(0)).map(|record| record.unwrap().payload);
             assert!(records.eq(run.appended[..run.acknowledged].concat()), "operation {operation}");
-            // The disk works again; the log must not.
+            // The disk works again, but the log must stay stopped.
             wal.append(9, b"after the failure");
             for _ in 0..2 {
                 let error = wal.commit().unwrap_err();
@@ -243,8 +248,9 @@ fn after_a_failed_operation_nothing_is_acknowledged_any_more() {
 
 #[test]
 fn what_a_failed_sync_left_in_the_page_cache_is_durable_before_it_is_passed_on() {
-    // The process ends because its disk failed; the next one reads what was written from the page
-    // cache, finds it whole, and power fails. A sync writes nothing of it: those pages are clean.
+    // The process ends because its disk failed. The next process reads a complete group from the
+    // page cache, and then the power fails. A sync alone would not have written the group, because
+    // its pages are marked clean.
     let mut images = 0;
     for script in scripts() {
         for operation in 0..operations(&script) {
@@ -296,7 +302,7 @@ fn fill_and_go_on(ahead: bool) {
     for image in disk.images() {
         assert_eq!(open(&image.into_disk()).unwrap().1, acknowledged);
     }
-    // Still full: it opens. With room again: it goes on.
+    // The log opens while the disk is still full, and accepts writes again once there is room.
     disk.set_capacity(None);
     let (mut wal, found) = open(&disk).unwrap();
     assert_eq!(found, acknowledged);
@@ -308,14 +314,14 @@ fn fill_and_go_on(ahead: bool) {
     assert_eq!(open(&disk).unwrap().1, acknowledged);
 }
 
-/// A log whose attempt to prepare its second segment ahead has found the disk full.
+/// Returns a log whose background attempt to prepare its second segment has found the disk full.
 fn without_room_for_a_segment() -> (SimulatedDisk, Wal) {
     let disk = SimulatedDisk::new();
     let mut wal = Wal::create(&shared(&disk), OPTIONS).unwrap();
     disk.set_capacity(Some(3 * OPTIONS.segment_length / 2));
     let before = disk.operations();
     wal.prepare_ahead();
-    // It creates the file, and fails to reserve its length.
+    // Wait for two operations: the thread creates the file, and fails to reserve its length.
     while disk.operations() < before + 2 {
         std::thread::yield_now();
     }

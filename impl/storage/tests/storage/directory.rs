@@ -83,7 +83,8 @@ fn durable_writes_read_back_whether_or_not_they_can_be_direct() {
     file.write_at(0, &expected).unwrap();
     let storage: Vec<u8> = (0..40_000).map(|at| (at % 251).try_into().unwrap()).collect();
     let aligned = storage.as_ptr().align_offset(4096);
-    // (where in memory, how much, where in the file): direct, and each of the three misaligned.
+    // Each case is (offset in memory, length, offset in the file). The first is a direct write, and
+    // each of the others misaligns one of the three.
     for (from, length, at) in [
         (aligned, 8192, 4096),
         (aligned + 1, 8192, 12288),
@@ -158,7 +159,7 @@ fn a_new_store_is_private_and_an_existing_one_becomes_so() {
     open();
 }
 
-/// A data directory may be one like `/tmp`, or hold files that are not the store's.
+/// A data directory may be shared, like `/tmp`, or may hold files that do not belong to the store.
 #[test]
 fn a_shared_directory_and_other_files_keep_their_modes() {
     let directory = tempfile::tempdir().unwrap();
@@ -171,7 +172,7 @@ fn a_shared_directory_and_other_files_keep_their_modes() {
     assert_eq!(modes, [0o1777, 0o755, 0o600]);
 }
 
-/// How many descriptors of this process refer to the directory or to a file in it.
+/// Returns how many descriptors of this process refer to the directory or to a file in it.
 fn descriptors_in(path: &Path) -> usize {
     let path = path.canonicalize().unwrap();
     let targets = files_in(Path::new("/proc/self/fd")).filter_map(|it| it.read_link().ok());

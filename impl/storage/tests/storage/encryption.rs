@@ -58,7 +58,7 @@ fn rows(disk: &Arc<dyn Disk>) -> Result<Map, StoreError> {
     contents(&store(disk)?.view(0))
 }
 
-/// With seed 0 only the process dies.
+/// Simulates a power loss that is determined by `seed`, or only a process crash if `seed` is 0.
 fn crash(disk: &SimulatedDisk, mut seed: usize) {
     if seed > 0 {
         disk.lose_power(&mut |options| {

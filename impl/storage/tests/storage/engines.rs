@@ -1,4 +1,4 @@
-//! The tree against a `BTreeMap`, and the tree after a crash.
+//! Compares the tree engine with a `BTreeMap`, in normal operation and after crashes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +12,7 @@ use ringleader_storage::engine::{
     Change, Engine, Flushing, MemoryEngine, TreeEngine, TreeError, TreeOptions,
 };
 
-/// So small that a few entries flush, in several transactions.
+/// Limits so small that a few entries trigger a flush, and each flush takes several transactions.
 const SMALL: TreeOptions = TreeOptions {
     delta_bytes_max: 600,
     folding: Flushing::Inline,
@@ -20,16 +20,16 @@ const SMALL: TreeOptions = TreeOptions {
     cache_bytes: 1 << 20,
 };
 
-/// The same on a thread of its own.
+/// The limits of `SMALL`, with flushes on a background thread.
 const BESIDE: TreeOptions = TreeOptions { folding: Flushing::Background, ..SMALL };
 
-/// The tree in a directory, which nobody else may have open.
+/// Opens the tree in a directory, which must not be open elsewhere.
 fn open_in(directory: &std::path::Path) -> Result<TreeEngine, TreeError> {
     let disk: Arc<dyn Disk> = Arc::new(DirectoryDisk::open(directory).unwrap());
     TreeEngine::open_on(&disk, "tree.redb", TreeOptions::default())
 }
 
-/// A device for redb that keeps apart what was written and what was synced.
+/// A storage backend for redb that tracks written and synced bytes separately.
 #[derive(Clone, Debug, Default)]
 struct Device {
     bytes: Arc<Mutex<Bytes>>,
@@ -39,14 +39,16 @@ struct Device {
 struct Bytes {
     stable: Vec<u8>,
     cached: Vec<u8>,
-    /// What each sync since the last look left: a power loss right after it finds just that.
+    /// The durable content after each sync since `take_syncs` was last called. A power loss right
+    /// after a sync leaves exactly that content.
     syncs: Vec<Vec<u8>>,
 }
 
 const PAGE: usize = 4096;
 
 impl Device {
-    /// What a power loss leaves: the stable bytes, and those unsynced pages that `keeps` picks.
+    /// Returns the device after a power loss: the stable bytes, plus the unsynced pages that
+    /// `keeps` selects.
     fn after_power_loss(&self, keeps: impl Fn(usize) -> bool) -> Self {
         let Bytes { stable, cached, .. } = self.bytes.lock().unwrap().clone();
         let mut left = stable.clone();
@@ -135,7 +137,8 @@ fn everything<E: Engine>(engine: &E) -> Vec<(Vec<u8>, Vec<u8>)> {
     contents(engine, (Bound::Unbounded, Bound::Unbounded), usize::MAX)
 }
 
-/// Few keys, one of them empty and one a prefix of another, so that they meet.
+/// Generates keys from a small set, so that they often collide. The set includes the empty key, and
+/// keys that are prefixes of others.
 fn key() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         Just(Vec::new()),
@@ -150,7 +153,7 @@ enum Step {
     Checkpoint,
     Get(Vec<u8>),
     Scan(Bound<Vec<u8>>, Bound<Vec<u8>>, usize),
-    /// Close and open again: back at some index from the last checkpoint on.
+    /// Closes and reopens the engine, which comes back at its last checkpoint or at a later index.
     Reopen,
     /// Power loss that keeps the unsynced pages whose bit is set.
     PowerLoss(u64),
@@ -181,7 +184,7 @@ fn borrowed(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
     bound.as_ref().map(Vec::as_slice)
 }
 
-/// The state of every index so far, as the log would give it back.
+/// All entries so far, from which the state at any index can be rebuilt.
 struct Log {
     entries: Vec<Vec<Change>>,
 }
@@ -195,7 +198,7 @@ impl Log {
         oracle
     }
 
-    /// What a host does after a restart: apply again what is above the engine's index.
+    /// Applies the entries above the engine's applied index, as a host does after a restart.
     fn replay(&self, engine: &mut TreeEngine) {
         for (index, changes) in
             (1..).zip(&self.entries).skip(usize::try_from(engine.applied()).unwrap())
@@ -270,7 +273,7 @@ fn is_a_btree_map(options: TreeOptions, steps: Vec<Step>) -> Result<(), TestCase
             }
         }
         prop_assert_eq!(engine.applied(), oracle.applied());
-        // A power loss in the middle of that step.
+        // Also check a power loss after each sync within that step.
         for device in device.take_syncs() {
             let engine = TreeEngine::open_with_backend(device, options).unwrap();
             prop_assert_eq!(everything(&engine), everything(&log.oracle(engine.applied())));
@@ -323,7 +326,8 @@ fn a_tree_whose_making_was_interrupted_is_made_again() {
     assert!(path.exists() && !unfinished.exists());
 }
 
-/// A tree of some flushes and checkpoints: what a kill leaves of it, and what a clean stop.
+/// Builds a tree with several flushes and checkpoints. Returns its log, and its bytes after a kill
+/// and after a clean stop.
 fn killed_and_closed() -> (Log, [Vec<u8>; 2]) {
     let device = Device::default();
     let mut engine = TreeEngine::open_with_backend(device.clone(), SMALL).unwrap();
@@ -344,7 +348,8 @@ fn killed_and_closed() -> (Log, [Vec<u8>; 2]) {
     (log, [killed, bytes(&device)])
 }
 
-/// Whether a tree of these bytes is refused as damaged. If it is not, it must be of use and right.
+/// Returns whether a tree with these bytes is refused as damaged. If it is not refused, checks that
+/// it is correct and usable.
 fn is_refused(log: &Log, bytes: Vec<u8>, what: &str) -> bool {
     match TreeEngine::open_with_backend(Device::holding(bytes), SMALL) {
         Err(TreeError::Damaged { found }) => {
@@ -370,7 +375,7 @@ fn a_damaged_tree_is_refused_and_never_read() {
     let (log, trees) = killed_and_closed();
     for (tree, state) in trees.iter().zip(["killed", "closed"]) {
         assert!(!is_refused(&log, tree.clone(), state));
-        // The header, and here and there the pages that hold something.
+        // Damage the header, and a sample of the bytes in pages that are in use.
         let used = (512..tree.len()).step_by(389).filter(|&at| tree[at] != 0);
         let (mut refused, mut tried) = (0, 0);
         for at in (0..320).step_by(3).chain(used) {
@@ -406,7 +411,8 @@ fn one_changed_byte_of_a_value_is_damage() {
     assert!(is_refused(&log, bytes, "values changed"));
 }
 
-/// The later of two changes of one key in one entry wins, and a deleted key stays deleted over flushes.
+/// If one entry changes a key twice, the later change wins. A deleted key stays deleted across
+/// flushes.
 #[test]
 fn changes_of_one_entry_are_applied_in_order() {
     let mut engine = TreeEngine::open_with_backend(Device::default(), SMALL).unwrap();

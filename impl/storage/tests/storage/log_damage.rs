@@ -11,7 +11,7 @@ const OPTIONS: Options = Options { owner: 1, segment_length: SEGMENT_LENGTH as u
 
 type Records = Vec<(Lsn, Vec<u8>)>;
 
-/// A log of eight groups over three segments, and its records by group.
+/// Returns a log of eight groups over three segments, and its records by group.
 fn written() -> (Image, Vec<Records>) {
     let disk = SimulatedDisk::new();
     let mut wal = Wal::create(&shared(disk.clone()), OPTIONS).unwrap();
@@ -70,7 +70,7 @@ fn every_flipped_byte_is_refused_or_cut_or_harmless() {
                     assert_eq!(damage.offset, segment(*lsn).1 as u64);
                     refused += 1;
                 }
-                // A header, or a seal.
+                // The damaged byte is in a file header or a seal record.
                 (Err(_), None) => refused += 1,
                 (Ok(_), Some(_)) => panic!("{name} {offset}: damage went unnoticed"),
                 (Err(error), Some(_)) => panic!("{name} {offset}: {error}"),
@@ -135,7 +135,8 @@ fn a_segment_from_elsewhere_is_no_part_of_this_log() {
 #[test]
 fn a_whole_record_that_belongs_to_no_group_is_not_taken() {
     let (mut image, groups) = written();
-    // The second record of the last group that has two, as if left over from an older group.
+    // Make the second record of the last group with two records look as if it were left over from
+    // an older group.
     let (group, records) = groups.iter().enumerate().rfind(|(_, group)| group.len() > 1).unwrap();
     let (lsn, payload) = &records[1];
     let (file, at) = segment(*lsn);
@@ -175,7 +176,7 @@ enum Change {
     Truncate {
         at: usize,
     },
-    /// A record with a right checksum and any fields.
+    /// Writes a record with a valid checksum and arbitrary fields.
     Forge {
         block: usize,
         length: u32,

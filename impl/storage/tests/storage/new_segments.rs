@@ -1,4 +1,5 @@
-//! The syncs that a new segment costs, which decide how long a growing log waits on a slow disk.
+//! Tests how many syncs a new segment costs, which determines how long a growing log waits on a
+//! slow disk.
 
 use std::sync::Arc;
 use std::thread;
@@ -9,13 +10,14 @@ use ringleader_storage::wal::{Options, Wal};
 
 const OPTIONS: Options = Options { owner: 3, segment_length: 16 << 20 };
 
-/// The steps of 256 KiB in which a segment is filled with zeros.
+/// The number of 256 KiB steps in which a segment is filled with zeros.
 const STEPS: u64 = 64;
 
-/// So long that a busy machine does not let a background thread get far ahead of the test.
+/// A sync delay long enough that a background thread cannot get far ahead of the test, even on a
+/// busy machine.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// A new log, whose later syncs are delayed and counted.
+/// Creates a log whose later syncs are delayed and counted.
 fn log_with_delay(sync_delay: Duration) -> (Arc<dyn Disk>, DiskFaults, Wal) {
     let faults = DiskFaults::default();
     let disk = FaultyDisk::new(Arc::new(SimulatedDisk::new()), faults.clone()).unwrap();

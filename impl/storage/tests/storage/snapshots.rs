@@ -36,7 +36,7 @@ fn everything<E: Engine>(engine: &E) -> Vec<(Vec<u8>, Vec<u8>)> {
     found
 }
 
-/// Entry `index` of a log: some keys come, some go.
+/// Returns the changes of entry `index`, which puts one key and deletes another.
 fn changes(index: u64) -> Vec<Change> {
     let key = |number: u64| format!("key {:03}", number % 40).into_bytes();
     vec![
@@ -57,7 +57,7 @@ fn oracle(upto: u64) -> MemoryEngine {
     oracle
 }
 
-/// The parts of a snapshot.
+/// Returns all parts of a snapshot.
 fn parts(snapshot: &impl Snapshot<Error: std::fmt::Debug>, bytes_max: usize) -> Vec<Vec<u8>> {
     let (mut parts, mut after) = (Vec::new(), None);
     loop {
@@ -77,7 +77,7 @@ fn stage<E: Engine>(engine: &mut E, parts: &[Vec<u8>]) -> Result<(), StageError<
     Ok(())
 }
 
-/// The first `upto` entries as parts.
+/// Returns the snapshot parts of the state after the first `upto` entries.
 fn state_of(upto: u64) -> Vec<Vec<u8>> {
     let mut source = oracle(upto);
     source.checkpoint().unwrap();
@@ -113,7 +113,8 @@ fn an_installed_state_goes_on_like_any_other() {
         apply(&mut engine, 1..=30);
         stage(&mut engine, &state_of(200)).unwrap();
         engine.finish_staging(200).unwrap();
-        // Set aside: nothing has changed yet, and the old state even goes on.
+        // The snapshot is only staged, so the old state is unchanged and can even apply more
+        // entries.
         assert_eq!(everything(&engine), everything(&oracle(30)));
         apply(&mut engine, 31..=90);
         engine.install(200).unwrap();
@@ -153,7 +154,7 @@ fn what_is_no_part_of_a_snapshot_is_refused() {
     ));
     assert!(matches!(engine.stage(0, b"\x02"), Err(StageError::Part(PartError::Version { .. }))));
     assert!(matches!(engine.stage(0, b"\x01abc"), Err(StageError::Part(PartError::Cut { .. }))));
-    // One that is not whole, or is another one, is not installed.
+    // A snapshot that is incomplete, or that has a different index, is not installed.
     stage(&mut engine, &state).unwrap();
     assert!(matches!(engine.install(100), Err(TreeError::NotStaged { index: 100, .. })));
     stage(&mut engine, &state).unwrap();

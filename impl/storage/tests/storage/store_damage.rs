@@ -11,7 +11,8 @@ use crate::stores::{Backend, Map, Place, contents, fill, put, wait};
 
 const ROUNDS: u8 = 4;
 
-/// Each round changes two views and a record. Counts the rounds that are known to be durable.
+/// Writes rounds that each change two views and a record. Sets `durable` to the last round that is
+/// known to be durable.
 fn write_rounds(place: &Place, durable: &mut u8) -> Result<(), StoreError> {
     let store = place.open(1 << 20)?;
     for round in 1..=ROUNDS {
@@ -26,7 +27,8 @@ fn write_rounds(place: &Place, durable: &mut u8) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The round that a store holds, which must be all of one.
+/// Returns the round that a store holds, and checks that its record and both views are all from
+/// that round.
 fn round_of(store: &Store) -> u8 {
     let round = store.record(b"round").map_or(0, |it| it[0]);
     for view in [0, 1].map(|id| store.view(id)) {
@@ -110,7 +112,7 @@ fn is_damaged(place: &Place, expected: &Map, file: &str) -> bool {
     !errors.is_empty()
 }
 
-/// Three flushes that overwrite each other in part.
+/// Writes three flushes that partly overwrite each other, and returns the resulting contents.
 fn written(place: &Place) -> Map {
     let mut view = place.open(1 << 20).unwrap().view(0);
     for (count, value) in [(60, [1; 200]), (40, [2; 200]), (20, [3; 200])] {

@@ -1,4 +1,4 @@
-//! What deleted keys cost a read, and the reads beside it.
+//! Tests how much work deleted keys cause for a read, and how they affect concurrent reads.
 
 use std::ops::Bound::{Included, Unbounded};
 
@@ -9,7 +9,7 @@ use crate::stores::{Backend, Place, contents, delete, fill, put};
 
 const KEYS: u32 = 2_000;
 
-/// The first key from `start` on.
+/// Returns the first key at or after `start`.
 fn head(view: &View, start: u32) -> Result<Option<Vec<u8>>, StoreError> {
     let mut first = None;
     view.scan((Included(&start.to_be_bytes()), Unbounded), &mut |key, _| {
@@ -19,7 +19,8 @@ fn head(view: &View, start: u32) -> Result<Option<Vec<u8>>, StoreError> {
     Ok(first)
 }
 
-/// A cold store. View 0 had 8 MB, of which only the last key is left, and view 1 has one key.
+/// Returns a store with an empty cache. View 0 had 8 MB of keys, all deleted except the last, and
+/// view 1 has one key.
 fn drained(place: &Place) -> Store {
     let store = place.open(64 << 20).unwrap();
     fill(&mut store.view(0), KEYS, &[1; 4_000]);
@@ -29,7 +30,8 @@ fn drained(place: &Place) -> Store {
     place.open(64 << 20).unwrap()
 }
 
-/// The fetches that are due. No compaction runs, so the deleted keys stay.
+/// Takes the fetch jobs that are due. Other jobs are dropped, so no compaction removes the deleted
+/// keys.
 fn fetches(store: &Store) -> Vec<Job> {
     std::iter::from_fn(|| store.take_job()).filter(|job| job.kind() == JobKind::Fetch).collect()
 }
@@ -118,7 +120,8 @@ fn a_scan_passes_the_tombstones_in_memory_in_steps_and_only_once() {
     assert_eq!((scanned, found), (Ok(()), keys.to_vec()));
 }
 
-/// One batch of deletions looks up hundreds of them if its items are too long for their indexes.
+/// A single batch of deletions looks up hundreds of absent long keys if its items' attributes are
+/// too long for their indexes.
 #[test]
 fn absent_long_keys_do_not_outgrow_the_cache() {
     let place = Place::new(Backend::Lsm);

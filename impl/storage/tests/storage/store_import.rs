@@ -14,7 +14,8 @@ fn expected(group: u8) -> Map {
     (0..8_u32).map(|key| (key.to_be_bytes().to_vec(), vec![group; 300])).collect()
 }
 
-/// Two trees. Beside the first is a finished snapshot of the second, at index 9.
+/// Returns a disk with two trees. The first tree has a finished snapshot of the second staged
+/// beside it, at index 9.
 fn old_disk() -> SimulatedDisk {
     let simulated = SimulatedDisk::new();
     let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
@@ -27,7 +28,7 @@ fn old_disk() -> SimulatedDisk {
     let part = trees[1].snapshot().unwrap().part(None, usize::MAX).unwrap();
     trees[0].stage(0, &part.bytes).unwrap();
     trees[0].finish_staging(9).unwrap();
-    // An unfinished transfer.
+    // Leave an unfinished transfer beside the second tree.
     trees[1].stage(0, &part.bytes).unwrap();
     drop(trees);
     simulated.copied()
@@ -83,7 +84,7 @@ fn an_import_into_the_b_tree_loses_nothing_wherever_it_is_interrupted() {
     is_lossless_at_every_step(Backend::BTree);
 }
 
-/// Only the operations on the old trees are simulated, and so only these are crash points.
+/// Only the old trees are on the simulated disk, so only their operations are crash points.
 #[test]
 fn an_import_into_the_lsm_tree_loses_nothing_wherever_it_is_interrupted() {
     is_lossless_at_every_step(Backend::Lsm);

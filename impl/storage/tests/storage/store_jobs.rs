@@ -9,7 +9,7 @@ use crate::stores::{Backend, Place, contents, fill, put};
 
 const BACKENDS: [Backend; 2] = [Backend::BTree, Backend::Lsm];
 
-/// A store whose view 0 has keys on disk and nothing in memory.
+/// Returns a store whose view 0 has keys on disk and none in memory.
 fn cold(place: &Place, count: u32, value: &[u8], memory_bytes: usize) -> Store {
     fill(&mut place.open(64 << 20).unwrap().view(0), count, value);
     place.open(memory_bytes).unwrap()
@@ -86,7 +86,8 @@ fn a_page_finishes_in_few_fetches_however_small_the_budget() {
                 break;
             }
             assert!(store.misses() < 10, "each attempt gets further");
-            // A flush between any two attempts must not evict what they have fetched.
+            // A flush between two attempts must not evict the rows that earlier attempts have
+            // fetched.
             other.apply(other.applied() + 1, &[put(0, &[0; 1_000])]).unwrap();
             store.run_jobs().unwrap();
         }

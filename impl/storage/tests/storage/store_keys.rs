@@ -1,4 +1,5 @@
-//! Keys and bounds of any length, on both backends. The LSM tree's library allows only 65,535 bytes.
+//! Tests keys and range bounds of any length on both backends, because the LSM tree's library
+//! itself allows only 65,535 bytes.
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
@@ -10,7 +11,8 @@ use ringleader_storage::store::View;
 
 use crate::stores::{Backend, Map, Place, contents};
 
-/// Keys around every limit. Many are prefixes of each other, or differ only in their last byte.
+/// Returns keys with lengths around every limit. Many are prefixes of each other, or differ only in
+/// their last byte.
 fn keys() -> Vec<Vec<u8>> {
     let lengths = [1, 4_096, 4_097, 65_526, 65_527, 65_528, 65_536, 200_000];
     let key = |length: usize, last: u8| [vec![7; length - 1], vec![last]].concat();
@@ -26,7 +28,8 @@ fn puts(rows: &Map) -> Vec<Change> {
     rows.clone().into_iter().map(|(key, value)| Change::Put { key, value }).collect()
 }
 
-/// Compares values only, because they identify their keys and are short enough to print.
+/// Checks scans of a range in both directions. Compares only the values, because they identify
+/// their keys and are short enough to print.
 fn assert_range(view: &View, expected: &Map, range: (Bound<&[u8]>, Bound<&[u8]>)) {
     let wanted = expected.iter().filter(|(key, _)| range.contains(&key[..]));
     let wanted: Vec<u8> = wanted.map(|(_, value)| value[0]).collect();

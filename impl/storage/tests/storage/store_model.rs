@@ -1,4 +1,5 @@
-//! The shared store against one `BTreeMap` per view, with jobs that run late and complete in any order.
+//! Compares the shared store with a model of one `BTreeMap` per view, while jobs run late and
+//! complete in any order.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
@@ -91,9 +92,10 @@ fn apply(map: &mut Map, changes: &[Change]) {
 struct Run {
     store: Store,
     now: Expected,
-    /// What each flush makes durable, by store version.
+    /// The state that each flush makes durable, by store version.
     frozen: BTreeMap<u64, Expected>,
-    /// The version of the last flush that has run, whether or not the store knows.
+    /// The store version of the last flush that has run, whether or not its completion has been
+    /// reported to the store.
     on_disk: u64,
     taken: Vec<(Job, u64)>,
     done: Vec<JobDone>,

@@ -1,4 +1,5 @@
-//! The LSM tree gives back the space of deleted data without further writes, and works on a full disk.
+//! Tests that the LSM tree frees the space of deleted data without further writes, and that it
+//! works on a full disk.
 
 use std::fs;
 
@@ -13,7 +14,8 @@ const KEYS: u32 = 1_500;
 const VALUE_BYTES: usize = 4_000;
 const DATA_BYTES: u64 = KEYS as u64 * VALUE_BYTES as u64;
 
-/// A store with small files, so that 6 MB fill several levels, and what its view 0 must hold.
+/// A store with small files, so that 6 MB fill several levels, together with the expected contents
+/// of its view 0.
 struct Small {
     store: Store,
     expected: Map,
@@ -33,7 +35,7 @@ impl Small {
         let (directory, faults) = (temporary_directory(), DiskFaults::default());
         let mut small =
             Self { store: open(&directory, &faults), expected: Map::new(), faults, directory };
-        // Out of order, so that the files of the levels overlap.
+        // Write the keys out of order, so that the files of different levels overlap.
         small.apply((0..KEYS).map(|it| put(it * 7 % KEYS, &[1; VALUE_BYTES])));
         wait(&small.store, 70).unwrap();
         assert!(small.used() > DATA_BYTES);
@@ -52,13 +54,13 @@ impl Small {
         }
     }
 
-    /// The size of all files, not only of those that the store knows.
+    /// Returns the size of all table files, including any that the store does not list.
     fn used(&self) -> u64 {
         let files = fs::read_dir(self.directory.path().join("store.lsm/tables")).unwrap();
         files.map(|it| it.unwrap().metadata().unwrap().len()).sum()
     }
 
-    /// Restarts the store without a last flush, and compares what it holds.
+    /// Restarts the store without a final flush, and checks that it holds the expected contents.
     fn restarted(self) -> Self {
         drop(self.store);
         let store = open(&self.directory, &self.faults);
@@ -111,7 +113,8 @@ fn tombstones_go_unless_they_hide_an_entry_that_stays() {
     small.assert_shrinks_to(before + 20_000);
 }
 
-/// Each round writes, deletes and lets time pass, so rewrites meet every kind of entry in every level.
+/// Each round writes, deletes and lets time pass, so that rewrites encounter every kind of entry in
+/// every level.
 #[test]
 fn reclaiming_neither_loses_a_key_nor_brings_one_back() {
     let mut small = Small::filled();

@@ -1,4 +1,4 @@
-//! What the tests of the shared store have in common.
+//! Helpers for the tests of the shared store.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
@@ -18,12 +18,13 @@ pub(crate) enum Backend {
     Flat,
 }
 
-/// In memory if possible, because these tests sync thousands of times.
+/// Creates a temporary directory, in memory if possible, because these tests sync thousands of
+/// times.
 pub(crate) fn temporary_directory() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-/// Where a store is.
+/// The location of a store under test.
 pub(crate) enum Place {
     Disk(SimulatedDisk),
     Directory(TempDir),
@@ -51,7 +52,7 @@ impl Place {
     }
 }
 
-/// Everything in a view, read with blocking calls.
+/// Returns all keys and values of a view, read with blocking calls.
 pub(crate) fn contents(view: &View) -> Result<Map, StoreError> {
     let mut map = Map::new();
     let mut keep = |key: &[u8], value: &[u8]| map.insert(key.to_vec(), value.to_vec()).is_none();

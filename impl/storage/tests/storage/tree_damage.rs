@@ -11,7 +11,7 @@ use ringleader_storage::engine::{
 
 use crate::tree_formats::{Items, edit_items};
 
-/// Without a cache, every read goes to the disk.
+/// Options without a cache, so that every read goes to the disk.
 const UNCACHED: TreeOptions = TreeOptions {
     delta_bytes_max: 1 << 20,
     folding: Flushing::Inline,
@@ -25,7 +25,7 @@ fn open(disk: &SimulatedDisk, options: TreeOptions) -> Result<TreeEngine, TreeEr
     TreeEngine::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>), "tree", options)
 }
 
-/// Enough for several leaves under a branch page.
+/// Returns enough accounts to fill several leaves under a branch page.
 fn accounts() -> Items {
     let account = |number| {
         let value = format!("BALANCE-{number:03}=1000{}", ".".repeat(200));
@@ -62,7 +62,7 @@ fn assert_damaged<T>(result: Result<T, TreeError>) {
 
 type Read = fn(&TreeEngine) -> Result<(), TreeError>;
 
-/// Each way to read account 30.
+/// Every way to read account 30.
 const READS: [Read; 4] = [
     |engine| engine.get(b"account-030").map(drop),
     |engine| engine.scan(ALL, &mut |_, _| true),
@@ -84,7 +84,8 @@ fn a_damaged_value_or_key_fails_every_read() {
     }
 }
 
-/// The pages are valid here, as they are when a value changes in memory before its page is written.
+/// The pages' checksums are valid in this test, as they would be if a value were corrupted in
+/// memory before its page was written.
 #[test]
 fn a_value_that_fails_its_own_checksum_fails_every_read() {
     for read in READS {
@@ -99,7 +100,8 @@ fn a_value_that_fails_its_own_checksum_fails_every_read() {
     }
 }
 
-/// A flush would copy the page and give the copy a valid page checksum.
+/// Without verification, a flush would copy the damaged page and give the copy a valid page
+/// checksum.
 #[test]
 fn a_flush_does_not_rewrite_a_damaged_page() {
     for folding in [Flushing::Inline, Flushing::Background] {
@@ -112,11 +114,12 @@ fn a_flush_does_not_rewrite_a_damaged_page() {
     }
 }
 
-/// This covers what no value checksum can: the entry count and the offsets at the start of a page.
+/// Covers damage that a value's checksum cannot detect: the entry count and the offsets at the
+/// start of a page.
 #[test]
 fn no_flipped_bit_changes_or_hides_an_item() {
     let (bytes, expected) = (bytes_of(&filled(UNCACHED).0), accounts());
-    // The first bytes of each page that holds a key.
+    // Damage the first bytes of each page that holds a key.
     let pages = bytes.chunks(4096).enumerate();
     let pages = pages.filter(|(_, page)| page.windows(9).any(|it| it == b"account-0"));
     let places = pages.flat_map(|(page, _)| (2..300).step_by(19).map(move |at| page * 4096 + at));

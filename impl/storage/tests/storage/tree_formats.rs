@@ -16,7 +16,7 @@ pub(crate) type Items = BTreeMap<Vec<u8>, Vec<u8>>;
 const ITEMS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("items");
 const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 
-/// An upgrade of [`sample`] takes several batches.
+/// Options with which an upgrade of [`sample`] takes several batches.
 const OPTIONS: TreeOptions = TreeOptions {
     delta_bytes_max: 1 << 20,
     folding: Flushing::Inline,
@@ -27,7 +27,8 @@ const OPTIONS: TreeOptions = TreeOptions {
 /// The applied index of the trees that hold [`sample`].
 const APPLIED: u64 = 42;
 
-/// The content of the fixture. It has an empty key, an empty value and values longer than a page.
+/// Returns the content of the fixture. It has an empty key, an empty value and values longer than a
+/// page.
 fn sample() -> Items {
     (0..20_u8).map(|it| (vec![it; it.into()], vec![!it; usize::from(it) * 250])).collect()
 }
@@ -96,14 +97,16 @@ impl Raw {
     }
 }
 
-/// A copy of a closed tree with its stored values changed, and with valid pages.
+/// Returns a copy of a closed tree whose stored values `edit` has changed, but whose pages are
+/// valid.
 pub(crate) fn edit_items(disk: &SimulatedDisk, edit: impl FnOnce(&mut Items)) -> SimulatedDisk {
     let mut raw = Raw::read(disk);
     edit(&mut raw.items);
     raw.write("tree")
 }
 
-/// A tree that holds [`sample`], written by the commit that introduced version 2.
+/// Returns a disk with a tree that holds [`sample`], as written by the code that introduced format
+/// version 2.
 fn version_2_fixture() -> SimulatedDisk {
     let mut bytes = Vec::new();
     let compressed = &include_bytes!("fixtures/tree-v2.redb.gz")[..];
@@ -185,7 +188,8 @@ fn a_later_version_is_refused() {
     assert_eq!(error.to_string(), "the tree has format version 3, this program reads 1 to 2");
 }
 
-/// Clusters are upgraded one node at a time, so parts keep version 1 in both directions.
+/// Clusters are upgraded one node at a time, so snapshot parts must keep format version 1 both when
+/// sent and when received.
 #[test]
 fn snapshot_parts_have_the_bytes_of_the_first_release() {
     let plain = b"\x01\x01\0\0\0\x03\0\0\0axyz";

@@ -1,8 +1,8 @@
-//! Every crash point of a log that is trimmed and recycles its segments, times every disk that a
-//! crash there could leave (`WAL-7` of `wal`).
+//! Tests a log that is trimmed and recycles its segments, at every crash point and with every disk
+//! image that a crash at that point could leave (`WAL-7` of `wal`).
 //!
-//! A script appends records, one per group and two groups per segment, and trims twice between them;
-//! the segments that go come back at the end of the log.
+//! A script appends records, one per group and two groups per segment, and trims the log twice
+//! along the way. The trimmed segments are reused at the end of the log.
 
 use std::sync::Arc;
 
@@ -12,10 +12,11 @@ use ringleader_storage::wal::{Lsn, OpenError, Options, ReadError, Wal, WriteErro
 /// Two blocks of records per segment.
 const OPTIONS: Options = Options { owner: 3, segment_length: 3 * 4096 };
 
-/// Commits of the script.
+/// The number of records that the script commits.
 const RECORDS: u8 = 12;
 
-/// After so many commits, the log is trimmed below the record with this number.
+/// The script's trims. Each pair is the number of commits before the trim, and the record below
+/// which it trims.
 const TRIMS: [(u8, u8); 2] = [(5, 3), (9, 7)];
 
 fn payload(number: u8) -> Vec<u8> {
@@ -30,16 +31,18 @@ fn shared(disk: &SimulatedDisk) -> Arc<dyn Disk> {
 #[derive(Debug, Default)]
 struct Run {
     created: bool,
-    /// How many records were handed over, and how many of them acknowledged.
+    /// The number of records that were appended. `acknowledged` counts those that were committed.
     appended: u8,
     acknowledged: u8,
-    /// Below which record the log may have been trimmed, and below which it was.
+    /// The record number of the last trim that began. `trims_done` is that of the last trim that
+    /// finished.
     trims_begun: u8,
     trims_done: u8,
 }
 
 impl Run {
-    /// The records that a segment boundary leaves when those below `number` are not needed.
+    /// Returns the first record that survives a trim below record `number`. Trimming stops at a
+    /// segment boundary.
     fn first_left(number: u8) -> u8 {
         number / 2 * 2
     }
@@ -92,7 +95,7 @@ fn check(image: &Image, run: &Run, context: &str) {
         Err(error) => panic!("{context}: {error}"),
     };
     assert!(run.allows(&found), "{context}: {} records, {run:?}", found.len());
-    // Goes on, into further segments, trims again, and finds the same afterwards.
+    // Append into further segments and trim again, and check the records after each reopening.
     let mut last = Lsn(0);
     for number in 100..105 {
         last = wal.append(9, &payload(number));
@@ -122,11 +125,11 @@ fn after_every_crash_the_log_begins_where_it_may() {
             check(image, &run, &format!("crash {point}, image {number}"));
             images += 1;
         }
-        // The process dies and the page cache stays.
+        // Also check a process crash, after which the page cache survives.
         disk.restart();
         check(&disk.cached_image(), &run, &format!("process crash {point}"));
     }
-    // Pinned so that a matrix that shrinks is noticed.
+    // The count is pinned so that a shrinking test matrix is noticed.
     assert_eq!(images, 244, "images checked");
 }
 
@@ -141,10 +144,12 @@ fn segments_are_used_again() {
         first = wal.trimmer().trim(lsn).unwrap();
     }
     assert_eq!(first, Lsn(19 * OPTIONS.segment_length + 4096), "two groups per segment");
-    // The segment in use, the next one, two to be used again, the identity.
+    // At most five files remain: the segment in use, the next segment, two spares and the identity
+    // file.
     let names = disk.list().unwrap();
     assert!(names.len() <= 5, "{names:?}");
-    // Past the third segment none is filled with zeros: header, group, names.
+    // The log reopens at the trimmed start, although the segments after the third were reused
+    // without being zeroed.
     let (_, recovered) = Wal::open(&shared(&disk), OPTIONS).unwrap();
     assert!(recovered.trimmed && recovered.start == first);
 }
@@ -194,7 +199,7 @@ fn what_was_trimmed_is_said_to_be_trimmed() {
     running.next().unwrap().unwrap();
     let start = wal.trimmer().trim(positions[7]).unwrap();
     assert_eq!(start, positions[6]);
-    // Recycles the segments that the reader has open.
+    // These commits recycle the segments that the reader has open.
     for number in 12..18 {
         wal.append(9, &payload(number));
         wal.commit().unwrap();
@@ -205,7 +210,8 @@ fn what_was_trimmed_is_said_to_be_trimmed() {
         assert!(trimmed(reader.records(*lsn).next().unwrap().unwrap_err()));
     }
     assert_eq!(reader.read(positions[6]).unwrap().payload, payload(6));
-    // It goes on in the segment that it holds, and finds that the next one is gone.
+    // The running iterator continues in the segment that it has buffered, and then finds that the
+    // next segment is gone.
     assert_eq!(running.next().unwrap().unwrap().payload, payload(1));
     assert!(trimmed(running.next().unwrap().unwrap_err()));
     assert!(running.next().is_none());

@@ -8,7 +8,7 @@ use super::SECTOR_LENGTH;
 
 type Sector = [u8; SECTOR_LENGTH];
 
-/// What a sector holds; none is zeros.
+/// The content of a sector. `None` stands for all zeros.
 pub(super) type Version = Option<Arc<Sector>>;
 
 static ZEROS: Sector = [0; SECTOR_LENGTH];
@@ -17,11 +17,12 @@ fn bytes_of(version: &Version) -> &Sector {
     version.as_deref().unwrap_or(&ZEROS)
 }
 
-/// The bytes of a file, by sectors. A copy shares them until one of the two is written, and zeros take
-/// no memory: of a new segment or tree, and of the blocks in them, most is never written.
+/// The bytes of a file, stored by sector. A clone shares each sector until one side writes to it.
+/// Sectors of zeros take no memory, which matters because most of a new segment or tree, and most
+/// of each block in it, is never written.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bytes {
-    /// Invariant: what lies behind the end of the file is zero.
+    /// The file's sectors. Invariant: the bytes beyond the end of the file are zero.
     sectors: Vec<Version>,
     length: usize,
 }
@@ -40,7 +41,7 @@ impl Bytes {
         self.length
     }
 
-    /// Cuts the file, or extends it by zeros.
+    /// Truncates the file, or extends it with zeros.
     pub(super) fn resize(&mut self, length: usize) {
         self.sectors.resize(length.div_ceil(SECTOR_LENGTH), None);
         let within = length % SECTOR_LENGTH;
@@ -50,7 +51,7 @@ impl Bytes {
         self.length = length;
     }
 
-    /// A whole sector; beyond the end of the file there are zeros.
+    /// Returns a whole sector. Sectors beyond the end of the file read as zeros.
     fn sector(&self, sector: usize) -> &Version {
         self.sectors.get(sector).unwrap_or(&None)
     }
@@ -92,7 +93,7 @@ impl Bytes {
         bytes
     }
 
-    /// Puts a sector where the file reaches.
+    /// Overwrites a sector, or the part of it that lies within the file.
     pub(super) fn put(&mut self, sector: usize, version: &Version) {
         let start = sector * SECTOR_LENGTH;
         if start + SECTOR_LENGTH <= self.length {
@@ -111,8 +112,8 @@ impl Bytes {
     }
 }
 
-/// The sectors that so many bytes from `offset` on lie in: their numbers, where in them the bytes begin,
-/// and which of the bytes these are.
+/// Splits `length` bytes at `offset` into one piece per sector. Each item holds the sector's
+/// number, the piece's offset within the sector, and the piece's range within the `length` bytes.
 fn parts(offset: usize, length: usize) -> impl Iterator<Item = (usize, usize, Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {
@@ -123,12 +124,12 @@ fn parts(offset: usize, length: usize) -> impl Iterator<Item = (usize, usize, Ra
     })
 }
 
-/// A set of sectors, a bit each: most writes touch many that follow each other.
+/// A set of sectors, stored as a bitmap because most writes touch many consecutive sectors.
 #[derive(Clone, Debug, Default)]
 struct Sectors(Vec<u64>);
 
 impl Sectors {
-    /// Whether it was not there.
+    /// Adds a sector, and returns whether it was absent before.
     fn insert(&mut self, sector: usize) -> bool {
         let (word, bit) = (sector / 64, 1 << (sector % 64));
         if self.0.len() <= word {
@@ -151,22 +152,22 @@ impl Sectors {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
-    /// What survives a power loss for certain.
+    /// The content that is certain to survive a power loss.
     pub(super) stable: Bytes,
-    /// What a running process reads.
+    /// The content that a running process reads.
     pub(super) cached: Bytes,
-    /// The sectors that were written or cut off since they were last synced. No other sector differs
-    /// between stable and cached.
+    /// The sectors that were written or truncated since they were last synced. No other sector
+    /// differs between `stable` and `cached`.
     unsynced: Sectors,
-    /// The contents that some of them had on the way from stable to cached.
+    /// The intermediate contents of the unsynced sectors that were written more than once.
     passed: BTreeMap<usize, Vec<Version>>,
-    /// Sectors that a failed sync left in doubt: no later sync makes them durable, unless they are
-    /// written again. All of them are unsynced.
+    /// The sectors that a failed sync covered. No later sync makes them durable unless they are
+    /// written again. All of them are also in `unsynced`.
     doubtful: BTreeSet<usize>,
 }
 
 impl Contents {
-    /// A file that is durable.
+    /// Creates a file whose whole content is durable.
     pub(super) fn durable(bytes: Bytes) -> Self {
         Self { stable: bytes.clone(), cached: bytes, ..Self::default() }
     }
@@ -179,7 +180,7 @@ impl Contents {
             if self.doubtful.is_empty() && part == held {
                 continue; // Most of a block is padding, and most of a page as it was.
             }
-            // If it is written again, the next sync writes it.
+            // Writing a sector again after a failed sync lets the next sync make it durable.
             self.doubtful.remove(&sector);
             if !self.unsynced.insert(sector) {
                 let before = self.cached.sector(sector);
@@ -218,15 +219,16 @@ impl Contents {
     }
 
     pub(super) fn set_length(&mut self, length: usize) {
-        // What is cut off comes back as zeros, should the file grow again.
+        // Mark the truncated sectors as unsynced, because they must read as zeros if the file grows
+        // again.
         for sector in length / SECTOR_LENGTH..self.cached.length().div_ceil(SECTOR_LENGTH) {
             self.unsynced.insert(sector);
         }
         self.cached.resize(length);
     }
 
-    /// The unsynced sectors, each with every content it may have after a power loss, the stable
-    /// one first.
+    /// Returns the unsynced sectors, each with every content that it may have after a power loss.
+    /// The durable content comes first.
     pub(super) fn versions(&self) -> Vec<(usize, Vec<Version>)> {
         let within = |sector: usize| sector * SECTOR_LENGTH < self.cached.length();
         let versions = |sector: usize| {
@@ -243,7 +245,7 @@ impl Contents {
         self.unsynced.iter().filter(|&sector| within(sector)).filter_map(versions).collect()
     }
 
-    /// What is stable is all there is.
+    /// Discards all unsynced data, so that the cached content equals the durable content.
     pub(super) fn settle(&mut self) {
         self.cached.resize(self.stable.length());
         for sector in std::mem::take(&mut self.unsynced).iter() {

@@ -22,7 +22,7 @@ use crate::store::layout::Space;
 use crate::store::span::{Direction, Span};
 use crate::store::{BTREE_FILE, ENCRYPTED_FILE};
 
-/// Keys, and values that end in a checksum.
+/// The table of all keys and values. Each stored value ends with a checksum.
 const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
 
 /// From this file size on, a commit records the free pages. Without that record a commit is cheaper,
@@ -63,7 +63,8 @@ impl Errors {
     }
 }
 
-/// Closes the database when it is dropped. Closing writes to the file, and may run into damage.
+/// A guard that closes the database when it is dropped. It catches panics, because closing writes
+/// to the file and may run into damage.
 #[derive(Debug)]
 struct Open(Option<Database>);
 
@@ -86,14 +87,15 @@ pub(in crate::store) struct BTree {
     errors: Errors,
     /// The last key that the scrub has verified in its current pass.
     scrubbed: Mutex<Option<Vec<u8>>>,
-    /// The free pages that were counted last, less what may have been written to them since.
+    /// The size of the free pages at the last count, minus the bytes that may have been written to
+    /// them since.
     reusable_bytes: AtomicU64,
     written_bytes: Arc<AtomicU64>,
 }
 
 impl BTree {
-    /// Opens the file, or creates it with the rows `initial`. A new file gets its name only when it is
-    /// complete, because an incomplete one would look like a damaged one.
+    /// Opens the file, or creates it with the rows `initial`. A new file gets its final name only
+    /// when it is complete, because an incomplete file would look like a damaged one.
     pub(in crate::store) fn open(
         disk: &Arc<dyn Disk>,
         cache_bytes: usize,
@@ -140,7 +142,8 @@ impl BTree {
         })
     }
 
-    /// Reads rows after the key `after`, and advances it. It is `None` at the start and at the end.
+    /// Verifies about `bytes_max` bytes of rows after the key `after`, and advances `after`.
+    /// `after` is `None` at the start and at the end of a pass.
     fn verify_rows(&self, after: &mut Option<Vec<u8>>, bytes_max: u64) -> Result<Scrubbed> {
         let transaction =
             self.open.database().begin_read().map_err(|it| self.errors.convert(it))?;
@@ -159,9 +162,10 @@ impl BTree {
         Ok(Scrubbed { bytes, is_complete: after.is_none() })
     }
 
-    /// Walks the whole tree, and keeps flushes waiting meanwhile.
+    /// Counts the free pages. This walks the whole tree, and blocks flushes meanwhile.
     fn count_free_pages(&self) -> std::result::Result<(), redb::Error> {
-        // Only later commits release the pages that a commit has freed.
+        // Make two empty commits first, because the pages that a commit frees are released only by
+        // later commits.
         for _ in 0..2 {
             self.commit(&mut std::iter::empty())?;
         }
@@ -183,7 +187,7 @@ impl BTree {
             let mut buffer = Vec::new();
             for (space, key, value) in changes {
                 let key = &stored_key(space, key)[..];
-                // Pages may be only half full.
+                // Count each row twice, because pages may be only half full.
                 let taken = value.map_or(0, |value| 2 * (key.len() + value.len()) as u64);
                 self.reusable_bytes
                     .store(self.reusable_bytes.load(Relaxed).saturating_sub(taken), Relaxed);
@@ -193,8 +197,8 @@ impl BTree {
                 }?;
             }
         }
-        // With one phase, a commit that is damaged later looks like an interrupted one, and redb silently
-        // returns to the commit before it.
+        // Commit in two phases. With one phase, a commit that is damaged later looks like an
+        // interrupted commit, and redb silently rolls back to the commit before it.
         transaction.set_two_phase_commit(true);
         transaction.set_quick_repair(self.file.length()? >= LARGE_BYTES);
         Ok(transaction.commit()?)
@@ -219,7 +223,7 @@ impl Backend for BTree {
         }))
     }
 
-    /// The file rarely shrinks, so this only finds out how much of it is free.
+    /// Only measures how much of the file is free, because the file rarely shrinks.
     fn compact(&self, _: &[(Space, Span)], _: bool, _: Option<Reclaim>) -> Result<bool> {
         self.count_free_pages().map(|()| false).map_err(|error| self.errors.convert(error))
     }
@@ -233,7 +237,8 @@ impl Backend for BTree {
     }
 }
 
-/// One commit. Its pages are not reused while it exists, so holding one for long makes the file grow.
+/// A read view of one commit. Its pages are not reused while it exists, so holding it for long
+/// makes the file grow.
 struct Commit {
     rows: ReadOnlyTable<&'static [u8], &'static [u8]>,
     disk_bytes: u64,

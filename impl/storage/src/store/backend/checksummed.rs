@@ -7,12 +7,14 @@
 //! | checksums of blocks 0..1024 | block 0 | ... | block 1023 | checksums of 1024..2048 | block 1024 | ...
 //! ```
 //!
-//! Checksums are written just before a sync. A crash may leave a block and its checksum out of step, but
-//! only for a page that no durable commit uses: redb copies on write, and commits in two phases. Block 0
-//! is exempt. It is redb's header, which is updated in place and has checksums of its own.
+//! Checksums are written just before a sync. After a crash a block may not match its checksum, but
+//! only if no durable commit uses that page, because redb copies on write and commits in two
+//! phases. Block 0 has no checksum here. It is redb's header, which is updated in place and has its
+//! own checksums.
 //!
-//! In an encrypted file a salt and a tag stand for each checksum, so a group has 128 blocks. The header is encrypted
-//! too. Its salt and tag are in its own sector, which is written atomically.
+//! A *group* is a block of checksums together with the blocks that it covers. In an encrypted file,
+//! a salt and a tag replace each checksum, so a group covers 128 blocks. The header is encrypted
+//! too. Its salt and tag are stored in the header's own sector, which is written atomically.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,14 +29,15 @@ use super::protection::{CHECK_LENGTH_MAX, Protection};
 use crate::disk::SECTOR_LENGTH;
 use crate::encryption::Key;
 
-/// redb's page size. It reads and writes whole pages, except for the header.
+/// redb's page size. redb reads and writes whole pages, except for the header.
 const BLOCK: usize = 4096;
 const BLOCK_BYTES: u64 = BLOCK as u64;
 
 /// The room for redb's header in an encrypted file.
 const HEADER: usize = SECTOR_LENGTH - CHECK_LENGTH_MAX;
 
-/// Unchanged checksum blocks are evicted beyond this number, which is 32 MiB.
+/// The number of checksum blocks to cache, which amounts to 32 MiB. Beyond this number, clean
+/// blocks are evicted.
 const CACHED_BLOCKS_MAX: usize = if cfg!(test) { 1 } else { 8192 };
 
 /// The cached checksum blocks, by group.
@@ -42,7 +45,8 @@ const CACHED_BLOCKS_MAX: usize = if cfg!(test) { 1 } else { 8192 };
 struct Checksums {
     blocks: BTreeMap<u64, Vec<u8>>,
     changed: BTreeSet<u64>,
-    /// Those that the file holds as they are here. A block that is being written is in neither set.
+    /// The groups whose cached checksum block matches the file. A block that is being written is
+    /// neither in `changed` nor in `clean`.
     clean: BTreeSet<u64>,
 }
 
@@ -50,16 +54,17 @@ struct Checksums {
 pub(super) struct Checksummed<B> {
     file: B,
     protection: Protection,
-    /// The size of the blocks whose checksums fill one block.
+    /// The total size of the data blocks that one checksum block covers.
     group_bytes: u64,
     checksums: Mutex<Checksums>,
     /// The first damage found. redb reports to later callers only that there was an earlier error.
     damage: Arc<OnceLock<String>>,
-    /// The bytes that were written to the file, with the checksums.
+    /// The number of bytes written to the file, including checksums.
     pub(super) written_bytes: Arc<AtomicU64>,
 }
 
-/// The blocks of an access that have checksums, each with its offset.
+/// Splits a read or write into blocks, each with its offset. Leaves out the header, which has no
+/// checksum.
 fn blocks(offset: u64, bytes: &mut [u8]) -> impl Iterator<Item = (u64, &mut [u8])> {
     let is_header = offset + bytes.len() as u64 <= BLOCK_BYTES;
     let is_aligned = offset.is_multiple_of(BLOCK_BYTES) && bytes.len().is_multiple_of(BLOCK);
@@ -89,7 +94,8 @@ impl<B: StorageBackend> Checksummed<B> {
         self.group_start(offset / self.group_bytes) + BLOCK_BYTES + offset % self.group_bytes
     }
 
-    /// An access, cut at the ends of groups: each piece's place in the file, and in the buffer.
+    /// Splits a read or write at group boundaries. Returns each piece's offset in the file and its
+    /// range in the buffer.
     fn pieces(&self, offset: u64, length: usize) -> impl Iterator<Item = (u64, Range<usize>)> {
         let mut done = 0;
         std::iter::from_fn(move || {
@@ -105,7 +111,8 @@ impl<B: StorageBackend> Checksummed<B> {
         self.checksums.lock().expect("nothing panics under this lock")
     }
 
-    /// The stored checksum of the block at an offset.
+    /// Returns the stored checksum of the block at offset `at`, loading its checksum block if
+    /// needed.
     fn checksum<'c>(&self, checksums: &'c mut Checksums, at: u64) -> io::Result<&'c mut [u8]> {
         let (group, Checksums { blocks, clean, .. }) = (at / self.group_bytes, checksums);
         while blocks.len() >= CACHED_BLOCKS_MAX
@@ -189,7 +196,7 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
     fn sync_data(&self) -> io::Result<()> {
         let changed = std::mem::take(&mut self.checksums().changed);
         for group in changed {
-            // A copy, so that readers do not wait for the write.
+            // Write a copy of the block, so that readers do not wait for the lock during the write.
             let Some(block) = self.checksums().blocks.get(&group).cloned() else { continue };
             self.write_counted(self.group_start(group), &block)?;
             let mut checksums = self.checksums();

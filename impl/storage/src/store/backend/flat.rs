@@ -1,6 +1,8 @@
-//! The backend without an engine: all rows in memory, and one file that each write replaces.
+//! The flat backend, which has no storage engine. It keeps all rows in memory, and each write
+//! replaces its single file.
 //!
-//! It suits an embedded member, whose store holds one snapshot that each checkpoint replaces anyway.
+//! This suits an embedded member, whose store holds only one snapshot, which each checkpoint
+//! replaces anyway.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,10 +20,10 @@ use crate::store::span::{Direction, Span};
 
 const UNFINISHED: &str = "store.flat.unfinished";
 
-/// The first bytes of the file. The store's version is in its rows.
+/// The first bytes of the file. The store's format version is kept in its rows.
 const MAGIC: &[u8; 8] = b"RLFLAT01";
 
-/// The bytes that are written at once.
+/// The number of bytes that are buffered for one write call.
 const BUFFER_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -134,7 +136,7 @@ impl Backend for Flat {
         Ok(false)
     }
 
-    /// The file is read only at a start, which verifies it.
+    /// Does nothing, because the file is read only at startup, and is verified then.
     fn scrub(&self, _: u64) -> Result<Scrubbed> {
         Ok(Scrubbed { bytes: 0, is_complete: true })
     }

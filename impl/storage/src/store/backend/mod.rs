@@ -1,4 +1,5 @@
-//! What a store needs from the ordered map on disk. Only jobs and blocking calls use it.
+//! The interface between a store and its ordered map on disk, the *backend*. Only jobs and blocking
+//! calls use the backend.
 
 #[cfg(feature = "btree")]
 pub(super) mod btree;
@@ -23,20 +24,21 @@ pub(super) type Write<'w> = (Space, &'w [u8], Option<&'w [u8]>);
 
 /// An ordered map on disk. One `write` and one `compact` may run at the same time.
 pub(super) trait Backend: Debug + Send + Sync {
-    /// Applies changes, which are in strictly ascending order, atomically and durably. After
-    /// [`StoreError::Full`](super::StoreError::Full) it has had no effect, and may be repeated.
+    /// Applies changes atomically and durably. The changes must be in strictly ascending order. A
+    /// call that fails with [`StoreError::Full`](super::StoreError::Full) has had no effect, and
+    /// may be repeated.
     fn write(&self, changes: &mut dyn Iterator<Item = Write<'_>>) -> Result<()>;
 
-    /// The current state.
+    /// Returns the current state.
     fn checkpoint(&self) -> Result<Arc<dyn Checkpoint>>;
 
-    /// Whether [`Backend::compact`] has work beside reclaiming.
+    /// Returns whether [`Backend::compact`] does any work other than reclaiming space.
     fn compacts(&self) -> bool {
         false
     }
 
-    /// Drops files that lie entirely within abandoned ranges, and does one step of compaction or, if none is
-    /// due, of `reclaim`. Returns whether there may be more to do.
+    /// Drops the files that lie entirely within abandoned ranges. Then does one step of compaction
+    /// or, if no compaction is due, one step of `reclaim`. Returns whether there may be more to do.
     fn compact(
         &self,
         abandoned: &[(Space, Span)],
@@ -44,10 +46,11 @@ pub(super) trait Backend: Debug + Send + Sync {
         reclaim: Option<Reclaim>,
     ) -> Result<bool>;
 
-    /// Verifies about `bytes_max` more bytes against their checksums. After the last it starts over.
+    /// Verifies about `bytes_max` more bytes against their checksums. After the last byte, the next
+    /// call starts over.
     fn scrub(&self, bytes_max: u64) -> Result<Scrubbed>;
 
-    /// Verifies everything.
+    /// Verifies all data against its checksums.
     fn verify(&self) -> Result<()>;
 
     /// Makes a running compaction end soon, because the store is closing.
@@ -57,11 +60,11 @@ pub(super) trait Backend: Debug + Send + Sync {
 /// A request to give back the space of deleted and overwritten entries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reclaim {
-    /// Whether this is its first step.
+    /// Whether this is the first step of the request.
     pub(super) begins: bool,
     /// Whether to look for overwritten entries too.
     pub(super) is_thorough: bool,
-    /// Whether small gains are worth much work.
+    /// Whether space is so scarce that even small gains justify a lot of work.
     pub(super) is_urgent: bool,
 }
 
@@ -69,22 +72,24 @@ pub(super) struct Reclaim {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scrubbed {
     pub(super) bytes: u64,
-    /// Whether it ended a pass.
+    /// Whether the step completed a pass over all data.
     pub(super) is_complete: bool,
 }
 
-/// The files of a backend.
+/// Statistics about a backend's files.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Shape {
     pub(super) disk_bytes: u64,
-    /// Free space inside the files, or less.
+    /// A lower bound on the free space inside the files.
     pub(super) reusable_bytes: u64,
-    /// Sorted runs that await their first compaction. A lookup may have to search each.
+    /// The number of sorted runs that await their first compaction. A lookup may have to search
+    /// each of them.
     pub(super) level_0_runs: usize,
     pub(super) level_0_bytes: u64,
     /// Whether a compaction waits for free space.
     pub(super) is_compaction_postponed: bool,
-    /// Totals since the backend was opened.
+    /// The bytes that flushes have written. This and the following fields are totals since the
+    /// backend was opened.
     pub(super) flush_written_bytes: u64,
     pub(super) compaction_written_bytes: u64,
     pub(super) compactions: u64,
@@ -93,50 +98,52 @@ pub(super) struct Shape {
     pub(super) compaction_pause_micros: u64,
 }
 
-/// A key that a scan passes.
+/// A key that a scan visits.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Visited<'v> {
     pub(super) key: &'v [u8],
-    /// `None` if the key is deleted, but still on disk.
+    /// The value, or `None` if the key is deleted but its tombstone is still on disk.
     pub(super) value: Option<&'v [u8]>,
     /// The size of the key's older entries, which the scan had to read too.
     pub(super) hidden_bytes: usize,
 }
 
 impl Visited<'_> {
-    /// What it cost to read everything but a current value.
+    /// Returns the bytes that the scan read for this key other than its current value.
     pub(super) fn wasted_bytes(&self) -> usize {
         self.hidden_bytes + self.value.map_or(ROW_OVERHEAD_BYTES + self.key.len(), |_| 0)
     }
 }
 
-/// Returns whether the scan goes on.
+/// The callback of a scan. It returns whether the scan should continue.
 pub(super) type Visit<'v> = &'v mut dyn FnMut(Visited<'_>) -> bool;
 
 /// A state of a backend. Everything that it returns has been verified against a checksum.
 pub(super) trait Checkpoint: Debug + Send + Sync {
-    /// The value of a key, in this state or a later one.
+    /// Returns the value of a key, in this state or a later one.
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Vec<u8>>>;
 
-    /// Visits a non-empty span of exactly this state, until `visit` returns false.
+    /// Visits the keys of a non-empty span until `visit` returns false. Unlike `get`, a scan sees
+    /// exactly this state.
     fn scan(&self, space: Space, span: &Span, direction: Direction, visit: Visit<'_>)
     -> Result<()>;
 
-    /// The files as they were when this checkpoint was taken.
+    /// Returns the file statistics as of when this checkpoint was taken.
     fn shape(&self) -> Shape;
 }
 
-/// What a row costs in memory beside its bytes.
+/// The memory that a row costs in addition to its bytes.
 const ROW_OVERHEAD_BYTES: usize = 128;
 
-/// One job reads at most about this many bytes of deleted and overwritten entries for a scan.
+/// The approximate limit on the bytes of deleted and overwritten entries that one job reads for a
+/// scan.
 pub(super) const WASTED_BYTES_MAX: usize = 2 << 20;
 
-/// The leading rows of a scan. There may be none, even if the scan has more.
+/// The first rows of a scan. A chunk may be empty even if the scan has further rows.
 #[derive(Debug)]
 pub(super) struct Chunk {
     pub(super) rows: Vec<Row>,
-    /// The range that has no other rows.
+    /// The key range that the chunk covers. The range holds no rows other than `rows`.
     pub(super) span: Span,
     pub(super) bytes: usize,
     pub(super) wasted_bytes: usize,
@@ -168,7 +175,7 @@ impl dyn Checkpoint {
         Ok(chunk)
     }
 
-    /// All rows of a space.
+    /// Returns all rows of a space.
     pub(super) fn rows(&self, space: Space) -> Result<Vec<Row>> {
         let mut rows = Vec::new();
         self.scan(
@@ -186,12 +193,12 @@ impl dyn Checkpoint {
 
 const SPACE_LENGTH: usize = size_of::<Space>();
 
-/// A key as it is on disk.
+/// Returns a key as it is stored on disk, prefixed with its space.
 fn stored_key(space: Space, key: &[u8]) -> Vec<u8> {
     [&space.to_be_bytes(), key].concat()
 }
 
-/// A span as it is on disk.
+/// Returns the range of stored keys that a span of a space covers.
 fn stored_range(space: Space, span: &Span) -> std::ops::Range<Vec<u8>> {
     let end = match &span.end {
         End::Before(end) => stored_key(space, end),

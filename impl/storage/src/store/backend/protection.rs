@@ -1,4 +1,4 @@
-//! What protects one block of the B-tree's file: a checksum, or authenticated encryption.
+//! Protects each block of the B-tree's file, with either a checksum or authenticated encryption.
 
 use std::io;
 
@@ -15,7 +15,8 @@ impl Protection {
         self.0.is_some()
     }
 
-    /// It divides a sector, so no check is ever torn.
+    /// Returns the length of a check. It divides the sector length, so a check is never torn by a
+    /// crash.
     pub(super) fn check_length(&self) -> usize {
         if self.is_encrypted() { CHECK_LENGTH_MAX } else { size_of::<u32>() }
     }
@@ -31,7 +32,8 @@ impl Protection {
         Ok(())
     }
 
-    /// The reverse. The error names what the block fails.
+    /// Verifies a stored block against its check, and decrypts it if it is encrypted. The error
+    /// names the test that the block failed.
     pub(super) fn verify(
         &self,
         at: u64,

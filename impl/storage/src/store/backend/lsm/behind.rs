@@ -1,7 +1,8 @@
 //! Syncs the table files of the LSM tree in small steps while they are written.
 //!
-//! `lsm-tree` syncs a table once, when it is complete. The disk then has tens of megabytes to write, and every commit of
-//! the log waits behind them. Durability does not depend on this module.
+//! `lsm-tree` syncs a table only once, when it is complete. The disk then has tens of megabytes to
+//! write, and every commit of the log waits behind them. This module only reduces that latency:
+//! durability does not depend on it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,15 +15,16 @@ use lsm_tree::{AnyTree, SequenceNumberCounter, TableId};
 
 use super::{files, locked};
 
-/// A table is synced when it has grown by one step, which is at least this long.
+/// The minimum step size. A table is synced each time it has grown by one step.
 const STEP_BYTES_MIN: u64 = 512 << 10;
 const STEP_BYTES_MAX: u64 = 32 << 20;
 
-/// The step doubles after a sync that takes longer than this, and halves after any other. On a disk whose every sync is
-/// slow, short steps would only delay flushes.
+/// The step size doubles after a sync that takes longer than this, and halves after a faster one.
+/// If every sync of a disk is slow, short steps would only delay flushes.
 const SLOW_SYNC: Duration = Duration::from_millis(25);
 
-/// The tables that a flush and a compaction are writing are among this many of the newest.
+/// The number of newest tables to watch. The tables that a flush and a compaction are writing are
+/// always among them.
 const NEWEST_TABLES: u64 = 8;
 
 #[derive(Debug)]
@@ -54,7 +56,7 @@ impl WriteBehind {
         }
     }
 
-    /// The id that the next table will get.
+    /// Returns the id that the next table will get.
     pub(super) fn next_table_id(&self) -> TableId {
         self.next_id.get().map_or(0, SequenceNumberCounter::get)
     }
@@ -80,7 +82,8 @@ impl WriteBehind {
 }
 
 impl State {
-    /// Whether a table of this length is due. If so, it counts as synced from now on.
+    /// Returns whether a table of this length is due for a sync, and if so records it as synced at
+    /// this length.
     fn claim(&mut self, id: TableId, length: u64) -> bool {
         let synced = self.synced.entry(id).or_default();
         let is_due = length >= *synced + self.step_bytes;

@@ -18,28 +18,31 @@ use crate::store::error::{Result, StoreError};
 use crate::store::layout::Space;
 use crate::store::span::Span;
 
-/// Level 0 is compacted only at this many runs if it is smaller than a table. That compaction rewrites the
-/// next level, however little it adds.
+/// The number of runs at which level 0 is compacted while it is smaller than one table. The
+/// threshold is high because that compaction rewrites the whole next level, however little it adds.
 const LEVEL_0_SMALL_RUNS: usize = 12;
 
-/// Level 0 of a large tree is compacted at this many runs. Every such compaction rewrites the next level, so twice as many
-/// runs nearly halve the bytes written. In return a lookup that misses the cache asks more filters.
+/// The number of runs at which level 0 of a large tree is compacted. Every such compaction rewrites
+/// the next level, so waiting for twice as many runs nearly halves the bytes written. The cost is
+/// that a lookup that misses the cache checks more filters.
 const LEVEL_0_PATIENT_RUNS: u8 = 8;
 
-/// Returns the number of runs at which level 0 is compacted. The crate also lets the next level grow to as many tables.
+/// Returns the number of runs at which level 0 is compacted. `lsm-tree` also uses this number as
+/// the target size of the next level, in tables.
 ///
-/// Waiting for more runs pays only if the older levels are larger than level 0. The larger compaction then needs room
-/// for both level 0 and the next level.
+/// Waiting for more runs pays off only if the older levels are larger than level 0. It also
+/// requires enough free space, because the larger compaction rewrites both level 0 and the next
+/// level.
 fn level_0_threshold(shape: Shape, room_bytes: u64, table_bytes: u64) -> u8 {
     let is_large = shape.disk_bytes > 2 * shape.level_0_bytes;
     let has_room = room_bytes >= 4 * u64::from(LEVEL_0_PATIENT_RUNS) * table_bytes;
     if is_large && has_room { LEVEL_0_PATIENT_RUNS } else { LEVEL_0_RUNS }
 }
 
-/// The situation in which a compaction lacked room.
+/// The state of the disk and the tree when a compaction ran out of space.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Postponed {
-    /// What it was allowed to take.
+    /// The space that the compaction was allowed to use.
     room_bytes: u64,
     disk_bytes: u64,
     level_0_runs: usize,
@@ -50,7 +53,8 @@ impl Lsm {
         Ok(self.volume.space().map_err(StoreError::disk)?.free_bytes)
     }
 
-    /// The free space that work leaves which frees more than it takes.
+    /// Returns the free space that urgent work must leave untouched. The reserve is smaller than
+    /// usual, because such work frees more space than it takes.
     pub(super) fn urgent_spare_bytes(&self) -> u64 {
         self.spare_bytes / 8
     }
@@ -63,8 +67,9 @@ impl Lsm {
                 let keys = &table.metadata.key_range;
                 keys.min()[..] >= range.start[..] && keys.max()[..] < range.end[..]
             });
-            // Even a drop that finds nothing syncs a new version. If there is no room for that, the keys
-            // are deleted one by one.
+            // Drop the range only if it holds a table, because even an empty drop syncs a new
+            // version. If the disk has no room for that version, the keys are deleted one by one
+            // instead.
             if holds_table {
                 self.unless_full(self.tree.drop_range(range).map_err(convert))?;
             }
@@ -107,7 +112,8 @@ impl Lsm {
         ));
         let leveled = Arc::new(leveled.with_table_target_size(self.table_bytes));
         if self.unless_full(self.run(leveled, spare_bytes))?.is_none() {
-            // Deletions go on being flushed, so the runs of level 0 need a bound all the same.
+            // The compaction did not fit. Deletions are still being flushed, so bound the number of
+            // runs by merging level 0 into itself.
             let has_room = level_0_bytes + self.urgent_spare_bytes() < free_bytes;
             self.remove_leftovers()?;
             if level_0_runs >= LEVEL_0_SMALL_RUNS && has_room {
@@ -129,12 +135,14 @@ impl Lsm {
         let compact = || self.tree.compact(strategy, LATEST).map_err(convert);
         match self.counting(&self.traffic.compactions, Origin::Merged, compact) {
             result @ (Ok(()) | Err(StoreError::Full)) => result,
-            // The crate does not say which table it could not read.
+            // The crate does not say which table it could not read, so verify the tables to get a
+            // better error.
             Err(error) => self.verify_tables().and(Err(error)),
         }
     }
 
-    /// `None` in place of [`StoreError::Full`], after which the tree is as it was.
+    /// Converts [`StoreError::Full`] to `Ok(None)`, after checking that the failed work left the
+    /// tree unchanged.
     pub(super) fn unless_full<T>(&self, result: Result<T>) -> Result<Option<T>> {
         let Err(StoreError::Full) = result else { return result.map(Some) };
         let (on_disk, _) = files::read_current(self.path())?;
@@ -145,27 +153,29 @@ impl Lsm {
         Ok(None)
     }
 
-    /// Removes the tables of work that found the disk full. No compaction may be running.
+    /// Removes the tables that were left behind by work that ran out of disk space. No compaction
+    /// may be running.
     pub(super) fn remove_leftovers(&self) -> Result<()> {
         if !self.has_leftovers.swap(false, Relaxed) {
             return Ok(());
         }
         let _writing = self.lock_writing();
-        // This notes the current tables.
+        // Taking a version adds the current tables to `listed`.
         drop(self.version());
         let listed = locked(&self.listed);
         for entry in fs::read_dir(self.path().join(TABLES_FOLDER)).map_err(StoreError::disk)? {
             let entry = entry.map_err(StoreError::disk)?;
             if files::table_id(&entry).is_some_and(|id| !listed.contains(&id)) {
-                // Whatever stays is removed when the tree is opened next.
+                // Ignore a failure. Any remaining file is removed when the tree is next opened.
                 let _ = fs::remove_file(entry.path());
             }
         }
         Ok(())
     }
 
-    /// Notes the tables of a version. Their files are no leftovers, even after a compaction has replaced
-    /// them, because a checkpoint may still read them.
+    /// Records the tables of a version, so that `remove_leftovers` does not delete them. They stay
+    /// protected even after a compaction has replaced them, because a checkpoint may still read
+    /// them.
     pub(super) fn note_listed<'t>(&self, tables: impl Iterator<Item = &'t Table>) {
         let (mut listed, mut count) = (locked(&self.listed), 0);
         listed.extend(tables.map(Table::id).inspect(|_| count += 1));
@@ -184,7 +194,8 @@ mod tests {
     use crate::store::options::StoreOptions;
     use std::collections::BTreeSet;
 
-    /// Overwrites a tree of 18 flushes at random, and returns the bytes that compaction has written for each flushed byte.
+    /// Overwrites random keys of a tree that is about 18 flushes large, and returns the bytes that
+    /// compaction wrote per flushed byte.
     #[expect(clippy::cast_precision_loss, reason = "the sizes are small")]
     fn amplification() -> f64 {
         const FILE_BYTES: u64 = 64 << 10;

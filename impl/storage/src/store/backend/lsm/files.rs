@@ -1,4 +1,5 @@
-//! The files of the tree: their checksums, what does not belong among them, and errors that name one.
+//! File-level helpers for the LSM tree: verifying checksums, cleaning up stray files, and building
+//! errors that name the affected file.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
@@ -10,7 +11,8 @@ use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 use crate::store::error::{Result, StoreError};
 
-/// Where files go that are in the directory of the tables, but are no tables.
+/// The directory to which stray files, which are not tables, are moved out of the tables'
+/// directory.
 const STRAYS: &str = "strays";
 
 pub(super) fn table_name(id: TableId) -> String {
@@ -25,7 +27,7 @@ pub(super) fn mismatch(name: &str) -> StoreError {
     damaged(name, "fails its checksum")
 }
 
-/// Describes a failure to read a file that was complete once.
+/// Builds the error for a failure to read a file that had been written completely.
 pub(super) fn unreadable(name: &str, error: &io::Error) -> StoreError {
     if error.kind() == ErrorKind::NotFound {
         damaged(name, "is missing")
@@ -43,7 +45,7 @@ pub(super) fn in_table(table: &Table, error: lsm_tree::Error) -> StoreError {
     if let lsm_tree::Error::Io(error) = error { unreadable(&name, &error) } else { mismatch(&name) }
 }
 
-/// The id of the version that the file `current` names, and that version's checksum.
+/// Returns the id and the checksum of the version that the file `current` points to.
 pub(super) fn read_current(path: &Path) -> Result<(u64, u128)> {
     let current = fs::read(path.join("current")).map_err(|it| unreadable("current", &it))?;
     let fields = current.split_first_chunk().and_then(|(id, rest)| Some((id, rest.first_chunk()?)));
@@ -51,8 +53,9 @@ pub(super) fn read_current(path: &Path) -> Result<(u64, u128)> {
     Ok((u64::from_le_bytes(*id), u128::from_le_bytes(*checksum)))
 }
 
-/// Verifies the version file against the checksum in `current`, which the crate writes but does not check.
-/// This also keeps the crate from taking a directory without `current` for a new one. Returns the file's name.
+/// Verifies the version file against the checksum in `current`, and returns the version file's
+/// name. The crate writes that checksum but does not check it. Failing here also keeps the crate
+/// from mistaking a directory without `current` for a new tree.
 pub(super) fn verify_version(path: &Path) -> Result<String> {
     let (id, checksum) = read_current(path)?;
     let name = format!("v{id}");
@@ -60,7 +63,7 @@ pub(super) fn verify_version(path: &Path) -> Result<String> {
     if xxh3_128(&bytes) == checksum { Ok(name) } else { Err(mismatch(&name)) }
 }
 
-/// The ids and checksums of the tables that a verified version file lists.
+/// Returns the ids and checksums of the tables that a verified version file lists.
 fn listed_tables(version: &Path) -> io::Result<Vec<(TableId, u128)>> {
     fn take<const N: usize>(reader: &mut impl Read) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
@@ -102,15 +105,16 @@ pub(super) fn verify_table(path: &Path, id: TableId, checksum: u128) -> Result<(
 pub(super) fn verify_closed(path: &Path) -> Result<()> {
     let name = verify_version(path)?;
     let tables = listed_tables(&path.join(&name)).map_err(|error| unreadable(&name, &error))?;
-    // A missing file is found without reading the others.
+    // Check first that all files exist, so that a missing file is reported without reading the
+    // others.
     for name in tables.iter().map(|&(id, _)| table_name(id)) {
         fs::metadata(path.join(&name)).map_err(|error| unreadable(&name, &error))?;
     }
     tables.into_iter().try_for_each(|(id, checksum)| verify_table(path, id, checksum))
 }
 
-/// Removes the temporary files of a killed process. Moves aside whatever else is among the tables, because
-/// the crate refuses to open such a tree.
+/// Removes the temporary files of a killed process. Also moves anything that is not a table out of
+/// the tables' directory, because the crate would refuse to open the tree.
 pub(super) fn tidy(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
@@ -137,7 +141,7 @@ pub(super) fn tidy(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The id of the table that a directory entry is, if it is one.
+/// Returns a directory entry's table id, or `None` if the entry is not a table.
 pub(super) fn table_id(entry: &fs::DirEntry) -> Option<TableId> {
     let name = entry.file_name().into_string().ok()?;
     name.parse().ok().filter(|id: &TableId| id.to_string() == name && !entry.path().is_dir())

@@ -1,8 +1,9 @@
 //! Keys that are longer than the 65,535 bytes that `lsm-tree` allows.
 //!
-//! Both engines must apply a log entry alike, so this one accepts any key too. A long key is stored in a
-//! separate part of the tree, under its prefix and its hash. The rest of it goes in front of the value.
-//! Such entries sort by their prefixes, so a scan has to sort only those that share one.
+//! Both backends must apply a log entry in the same way, so the LSM backend has to accept keys of
+//! any length too. A long key is stored in a separate part of the tree, under its prefix followed
+//! by its hash. The rest of the key is stored in front of the value. Such entries sort by their
+//! prefixes, so a scan only has to sort the entries that share a prefix.
 
 use std::ops::Bound::{Excluded, Included};
 
@@ -14,10 +15,10 @@ use crate::store::error::{Result, StoreError};
 use crate::store::layout::Space;
 use crate::store::span::{End, Span};
 
-/// The longest key of the tree, and the longest bound of a range.
+/// The maximum length of a key in the tree, and of a range's bound.
 pub(super) const STORED_KEY_LENGTH_MAX: usize = u16::MAX as usize;
 
-/// Set in the space of a long key.
+/// The bit that is set in the space id of a stored long key.
 const LONG: Space = 1 << 63;
 
 const PREFIX_LENGTH: usize = 4096;
@@ -31,25 +32,25 @@ fn prefix(key: &[u8]) -> &[u8] {
     &key[..key.len().min(PREFIX_LENGTH)]
 }
 
-/// A long key as it is on disk.
+/// Returns the stored form of a long key.
 pub(super) fn key(space: Space, key: &[u8]) -> Vec<u8> {
     let mut stored = stored_key(space | LONG, prefix(key));
     stored.extend(xxhash_rust::xxh3::xxh3_128(key).to_be_bytes());
     stored
 }
 
-/// The value of a long key as it is on disk.
+/// Returns the stored value for a long key: the rest of the key, followed by the value.
 pub(super) fn value(key: &[u8], value: &[u8]) -> Vec<u8> {
     let rest = &key[PREFIX_LENGTH..];
     [&(rest.len() as u64).to_be_bytes(), rest, value].concat()
 }
 
-/// The part of a stored key that determines its order.
+/// Returns the part of a stored long key that determines its order.
 pub(super) fn stored_prefix(stored: &[u8]) -> &[u8] {
     &stored[SPACE_LENGTH..stored.len().min(SPACE_LENGTH + PREFIX_LENGTH)]
 }
 
-/// The key and the value of a stored entry.
+/// Recovers the original key and value from a stored entry.
 pub(super) fn decode(stored: &[u8], value: &Slice) -> Result<(Vec<u8>, Vec<u8>)> {
     let parts = value.split_first_chunk().and_then(|(length, rest)| {
         rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)
@@ -58,7 +59,7 @@ pub(super) fn decode(stored: &[u8], value: &Slice) -> Result<(Vec<u8>, Vec<u8>)>
     Ok(([stored_prefix(stored), rest].concat(), value.to_vec()))
 }
 
-/// A range of the tree that holds at least the long keys of a span.
+/// Returns a range of the tree that holds all long keys of a span, and possibly others.
 pub(super) fn long_bounds(space: Space, span: &Span) -> Bounds {
     let end = match &span.end {
         End::Before(end) => {
@@ -70,7 +71,7 @@ pub(super) fn long_bounds(space: Space, span: &Span) -> Bounds {
     (Included(stored_key(space | LONG, prefix(&span.start)).into()), end)
 }
 
-/// The range of the tree that holds exactly the other keys of a span.
+/// Returns the range of the tree that holds exactly the short keys of a span.
 pub(super) fn short_bounds(space: Space, span: &Span) -> Bounds {
     let cut = |key: &[u8]| stored_key(space, &key[..STORED_KEY_LENGTH_MAX - SPACE_LENGTH]).into();
     let start = match &span.start {

@@ -1,7 +1,8 @@
 //! Merges the sorted runs of a tree.
 //!
-//! The crate's own iterator skips tombstones and overwritten values inside one call, however many there
-//! are. This one yields every entry with its table, so callers can bound their work and errors name a file.
+//! The crate's own iterator skips any number of tombstones and overwritten values inside a single
+//! call. The iterator here yields every entry together with its table, so that callers can bound
+//! their work and errors can name a file.
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
@@ -22,7 +23,7 @@ pub(super) type Located<'t> = (InternalValue, &'t Table);
 
 type Source<'t> = Box<dyn Iterator<Item = Result<Located<'t>>> + 't>;
 
-/// The tables of a run that may hold keys of a range.
+/// Returns the tables of a run that may hold keys of a range.
 pub(super) fn overlapping<'t>(run: &'t [Table], (start, end): &Bounds) -> &'t [Table] {
     let run = &run[run.partition_point(|table| match start {
         Included(key) => table.metadata.key_range.max() < key,
@@ -36,15 +37,17 @@ pub(super) fn overlapping<'t>(run: &'t [Table], (start, end): &Bounds) -> &'t [T
     })]
 }
 
-/// All entries of a range in the order of their keys, and those of one key from the newest to the oldest.
+/// Iterates over all entries of a range in key order. The entries of one key come from the newest
+/// to the oldest.
 pub(super) struct Merge<'t> {
-    /// Each with its next entry, newest first. Exhausted ones are removed.
+    /// One iterator per run, each with its next entry, newest run first. Exhausted iterators are
+    /// removed.
     sources: Vec<(Located<'t>, Source<'t>)>,
     direction: Direction,
 }
 
 impl<'t> Merge<'t> {
-    /// `runs` are ordered from the newest to the oldest.
+    /// Starts a merge of `runs`, which must be ordered from the newest to the oldest.
     pub(super) fn new(runs: &'t [Run], bounds: &Bounds, direction: Direction) -> Result<Self> {
         let mut sources = Vec::new();
         let is_empty = matches!(bounds, (Excluded(start), Included(end)) if start >= end);
@@ -70,7 +73,7 @@ impl<'t> Merge<'t> {
 
     fn position(&self) -> Option<usize> {
         let keys = self.sources.iter().map(|((entry, _), _)| &entry.key.user_key).enumerate();
-        // Of equal keys `min_by` returns the first, which is the newest.
+        // Among equal keys, `min_by` returns the first, which is the newest.
         keys.min_by(|a, b| self.direction.compare(a.1, b.1)).map(|(position, _)| position)
     }
 
@@ -87,7 +90,7 @@ impl<'t> Merge<'t> {
         }))
     }
 
-    /// The newest entry of the next key. Passes its older ones to `hidden`.
+    /// Returns the newest entry of the next key, and passes that key's older entries to `hidden`.
     pub(super) fn next_newest(
         &mut self,
         mut hidden: impl FnMut(Located<'t>),
@@ -100,7 +103,7 @@ impl<'t> Merge<'t> {
     }
 }
 
-/// The bytes of an entry's key and value.
+/// Returns the total length of an entry's key and value.
 pub(super) fn length_of(entry: &InternalValue) -> usize {
     entry.key.user_key.len() + entry.value.len()
 }

@@ -1,8 +1,9 @@
 //! The LSM backend: a directory of the `lsm-tree` crate.
 //!
-//! The store's delta takes the place of the crate's memtable: a flush is one ingestion of sorted entries.
-//! The crate syncs the new tables and their directory, then a new version file, and then renames `current`
-//! to point to it. That rename is the commit. It verifies a checksum on every block that it reads.
+//! The store's delta takes the place of the crate's memtable: a flush is one ingestion of sorted
+//! entries. The crate syncs the new tables and their directory, then syncs a new version file, and
+//! then renames `current` to point to that file. That rename is the commit. The crate verifies a
+//! checksum on every block that it reads.
 //!
 //! A checkpoint holds one version of the tree, which keeps exactly that version's files. So compaction
 //! never has to keep overwritten values, and readers take no lock that a writer holds during a sync.
@@ -51,19 +52,21 @@ use crate::store::span::Span;
 pub(in crate::store) const DIRECTORY: &str = "store.lsm";
 const UNFINISHED: &str = "store.lsm.unfinished";
 
-/// Level 0 is compacted at this many runs at the earliest.
+/// The minimum number of runs in level 0 at which it is compacted.
 const LEVEL_0_RUNS: u8 = 4;
 
 /// The level of the oldest entries.
 const LAST_LEVEL: u8 = 6;
 
-/// The files that a flush and a compaction open beside the cached ones: mostly one for each run.
+/// The number of files that a flush and a compaction open in addition to the cached ones, mostly
+/// one for each run.
 const UNCACHED_FILES: usize = 28;
 
-/// Reads see everything in their version, and compaction keeps only the newest value of a key.
+/// The highest sequence number. With it, reads see everything in their version, and compaction
+/// keeps only the newest value of a key.
 const LATEST: SeqNo = SeqNo::MAX;
 
-/// Describes an error of the crate that no file's checksum explains.
+/// Converts an error of the `lsm-tree` crate that is not explained by a failed file checksum.
 fn convert(error: lsm_tree::Error) -> StoreError {
     let lsm_tree::Error::Io(error) = error else {
         return StoreError::internal(format!("{error:?}"));
@@ -83,7 +86,8 @@ fn of_disk(error: &std::io::Error) -> StoreError {
     }
 }
 
-/// A panic under a lock fails the whole store, so what it leaves behind is never used.
+/// Locks a mutex, ignoring poisoning. A panic under a lock fails the whole store, so the data that
+/// it leaves behind is never used.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -94,7 +98,7 @@ pub(in crate::store) struct Lsm {
     table_bytes: u64,
     spare_bytes: u64,
     pacer: Arc<Pacer>,
-    /// Held by a flush, and by work that must not overlap one.
+    /// The lock that is held by a flush, and by any work that must not overlap a flush.
     writing: Mutex<()>,
     postponed: Mutex<Option<Postponed>>,
     /// Whether work that found the disk full may have left tables that no version lists.
@@ -104,7 +108,8 @@ pub(in crate::store) struct Lsm {
     reclaimer: Mutex<Reclaimer>,
     scrub: Mutex<Scrub>,
     traffic: Traffic,
-    /// Opening deletes files that no version lists, so a second process must be kept out.
+    /// The lock on the directory. A second process must be kept out, because opening the tree
+    /// deletes the files that no version lists.
     _lock: File,
 }
 
@@ -167,12 +172,13 @@ impl Lsm {
         let opened = caught(|| config.open().map_err(convert));
         let tree =
             opened.unwrap_or_else(|panic| Err(StoreError::internal(panic))).map_err(|error| {
-                // The crate does not say which file it could not read.
+                // The crate does not say which file it could not read, so verify the files to get a
+                // better error.
                 let is_new = !path.ends_with(DIRECTORY);
                 if is_new { error } else { files::verify_closed(path).err().unwrap_or(error) }
             })?;
         pacer.behind.watch(&tree);
-        // Merged tables have the number 0, so no ingestion may get it.
+        // Merged tables have the sequence number 0, so no ingestion may get that number.
         sequence.set(tree.get_highest_persisted_seqno().unwrap_or(0) + 1);
         Ok(Self {
             tree,
@@ -211,7 +217,8 @@ impl Lsm {
         locked(&self.writing)
     }
 
-    /// Adds one run with these stored keys, which ascend. The caller holds the lock for writing.
+    /// Adds one run with these rows, whose stored keys must ascend. The caller must hold the
+    /// `writing` lock.
     fn ingest<V: Into<UserValue>>(
         &self,
         rows: impl Iterator<Item = Result<(Vec<u8>, Option<V>)>>,
@@ -244,7 +251,7 @@ impl Lsm {
     }
 
     fn verify_version(&self) -> Result<()> {
-        // No other version takes its place meanwhile.
+        // Hold the history lock, so that no new version replaces the current one during the check.
         let _history = self.tree.get_version_history_lock();
         files::verify_version(self.path()).map(drop)
     }
@@ -267,7 +274,8 @@ impl Backend for Lsm {
                 is_sorted = true;
             }
             while let Some((stored, key, value)) = long_rows.pop() {
-                // Nearly all long keys are deleted without ever having been written.
+                // Write a tombstone only if the key exists. Nearly all long keys are deleted before
+                // they ever reach the disk.
                 if value.is_some() || find(&self.version().runs, &stored)?.is_some() {
                     return Ok(Some((stored, value.map(|value| long::value(key, value).into()))));
                 }

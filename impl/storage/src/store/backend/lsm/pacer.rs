@@ -13,7 +13,8 @@ use super::behind::WriteBehind;
 use crate::disk::Volume;
 use crate::store::backend::Shape;
 
-/// Compaction looks at the clock after this many bytes, and all work looks for a table to sync.
+/// The number of bytes after which compaction checks whether to pause, and after which any table
+/// writer checks whether a table needs a sync.
 pub(super) const STEP_BYTES: usize = 256 << 10;
 
 /// A pause is cut into sleeps of this length, so that it ends soon after an interruption.
@@ -59,7 +60,7 @@ impl Pacer {
         *self.stretch.lock().expect("nothing panics under this lock") = (Instant::now(), is_paced);
     }
 
-    /// Pauses for the work since the last pause.
+    /// Pauses in proportion to the time worked since the last pause.
     pub(super) fn pause(&self) {
         let (begun, is_paced) = *self.stretch.lock().expect("nothing panics under this lock");
         let (worked, paused) = (begun.elapsed(), Instant::now());
@@ -76,7 +77,7 @@ impl Pacer {
         self.spare_bytes.store(bytes, Relaxed);
     }
 
-    /// Paces work that does not pass the [`PacingFilter`].
+    /// Returns a meter, which paces work that does not go through the [`PacingFilter`].
     pub(super) fn meter(&self) -> Meter<'_> {
         Meter { pacer: self, unpaced_bytes: 0 }
     }
@@ -89,7 +90,7 @@ impl Pacer {
         self.is_interrupted.load(Relaxed)
     }
 
-    /// The totals of compaction.
+    /// Returns the compaction totals.
     pub(super) fn totals(&self) -> Shape {
         Shape {
             compactions: self.compactions.load(Relaxed),
@@ -101,14 +102,15 @@ impl Pacer {
     }
 }
 
-/// Pauses after every few bytes of work.
+/// Counts the bytes of some work, and pauses after every `STEP_BYTES`.
 pub(super) struct Meter<'p> {
     pacer: &'p Pacer,
     unpaced_bytes: usize,
 }
 
 impl Meter<'_> {
-    /// Returns false if the work is to end.
+    /// Counts `bytes` of work, pausing if due. Returns false if the work has been interrupted and
+    /// should end.
     pub(super) fn add(&mut self, bytes: usize) -> bool {
         self.unpaced_bytes += bytes;
         if self.unpaced_bytes >= STEP_BYTES {
@@ -119,7 +121,8 @@ impl Meter<'_> {
     }
 }
 
-/// A compaction filter that keeps every entry. It is the only hook that runs during a compaction.
+/// A compaction filter that keeps every entry, and exists only to pace the compaction. A filter is
+/// the only hook that the crate calls during a compaction.
 #[derive(Clone)]
 pub(super) struct PacingFilter {
     pacer: Arc<Pacer>,

@@ -1,9 +1,12 @@
-//! Gives back the space of deleted and overwritten entries, when no write would make a compaction do so.
+//! Reclaims the space of deleted and overwritten entries when there are no further writes that
+//! would trigger a compaction.
 //!
-//! The crate cannot compact chosen tables. So a table that a survey finds obsolete enough is *rewritten*:
-//! what is still needed of it is ingested again, and its range is dropped. Neither step changes what a read
-//! finds, so a crash between them is harmless. A rewrite needs little free space, and none if everything is
-//! deleted. The tables of the first two levels span too many keys for that, and are merged instead.
+//! The crate cannot compact chosen tables. So if a survey finds that enough of a table is obsolete,
+//! the table is *rewritten*: the entries that are still needed are ingested again, and the table's
+//! range is dropped. Neither step changes the result of any read, so a crash between them is
+//! harmless. A rewrite needs little free space, and none if all entries are deleted.
+//!
+//! The tables of the first two levels span too many keys to be rewritten, and are merged instead.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::Included;
@@ -22,35 +25,37 @@ use crate::store::backend::Reclaim;
 use crate::store::error::Result;
 use crate::store::span::{Direction, successor};
 
-/// A table is rewritten if one part in this many is obsolete, or in the second number if space is short.
+/// A table is rewritten if at least `1 / REWRITE_SHARE` of it is obsolete, or
+/// `1 / URGENT_REWRITE_SHARE` if space is short.
 const REWRITE_SHARE: u64 = 4;
 const URGENT_REWRITE_SHARE: u64 = 32;
 
-/// The first two levels are merged if one part in this many is obsolete.
+/// The first two levels are merged if at least `1 / MERGE_SHARE` of them is obsolete.
 const MERGE_SHARE: u64 = 16;
 
-/// Less than this is not worth any work.
+/// The minimum number of obsolete bytes that justifies a rewrite or a merge.
 const OBSOLETE_BYTES_MIN: u64 = 64 << 10;
 
-/// What a rewrite holds in memory at most. It must be below the 64 MiB at which an ingestion starts a
-/// second table.
+/// The maximum number of bytes that a rewrite holds in memory. It must be below the 64 MiB at which
+/// an ingestion starts a second table.
 const KEPT_BYTES_MAX: u64 = 48 << 20;
 
-/// What an entry takes in a table beside its key and value, at most.
+/// An upper bound on the space that an entry takes in a table in addition to its key and value.
 const ENTRY_OVERHEAD_BYTES: u64 = 24;
 
 /// A stored key, with its value or with `None` for a tombstone.
 type Kept = (Vec<u8>, Option<Vec<u8>>);
 
-/// A survey, and the work that follows from it.
+/// The state of reclaiming space: a survey, and the rewrites and merges that follow from it.
 #[derive(Debug, Default)]
 pub(super) struct Reclaimer {
     survey: Survey,
-    /// Whether the next step begins a survey. It waits for that step, because the compactions before it
-    /// would replace the surveyed tables.
+    /// Whether the next step should begin a survey. The survey is deferred until that step, because
+    /// the compactions that run first would replace the surveyed tables.
     pub(super) begins: bool,
     has_tried_merging: bool,
-    /// Whether the survey has led to a change. That may make more tombstones obsolete.
+    /// Whether the current survey has led to a rewrite or a merge. Such a change may make more
+    /// tombstones obsolete, so another survey follows.
     has_freed: bool,
 }
 
@@ -60,7 +65,8 @@ impl Reclaimer {
         (self.has_tried_merging, self.has_freed) = (false, false);
     }
 
-    /// Surveys, rewrites or merges once. Returns whether there may be more to do.
+    /// Does one step: surveys a table, rewrites a table or merges levels. Returns whether there may
+    /// be more to do.
     pub(super) fn step(&mut self, lsm: &Lsm, reclaim: Reclaim) -> Result<bool> {
         let version = lsm.version();
         if std::mem::take(&mut self.begins) {
@@ -74,7 +80,8 @@ impl Reclaimer {
             let Obsolete { hidden, tombstones } = self.obsolete(table);
             hidden + tombstones >= OBSOLETE_BYTES_MIN.max(table.metadata.file_size / share)
         };
-        // The oldest first: they are the cheapest, and make room for the others.
+        // Take the oldest tables first. They are the cheapest to rewrite, and make room for the
+        // others.
         let oldest = version.located().filter(is_worthwhile).last();
         let top = version.second_level(lsm.table_bytes);
         if !self.has_tried_merging && oldest.is_none_or(|(run, _)| version.levels[run] <= top) {
@@ -111,14 +118,15 @@ impl Reclaimer {
 }
 
 impl Version {
-    /// The level that level 0 can be merged into at a bounded cost. Those between them are empty.
+    /// Returns the level that level 0 can be merged into at a bounded cost. All levels in between
+    /// are empty.
     fn second_level(&self, table_bytes: u64) -> u8 {
         let level = self.levels.iter().copied().find(|&level| level > 0).unwrap_or(LAST_LEVEL);
         let is_small = self.level_bytes(level) <= 2 * u64::from(LEVEL_0_RUNS) * table_bytes;
         if is_small { level } else { level - 1 }
     }
 
-    /// The tables that dropping the range of `table` would drop.
+    /// Returns the tables that would be dropped by dropping the key range of `table`.
     fn within(&self, table: &Table) -> BTreeSet<TableId> {
         let keys = &table.metadata.key_range;
         let tables = self.tables().filter(|it| keys.contains_range(&it.metadata.key_range));
@@ -126,7 +134,7 @@ impl Version {
     }
 }
 
-/// A key that is above `key`, and as close to it as the tree allows.
+/// Returns the smallest key above `key` that is short enough for the tree.
 fn key_above(key: &[u8]) -> Vec<u8> {
     if key.len() < STORED_KEY_LENGTH_MAX {
         return successor(key);
@@ -136,9 +144,10 @@ fn key_above(key: &[u8]) -> Vec<u8> {
 }
 
 impl Lsm {
-    /// Returns whether there was room for the merge.
+    /// Merges level 0 into `level`. Returns whether there was room for the merge.
     pub(super) fn merge_first_level_into(&self, level: u8) -> Result<bool> {
-        // The result would go in front of a run that is flushed meanwhile, as if it were newer.
+        // Block flushes during a merge into level 0. Otherwise the result would be placed in front
+        // of a run that was flushed meanwhile, as if it were newer.
         let _writing = (level == 0).then(|| {
             self.pacer.begin(false);
             self.lock_writing()
@@ -147,8 +156,9 @@ impl Lsm {
         Ok(self.unless_full(merged)?.is_some())
     }
 
-    /// Replaces a table, and all others within its range, by what is needed of them. Returns false if that
-    /// would free less than one part in twice `share`, or if it would not fit.
+    /// Replaces a table, and all other tables within its key range, with the entries that are still
+    /// needed. Returns false if that would free less than `1 / (2 * share)` of their bytes, or if
+    /// the entries would not fit.
     fn rewrite(&self, version: &Version, table: &Table, share: u64) -> Result<bool> {
         let (keys, dropped) = (&table.metadata.key_range, version.within(table));
         let Some(mut kept) = self.needed_entries(version, table, &dropped, share)? else {
@@ -164,7 +174,8 @@ impl Lsm {
             rows.extend(find(&flushed, &row.0)?.is_none().then_some(row));
         }
         if !rows.is_empty() {
-            // One key outside the range keeps the new table from being dropped with the old ones.
+            // Add one key outside the range, so that the new table is not dropped together with the
+            // old ones.
             let key = key_above(keys.max());
             let found = find(&latest.runs, &key)?.filter(|(entry, _)| !entry.is_tombstone());
             rows.push((key, found.map(|(entry, _)| entry.value.to_vec())));
@@ -183,7 +194,9 @@ impl Lsm {
         Ok(self.unless_full(self.tree.drop_range(range).map_err(convert))?.is_some())
     }
 
-    /// The current values in the `dropped` tables, and their tombstones that hide an entry of another table.
+    /// Returns the entries of the `dropped` tables that must be kept: the current values, and the
+    /// tombstones that hide an entry in another table. Returns `None` if the rewrite would not fit
+    /// or would free too little.
     fn needed_entries(
         &self,
         version: &Version,

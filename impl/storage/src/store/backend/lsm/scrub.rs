@@ -20,15 +20,17 @@ const READ_LENGTH: usize = 256 << 10;
 /// A pass over the tables that existed when it began, in the order of their ids.
 #[derive(Default)]
 pub(super) struct Scrub {
-    /// The highest id of the pass in progress.
+    /// The highest table id that the current pass covers.
     last: Option<TableId>,
-    /// The table that is being read, or any id between it and the one before.
+    /// The id of the table that is being read, or any id between that table's and the previous
+    /// table's.
     table: TableId,
     offset: u64,
     hasher: Xxh3Default,
 }
 
-/// Reads past the page cache where that is possible. The cache would hide damage, and lose useful pages.
+/// Reads from a file, bypassing the page cache where possible. Reading through the cache would hide
+/// damage on the disk and evict useful pages.
 fn read_at(path: &Path, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
     #[cfg(target_os = "linux")]
     {

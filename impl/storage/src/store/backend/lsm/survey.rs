@@ -1,7 +1,8 @@
 //! Estimates how much of each table is obsolete.
 //!
-//! The crate compacts by the sizes of levels, and a tombstone is small however much it deletes. So a survey
-//! samples the entries of the newer tables, and looks up what each one hides.
+//! The crate decides what to compact by the sizes of levels, but a tombstone is small however much
+//! data it deletes. A *survey* therefore samples the entries of the newer tables, and looks up
+//! which older entry each sample hides.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::Included;
@@ -15,20 +16,21 @@ use super::merge::{length_of, overlapping};
 use super::version::{Version, find};
 use crate::store::error::Result;
 
-/// The samples of a table's tombstones, and of its values: this many for each older table that it
-/// overlaps, but at least the second number.
+/// The number of samples to take from a table for each older table that it overlaps. At least
+/// `SAMPLES_MIN` are taken. Tombstones and values are sampled separately.
 const SAMPLES_PER_TABLE: u64 = 32;
 const SAMPLES_MIN: u64 = 256;
 
-/// Only a thorough survey reads a table with fewer tombstones.
+/// The minimum number of tombstones for a table to be surveyed. A thorough survey also reads tables
+/// with fewer.
 const TOMBSTONES_MIN: u64 = 16;
 
 /// The estimated bytes of a table that no read needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Obsolete {
-    /// Entries that newer ones hide.
+    /// The bytes of entries that are hidden by newer entries.
     pub(super) hidden: u64,
-    /// Tombstones that hide nothing.
+    /// The bytes of tombstones that hide no entry.
     pub(super) tombstones: u64,
 }
 
@@ -36,13 +38,14 @@ pub(super) struct Obsolete {
 pub(super) struct Survey {
     unread: Vec<TableId>,
     pub(super) obsolete: BTreeMap<TableId, Obsolete>,
-    /// Whether values are sampled too, which finds those that they overwrite.
+    /// Whether values are sampled as well as tombstones, in order to find the older values that
+    /// they overwrite.
     is_thorough: bool,
-    /// Each survey takes other samples.
+    /// The seed for choosing samples, which differs for each survey.
     seed: u64,
 }
 
-/// How many older tables overlap a table of the run `run`.
+/// Returns how many older tables overlap a table of the run `run`.
 fn older_tables(version: &Version, run: usize, table: &Table) -> u64 {
     let keys = &table.metadata.key_range;
     let bounds = (Included(keys.min().clone()), Included(keys.max().clone()));

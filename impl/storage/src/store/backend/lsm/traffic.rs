@@ -1,7 +1,8 @@
 //! Counts the bytes of the table files that flushes and compactions write.
 //!
-//! The crate does not report what it has written. But it numbers its tables in order, and never changes one. So the
-//! tables with new numbers are measured when a piece of work has ended.
+//! The crate does not report what it has written. But it numbers its tables in order and never
+//! modifies a table, so after each piece of work this module measures the tables that have new
+//! numbers.
 
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,7 +18,8 @@ pub(super) struct Traffic {
     pub(super) compactions: AtomicU64,
 }
 
-/// How a table came to be. A flush and a compaction may run at the same time, and only the flush ingests.
+/// How a table was created. This attributes each table correctly when a flush and a compaction run
+/// at the same time, because then only the flush ingests.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
     Ingested,
@@ -31,7 +33,8 @@ impl Origin {
 }
 
 impl Lsm {
-    /// Runs `work`, and adds the length of the tables of this origin that it has made to `counter`.
+    /// Runs `work`, and adds to `counter` the size of the tables of this origin that were created
+    /// meanwhile.
     pub(super) fn counting<T>(
         &self,
         counter: &AtomicU64,

@@ -1,4 +1,5 @@
-//! Reads one version of the tree. It holds that version's tables, which keeps their files.
+//! Reads one version of the tree. A `Version` holds references to its tables, which keeps their
+//! files from being deleted.
 
 use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use lsm_tree::{AbstractTree, AnyTree, Table};
@@ -13,7 +14,7 @@ use crate::store::span::{Direction, Span};
 
 #[derive(Debug)]
 pub(super) struct Version {
-    /// From the newest to the oldest.
+    /// The sorted runs, from the newest to the oldest.
     pub(super) runs: Vec<Run>,
     /// The level of each run.
     pub(super) levels: Vec<u8>,
@@ -21,7 +22,8 @@ pub(super) struct Version {
 }
 
 impl Version {
-    /// The latest version. `totals` has the figures that do not come from its tables.
+    /// Returns the tree's latest version. `totals` supplies the statistics that are not derived
+    /// from its tables.
     pub(super) fn of(tree: &AnyTree, totals: Shape) -> Self {
         let version = tree.current_version();
         let levels = version.iter_levels().zip(0..);
@@ -40,7 +42,7 @@ impl Version {
         self.runs.iter().flatten()
     }
 
-    /// All tables, each with the position of its run.
+    /// Returns all tables, each with the index of its run.
     pub(super) fn located(&self) -> impl Iterator<Item = (usize, &Table)> {
         self.runs
             .iter()
@@ -57,7 +59,7 @@ impl Version {
     }
 }
 
-/// The newest entry of a stored key in some runs.
+/// Returns the newest entry of a stored key in the given runs.
 pub(super) fn find<'t>(runs: &'t [Run], key: &[u8]) -> Result<Option<Located<'t>>> {
     let hash = Bloom::get_hash(key);
     for run in runs {
@@ -76,7 +78,7 @@ struct LongRows<'t> {
     merge: Merge<'t>,
     span: &'t Span,
     direction: Direction,
-    /// Rows that share a prefix. The next one is last.
+    /// The rows of the current prefix, sorted in reverse so that the next row is last.
     sorted: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -95,7 +97,8 @@ impl LongRows<'_> {
         Ok(())
     }
 
-    /// Visits the rows that come before `limit`, or all. Returns false if `visit` did.
+    /// Visits the rows that come before `limit`, or all rows if there is no limit. Returns false if
+    /// `visit` returned false.
     fn visit_before(&mut self, limit: Option<&[u8]>, visit: Visit<'_>) -> Result<bool> {
         loop {
             while self.sorted.is_empty() && self.merge.next_key().is_some() {
